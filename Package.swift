@@ -180,7 +180,7 @@ package.targets += [
     shell("daemon/Configuration", ["KVBase", "SettingsCore"]),
     core("daemon/TelemetryCore", ["KVBase"]),
     shell("daemon/Metrics", ["KVBase", "Threads"]),
-    shell("daemon/SystemdSupport", ["KVBase", "CSystemd"]),
+    shell("daemon/SystemdSupport", ["KVBase", "Threads", "CSystemd"]),
     shell(
         "daemon/Daemon",
         [
@@ -368,7 +368,7 @@ package.targets += [
 
 // kvctl and kvbench.
 package.targets += [
-    part("cli/Quantities", []),
+    part("cli/Quantities", ["KVBase"]),
     part("cli/RecordFiles", ["KVBase"]),
     shell(
         "cli/OperatorClient",

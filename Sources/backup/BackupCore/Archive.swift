@@ -29,7 +29,7 @@ public struct PinnedRecoveryPoint: Hashable, Sendable {
     }
 }
 
-public struct Archive: Hashable, Sendable {
+public struct Archive: Hashable, Sendable, ByteCodable {
     public var pages: [StoredPage] = []
     public var sets: [ChangeSet] = []
     public var tables: [TableEntry] = []

@@ -6,7 +6,7 @@ import KVBase
 /// ranges of its table's parts did not change.
 ///
 /// A set exists only once its description is stored. Parts without one are ignored.
-public struct ChangeSet: Hashable, Sendable {
+public struct ChangeSet: Hashable, Sendable, ByteCodable {
     /// The name of the object that holds this description.
     public var name: String
     /// The compaction level: 0 for a set that a node uploaded, and one more with each compaction.
@@ -34,7 +34,7 @@ public struct ChangeSet: Hashable, Sendable {
 
 /// Describes the stored changes of one table in a change set, which are sorted by key and then
 /// sequencer.
-public struct ChangePart: Hashable, Sendable {
+public struct ChangePart: Hashable, Sendable, ByteCodable {
     /// The placeholder for the name of an object that retention has deleted.
     static let gone = ""
 

@@ -113,25 +113,7 @@ extension Sequencer {
     }
 
     /// The sequencer's time in UTC, to the millisecond: `2026-03-01T12:00:00.250Z`.
-    public var utc: String {
-        func digits(_ value: UInt64, _ count: Int) -> String {
-            let text = "\(value)"
-            return String(repeating: "0", count: max(0, count - text.utf8.count)) + text
-        }
-        let seconds = time / 1_000_000_000
-        // Eras of 400 years, which begin with March: then leap days come last in their year.
-        let days = seconds / 86_400 + 719_468
-        let (era, day) = (days / 146_097, days % 146_097)
-        let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365
-        let dayOfYear = day - (365 * year + year / 4 - year / 100)
-        let month = (5 * dayOfYear + 2) / 153
-        let isNextYear = month >= 10
-        return digits(era * 400 + year + (isNextYear ? 1 : 0), 4) + "-"
-            + digits(isNextYear ? month - 9 : month + 3, 2) + "-"
-            + digits(dayOfYear - (153 * month + 2) / 5 + 1, 2) + "T"
-            + digits(seconds / 3_600 % 24, 2) + ":" + digits(seconds / 60 % 60, 2) + ":"
-            + digits(seconds % 60, 2) + "." + digits(time / 1_000_000 % 1_000, 3) + "Z"
-    }
+    public var utc: String { Timestamp(self).utc }
 
     /// The latest recovery point that can be requested as a time from a backup that ends at this
     /// sequencer. A requested time includes its whole millisecond.

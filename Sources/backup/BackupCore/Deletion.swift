@@ -77,7 +77,7 @@ public struct Deletion: Hashable, Sendable {
     }
 
     private func lacks(_ range: KeyRange) -> Bool {
-        uncovered.contains { $0.common(with: range) == range }
+        uncovered.contains { $0.intersection(range) == range }
     }
 
     private mutating func add(_ event: RangeEvent) {

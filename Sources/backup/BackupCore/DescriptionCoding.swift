@@ -5,28 +5,6 @@ import KVBase
 import ReplicationCore
 import ShardCore
 
-extension ByteWriter {
-    fileprivate mutating func write(_ position: LogPosition) {
-        write(position.index)
-        write(position.term)
-    }
-
-    fileprivate mutating func write(_ sequencer: Sequencer?) {
-        write(sequencer != nil)
-        if let sequencer { write(sequencer) }
-    }
-}
-
-extension ByteReader {
-    fileprivate mutating func readPosition() throws(DatabaseError) -> LogPosition {
-        LogPosition(index: try read(), term: try read())
-    }
-
-    fileprivate mutating func readOptionalSequencer() throws(DatabaseError) -> Sequencer? {
-        try readBool() ? try readSequencer() : nil
-    }
-}
-
 private enum RangeEventCode: UInt8 {
     case created = 1
     case fenced = 2
@@ -38,7 +16,7 @@ private enum RangeEventCode: UInt8 {
 }
 
 extension RangeEvent {
-    func encode(into writer: inout ByteWriter) {
+    public func encode(into writer: inout ByteWriter) {
         writer.write(index)
         writer.write(sequencer)
         writer.write(table)
@@ -64,7 +42,7 @@ extension RangeEvent {
         }
     }
 
-    init(from reader: inout ByteReader) throws(DatabaseError) {
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
         index = try reader.read()
         sequencer = try reader.readSequencer()
         table = try reader.read()
@@ -83,28 +61,24 @@ extension RangeEvent {
 }
 
 extension GroupRun {
-    func encode(into writer: inout ByteWriter) {
+    public func encode(into writer: inout ByteWriter) {
         writer.write(group)
-        writer.write(before)
-        writer.write(list: terms) { writer, position in writer.write(position) }
+        before.encode(into: &writer)
+        writer.write(list: terms)
         writer.write(through)
         writer.write(mark)
         writer.write(isSpan)
-        writer.write(list: events) { writer, event in event.encode(into: &writer) }
+        writer.write(list: events)
     }
 
-    init(from reader: inout ByteReader) throws(DatabaseError) {
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
         group = try reader.read()
-        before = try reader.readPosition()
-        terms = try reader.readList(elementBytesMin: 16) { (reader) throws(DatabaseError) in
-            try reader.readPosition()
-        }
+        before = try LogPosition(from: &reader)
+        terms = try reader.readList(elementBytesMin: 16)
         through = try reader.read()
         mark = try reader.readSequencer()
         isSpan = try reader.readBool()
-        events = try reader.readList(elementBytesMin: 34) { (reader) throws(DatabaseError) in
-            try RangeEvent(from: &reader)
-        }
+        events = try reader.readList(elementBytesMin: 34)
         guard before.index < through else {
             throw DatabaseError(
                 .malformed,
@@ -120,7 +94,7 @@ extension GroupRun {
 }
 
 extension ChangePart {
-    func encode(into writer: inout ByteWriter) {
+    public func encode(into writer: inout ByteWriter) {
         writer.write(name)
         writer.write(table)
         writer.write(range)
@@ -130,7 +104,7 @@ extension ChangePart {
         writer.write(bytes)
     }
 
-    init(from reader: inout ByteReader) throws(DatabaseError) {
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
         name = try reader.readString()
         table = try reader.read()
         range = try reader.readKeyRange()
@@ -145,20 +119,16 @@ extension ChangeSet {
     public func encode(into writer: inout ByteWriter) {
         writer.write(name)
         writer.write(level)
-        writer.write(list: runs) { writer, run in run.encode(into: &writer) }
-        writer.write(list: parts) { writer, part in part.encode(into: &writer) }
+        writer.write(list: runs)
+        writer.write(list: parts)
         writer.write(list: replaced) { writer, name in writer.write(name) }
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
         name = try reader.readString()
         level = try reader.readUInt8()
-        runs = try reader.readList(elementBytesMin: 53) { (reader) throws(DatabaseError) in
-            try GroupRun(from: &reader)
-        }
-        parts = try reader.readList(elementBytesMin: 61) { (reader) throws(DatabaseError) in
-            try ChangePart(from: &reader)
-        }
+        runs = try reader.readList(elementBytesMin: 53)
+        parts = try reader.readList(elementBytesMin: 61)
         replaced = try reader.readList(elementBytesMin: 4) { (reader) throws(DatabaseError) in
             try reader.readString()
         }
@@ -171,7 +141,7 @@ extension PageHeader {
         partitioning.encode(into: &writer)
         writer.write(range)
         writer.write(group)
-        writer.write(position)
+        position.encode(into: &writer)
         writer.write(floor)
         writer.write(records)
         writer.write(digest)
@@ -183,7 +153,7 @@ extension PageHeader {
         partitioning = try Partitioning(from: &reader)
         range = try reader.readKeyRange()
         group = try reader.read()
-        position = try reader.readPosition()
+        position = try LogPosition(from: &reader)
         floor = try reader.readSequencer()
         records = try reader.readUInt64()
         digest = try reader.readUInt64()
@@ -200,11 +170,11 @@ extension Archive {
             writer.write(page.bytes)
             page.header.encode(into: &writer)
         }
-        writer.write(list: sets) { writer, set in set.encode(into: &writer) }
+        writer.write(list: sets)
         writer.write(list: tables) { writer, entry in
             entry.table.encode(into: &writer)
             writer.write(entry.since)
-            writer.write(entry.until)
+            writer.write(optional: entry.until)
         }
         writer.write(list: kept) { writer, kept in
             writer.write(kept.recoveryPoint)
@@ -218,13 +188,11 @@ extension Archive {
                 name: try reader.readString(), bytes: try reader.readUInt64(),
                 header: try PageHeader(from: &reader))
         }
-        sets = try reader.readList(elementBytesMin: 17) { (reader) throws(DatabaseError) in
-            try ChangeSet(from: &reader)
-        }
+        sets = try reader.readList(elementBytesMin: 17)
         tables = try reader.readList(elementBytesMin: 30) { (reader) throws(DatabaseError) in
             TableEntry(
                 table: try Table(from: &reader), since: try reader.readSequencer(),
-                until: try reader.readOptionalSequencer())
+                until: try reader.readOptional(Sequencer.self))
         }
         kept = try reader.readList(elementBytesMin: 20) { (reader) throws(DatabaseError) in
             PinnedRecoveryPoint(

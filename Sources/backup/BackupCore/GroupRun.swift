@@ -9,7 +9,7 @@ import ShardCore
 ///
 /// Runs of a group join if one continues from a position, index and term, that the other contains.
 /// They may overlap.
-public struct GroupRun: Hashable, Sendable {
+public struct GroupRun: Hashable, Sendable, ByteCodable {
     public var group: GroupID
     /// The entry just before the run.
     public var before: LogPosition
@@ -88,7 +88,7 @@ public struct GroupRun: Hashable, Sendable {
 
 /// A change to the existence or ownership of a key range in one group. Refused or repeated commands
 /// are not events, and neither are splits and merges, which move no key.
-public struct RangeEvent: Hashable, Sendable {
+public struct RangeEvent: Hashable, Sendable, ByteCodable {
     public enum Kind: Hashable, Sendable {
         /// The table was created: the group owns the keys from here on, and they have no records.
         case created(Partitioning)

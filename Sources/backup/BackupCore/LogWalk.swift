@@ -149,17 +149,7 @@ struct LogIndexes {
         behind known: Sequencer, until recoveryPoint: Sequencer
     ) -> Step {
         let stored = runs[group] ?? []
-        // Find the first run that begins after the position.
-        var (low, high) = (0, stored.count)
-        while low < high {
-            let middle = (low + high) / 2
-            if stored[middle].run.before.index <= position.index {
-                low = middle + 1
-            } else {
-                high = middle
-            }
-        }
-        let behind = low
+        let behind = stored.partitioningIndex { $0.run.before.index > position.index }
         var best: Stored?
         var span: Sequencer?
         var lost: [String] = []

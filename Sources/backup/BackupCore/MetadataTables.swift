@@ -18,15 +18,13 @@ public struct MetadataTables: Hashable, Sendable {
     }
 
     public func encode(into writer: inout ByteWriter) {
-        writer.write(list: tables) { writer, table in table.encode(into: &writer) }
+        writer.write(list: tables)
         writer.write(nextID)
         writer.write(asOf)
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
-        tables = try reader.readList(elementBytesMin: 13) { (reader) throws(DatabaseError) in
-            try Table(from: &reader)
-        }
+        tables = try reader.readList(elementBytesMin: 13)
         nextID = try reader.read()
         asOf = try reader.readSequencer()
     }

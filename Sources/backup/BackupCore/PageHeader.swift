@@ -6,7 +6,7 @@ import ShardCore
 
 /// The description of a page, which is a full copy of a key range. Pages are taken only of `owned`
 /// shards, since a shard being copied lacks records.
-public struct PageHeader: Hashable, Sendable {
+public struct PageHeader: Hashable, Sendable, ByteCodable {
     public var table: TableID
     public var partitioning: Partitioning
     /// The routed keys covered. The page has all their records, even expired ones, but no deletes.

@@ -62,7 +62,7 @@ public struct PageIndex: Sendable {
     /// passed newest first.
     public mutating func learn(_ page: StoredPage, in range: KeyRange) {
         for hole in holes(in: range, of: page.header.table) {
-            let part = hole.common(with: page.header.range)
+            let part = hole.intersection(page.header.range)
             if !part.isEmpty { insert(Piece(range: part, bytes: page.bytes), page.header.table) }
         }
     }
@@ -83,14 +83,9 @@ public struct PageIndex: Sendable {
 
     /// Returns the index of the first piece that does not end before the key.
     private static func firstPlace(in list: [Piece], notBelow key: UnsafeRawBufferPointer) -> Int {
-        var (low, high) = (0, list.count)
-        while low < high {
-            let middle = (low + high) / 2
-            let isBelow =
-                list[middle].range.end?.withUnsafeBytes { compareBytes($0, key) <= 0 } ?? false
-            if isBelow { low = middle + 1 } else { high = middle }
+        list.partitioningIndex { piece in
+            piece.range.end?.withUnsafeBytes { compareBytes($0, key) > 0 } ?? true
         }
-        return low
     }
 
     private func pieces(of table: TableID, in range: KeyRange) -> some Sequence<Piece> {
@@ -132,13 +127,6 @@ public struct PageIndex: Sendable {
 }
 
 extension KeyRange {
-    /// The intersection of the two ranges.
-    func common(with other: KeyRange) -> KeyRange {
-        KeyRange(
-            start: compareBytes(start, other.start) < 0 ? other.start : start,
-            end: [end, other.end].compactMap { $0 }.min { compareBytes($0, $1) < 0 })
-    }
-
     /// Returns the parts of this range that `other` does not cover, in order.
     func without(_ other: KeyRange) -> [KeyRange] {
         guard overlaps(other) else { return [self] }

@@ -44,10 +44,10 @@ extension Coverage {
     ) throws(CoverageGap) -> RestorePlan {
         let parts = points.parts.filter { $0.range.overlaps(range) }
         guard let first = parts.first else { return try plan(table, range, at: points.earliest) }
-        var whole = try plan(table, first.range.common(with: range), at: first.point)
+        var whole = try plan(table, first.range.intersection(range), at: first.point)
         var known = Set(whole.changes)
         for part in parts.dropFirst() {
-            let next = try plan(table, part.range.common(with: range), at: part.point)
+            let next = try plan(table, part.range.intersection(range), at: part.point)
             whole.pieces += next.pieces
             whole.changes += next.changes.filter { known.insert($0).inserted }
         }

@@ -47,7 +47,7 @@ public struct RestorePlan: Hashable, Sendable {
         let rest = KeyRange(start: start, end: nil)
         var plan = self
         plan.pieces = pieces.filter { $0.range.overlaps(rest) }
-        if let first = plan.pieces.first { plan.pieces[0].range = first.range.common(with: rest) }
+        if let first = plan.pieces.first { plan.pieces[0].range = first.range.intersection(rest) }
         return plan
     }
 
@@ -69,15 +69,7 @@ public struct RestorePlan: Hashable, Sendable {
 extension [RestorePlan.Piece] {
     /// The last piece that begins at or before `key`, by binary search. Precondition: the pieces are in order of keys.
     func lastIndex(startingUpTo key: Bytes) -> Int? {
-        var (low, high) = (0, count)
-        while low < high {
-            let middle = (low + high) / 2
-            if compareBytes(self[middle].range.start, key) <= 0 {
-                low = middle + 1
-            } else {
-                high = middle
-            }
-        }
-        return low > 0 ? low - 1 : nil
+        let next = partitioningIndex { compareBytes($0.range.start, key) > 0 }
+        return next > 0 ? next - 1 : nil
     }
 }

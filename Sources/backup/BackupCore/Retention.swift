@@ -102,17 +102,11 @@ extension Coverage {
         /// Returns the intervals that overlap the part's keys.
         func ways(over part: ChangePart) -> ArraySlice<(range: KeyRange, ways: [RetainedChain])> {
             let all = ways[part.table] ?? []
-            func first(_ isBehind: (KeyRange) -> Bool) -> Int {
-                var (low, high) = (0, all.count)
-                while low < high {
-                    let middle = (low + high) / 2
-                    if isBehind(all[middle].range) { high = middle } else { low = middle + 1 }
-                }
-                return low
+            let start = all.partitioningIndex {
+                $0.range.end.map { compareBytes($0, part.range.start) > 0 } ?? true
             }
-            let start = first { $0.end.map { compareBytes($0, part.range.start) > 0 } ?? true }
-            let end = first { range in
-                part.range.end.map { compareBytes(range.start, $0) >= 0 } ?? false
+            let end = all.partitioningIndex { interval in
+                part.range.end.map { compareBytes(interval.range.start, $0) >= 0 } ?? false
             }
             return all[start..<max(start, end)]
         }

@@ -84,10 +84,8 @@ extension DataArchive {
         }
         // The newest by name is the last one that was stored, whatever the clocks say.
         let id = newID(.catalogue, after: former.last?.time ?? 0)
-        var description = ByteWriter()
-        archive.encode(into: &description)
         var writer = ObjectWriter(id, encryption, version: ObjectVersion(archive))
-        try storeSurely(id.name, try writer.finish(description.take()))
+        try store.putVerified(id.name, try writer.finish(archive.encoded()))
         memory.withLock { $0.catalogue = id.name }
         for old in former.dropLast(Self.cataloguesMax - 1) {
             // A bucket that refuses one deletion would refuse the later ones too.
@@ -120,9 +118,7 @@ extension DataArchive {
         let newest = listed.last { $0.kind == .catalogue }?.name ?? ""
         for id in listed.reversed() where id.kind == .catalogue {
             do throws(DatabaseError) {
-                var archive = try object(id.name, in: store).describe {
-                    (reader) throws(DatabaseError) in try Archive(from: &reader)
-                }
+                var archive = try object(id.name, in: store).describe(as: Archive.self)
                 archive.catalogue = isPassing ? id.name : newest
                 return (archive, damaged)
             } catch {
@@ -167,7 +163,7 @@ extension DataArchive {
             memory.withLock { $0.pages[name] = page }
             return .page(page)
         }
-        let set = try Self.changeSet(object)
+        let set = try object.describe(as: ChangeSet.self)
         memory.withLock { $0.sets[name] = set }
         return .set(set)
     }

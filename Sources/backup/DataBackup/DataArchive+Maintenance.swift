@@ -52,7 +52,7 @@ extension DataArchive {
         let set = ChangeSet(name: id.name, folding: sets, parts: parts)
         var last = ObjectWriter(
             id, encryption, version: ObjectVersion(set.runs))
-        try storeSurely(id.name, try last.finish(Self.description(of: set)))
+        try store.putVerified(id.name, try last.finish(set.encoded()))
         return set
     }
 

@@ -98,28 +98,11 @@ public final class DataArchive: Sendable {
         try all.forEachVersion { (change) throws(DatabaseError) in try writer.add(change) }
         try writer.endRows()
         let set = ChangeSet(name: writer.id.name, runs: runs.map(\.run), parts: writer.parts)
-        return (set.name, try writer.finish(Self.description(of: set)), set)
+        return (set.name, try writer.finish(set.encoded()), set)
     }
 
     func newID(_ kind: ObjectID.Kind, after time: UInt64 = 0) -> ObjectID {
         ObjectID(kind, of: encryption.cluster, at: max(clock(), time + 1))
-    }
-
-    static func description(of set: ChangeSet) -> Bytes {
-        var writer = ByteWriter()
-        set.encode(into: &writer)
-        return writer.take()
-    }
-
-    /// Stores an object and reads it back. Throws if the bytes differ.
-    func storeSurely(_ name: String, _ bytes: Bytes) throws(DatabaseError) {
-        try store.putUnconfirmed(name, bytes) { _ in }
-        guard try store.get(name) == bytes else {
-            throw DatabaseError(
-                .storageFailed,
-                "backup upload verification failed: \(store.description) returned different"
-                    + " bytes for \(name) than were written")
-        }
     }
 
     // MARK: Reading
@@ -127,15 +110,10 @@ public final class DataArchive: Sendable {
     func object(
         _ name: String, in store: any ObjectStore
     ) throws(DatabaseError) -> StoredObject {
-        let source: StoredObject.Source = { (part) throws(DatabaseError) in
-            try store.get(name, part)
-        }
-        do throws(DatabaseError) {
-            return try StoredObject(name, encryption, from: source)
-        } catch {
-            // It may have been damaged only in transit.
-            guard error.fault == .damaged else { throw error }
-            return try StoredObject(name, encryption, from: source)
+        try retryingDamage { () throws(DatabaseError) in
+            try StoredObject(name, encryption) { (part) throws(DatabaseError) in
+                try store.get(name, part)
+            }
         }
     }
 
@@ -145,17 +123,11 @@ public final class DataArchive: Sendable {
         _ name: String, in store: any ObjectStore
     ) throws(DatabaseError) -> (set: ChangeSet, bytes: UInt64) {
         let object = try object(name, in: store)
-        return (try Self.changeSet(object), object.bytes)
-    }
-
-    static func changeSet(_ object: StoredObject) throws(DatabaseError) -> ChangeSet {
-        try object.describe { (reader) throws(DatabaseError) in try ChangeSet(from: &reader) }
+        return (try object.describe(as: ChangeSet.self), object.bytes)
     }
 
     static func page(_ object: StoredObject) throws(DatabaseError) -> StoredPage {
-        let header = try object.describe { (reader) throws(DatabaseError) in
-            try PageHeader(from: &reader)
-        }
+        let header = try object.describe(as: PageHeader.self)
         return StoredPage(name: object.id.name, bytes: object.bytes, header: header)
     }
 

@@ -77,13 +77,7 @@ struct ObjectChecks {
             try verifyRows(of: object)
             return object.bytes
         }
-        do throws(DatabaseError) {
-            return try attempt()
-        } catch {
-            // It may have been damaged in transit.
-            guard error.fault == .damaged else { throw error }
-            return try archive.noting(name, attempt)
-        }
+        return try archive.noting(name) { () throws(DatabaseError) in try retryingDamage(attempt) }
     }
 
     private static func verifyRows(of object: StoredObject) throws(DatabaseError) {
@@ -111,15 +105,13 @@ struct ObjectChecks {
             }
             expected = header.records
         case .changes:
-            expected = try DataArchive.changeSet(object).parts.reduce(0) { $0 + $1.changes }
+            expected = try object.describe(as: ChangeSet.self).parts.reduce(0) { $0 + $1.changes }
         case .fold:
-            _ = try DataArchive.changeSet(object)
+            _ = try object.describe(as: ChangeSet.self)
             expected = 0
         case .part: expected = count
         case .catalogue:
-            _ = try object.describe { (reader) throws(DatabaseError) in
-                try Archive(from: &reader)
-            }
+            _ = try object.describe(as: Archive.self)
             expected = 0
         }
         guard count == expected else {

@@ -33,13 +33,15 @@ struct Trailer: Hashable {
     /// The id of the master key, or 0 if the object is not encrypted.
     var key: UInt64
     var salt: Bytes
-    var objectBytes: UInt64
+    var objectBytes: UInt64 = 0
     /// The stored size of the table of contents.
-    var contentsBytes: UInt64
+    var contentsBytes: UInt64 = 0
     /// The size of the table of contents before compression.
-    var contentsPlainBytes: UInt64
-    var contentsChecksum: UInt32
+    var contentsPlainBytes: UInt64 = 0
+    var contentsChecksum: UInt32 = 0
+}
 
+extension Trailer {
     /// The authenticated data that binds blocks to their object.
     var bound: Bytes {
         var writer = ByteWriter()
@@ -89,46 +91,27 @@ struct Trailer: Hashable {
         guard let id = ObjectID(name) else {
             throw damaged("its name does not match its contents: it was renamed")
         }
-        self.id = id
-        var reading: Trailer?
-        try ByteReader.decode(Bytes(tail.suffix(length).dropLast(16))) {
-            (reader) throws(DatabaseError) in
+        var found = try ByteReader.decode(Bytes(tail.suffix(length).dropLast(16))) {
+            (reader) throws(DatabaseError) -> Trailer in
             let cluster = try reader.readUInt64()
             let kind = try reader.readUInt8()
             let time = try reader.readUInt64()
             guard cluster == id.cluster, kind == id.kind.rawValue, time == id.time,
                 try reader.readUInt64() == id.random
             else { throw damaged("its name does not match its contents: it was renamed") }
-            reading = Trailer(
+            return Trailer(
                 id: id, key: try reader.readUInt64(),
                 salt: Bytes(try reader.readRaw(Self.saltByteCount)),
                 objectBytes: try reader.readUInt64(), contentsBytes: try reader.readUInt64(),
                 contentsPlainBytes: try reader.readUInt64(),
                 contentsChecksum: try reader.readUInt32())
         }
-        guard let found = reading,
-            found.objectBytes <= Self.objectBytesMax, found.contentsBytes <= found.objectBytes,
+        guard found.objectBytes <= Self.objectBytesMax, found.contentsBytes <= found.objectBytes,
             found.objectBytes - found.contentsBytes >= UInt64(Self.byteCount + 8),
             found.contentsPlainBytes <= Self.contentsBytesMax
         else { throw damaged("the object's length fields are inconsistent") }
+        found.version = version
         self = found
-        self.version = version
-    }
-
-    init(
-        id: ObjectID, version: ObjectVersion = .tables, key: UInt64, salt: Bytes,
-        objectBytes: UInt64 = 0,
-        contentsBytes: UInt64 = 0,
-        contentsPlainBytes: UInt64 = 0, contentsChecksum: UInt32 = 0
-    ) {
-        self.id = id
-        self.version = version
-        self.key = key
-        self.salt = salt
-        self.objectBytes = objectBytes
-        self.contentsBytes = contentsBytes
-        self.contentsPlainBytes = contentsPlainBytes
-        self.contentsChecksum = contentsChecksum
     }
 
     private static let objectBytesMax: UInt64 = 1 << 40
@@ -137,7 +120,7 @@ struct Trailer: Hashable {
 }
 
 /// The location and first key of a block of rows.
-struct BlockLocation: Hashable, Sendable {
+struct BlockLocation: Hashable, Sendable, ByteCodable {
     var table: TableID
     var firstKey: Bytes
     /// The offset from the start of the object.

@@ -87,7 +87,7 @@ struct ObjectWriter {
         precondition(blockRows == 0)
         var contents = ByteWriter()
         contents.write(description)
-        contents.write(list: blocks) { writer, block in block.encode(into: &writer) }
+        contents.write(list: blocks)
         trailer.contentsPlainBytes = UInt64(contents.count)
         let stored = try cipher.seal(
             contents.take(), number: Trailer.contentsNumber, level: level)

@@ -52,9 +52,7 @@ public struct PageWriter {
         header.range.end = end
         header.records = digest.records
         header.digest = digest.value
-        var description = ByteWriter()
-        header.encode(into: &description)
-        let bytes = try object.finish(description.take())
+        let bytes = try object.finish(header.encoded())
         let page = StoredPage(
             name: object.id.name, bytes: UInt64(bytes.count), header: header)
         return (bytes, page)

@@ -24,7 +24,7 @@ struct PartUploads {
         (pending, pendingBytes) = ([], 0)
         sent += objects.map(\.name)
         try archive.store.pool.forEach(objects) { (object) throws(DatabaseError) in
-            try archive.storeSurely(object.name, object.bytes)
+            try archive.store.putVerified(object.name, object.bytes)
         } consume: { (_, result) throws(DatabaseError) in
             try result.get()
         }

@@ -124,10 +124,7 @@ public struct StateReader {
             let next = plan.pieces[piece]
             piece += 1
             guard let page = next.page, next.range.overlaps(pass) else { continue }
-            let range = KeyRange(
-                start: compareBytes(next.range.start, pass.start) < 0
-                    ? pass.start : next.range.start,
-                end: [next.range.end, pass.end].compactMap { $0 }.min { compareBytes($0, $1) < 0 })
+            let range = next.range.intersection(pass)
             return try archive.reading(page.name) { (object) throws(DatabaseError) in
                 RowCursor(object, plan.table, range, fetchBytes: Self.fetchBytes)
             }

@@ -57,9 +57,8 @@ struct StoredObject: Sendable {
             try ByteReader.decode(contents) { (reader) throws(DatabaseError) in
                 (
                     try reader.readBytes(),
-                    try reader.readList(elementBytesMin: BlockLocation.encodedBytesMin) {
-                        (reader) throws(DatabaseError) in try BlockLocation(from: &reader)
-                    }
+                    try reader.readList(
+                        of: BlockLocation.self, elementBytesMin: BlockLocation.encodedBytesMin)
                 )
             }
         }
@@ -77,21 +76,13 @@ struct StoredObject: Sendable {
 
     /// Returns the blocks that may have rows of the range.
     func blocks(of table: TableID, in range: KeyRange) -> Range<Int> {
-        // Finds the first block that begins after a bound. The first keys may be in the one before.
-        func first(_ isBehind: (BlockLocation) -> Bool) -> Int {
-            var (low, high) = (0, blocks.count)
-            while low < high {
-                let middle = (low + high) / 2
-                if isBehind(blocks[middle]) { high = middle } else { low = middle + 1 }
-            }
-            return low
-        }
-        let end = first { block in
+        let end = blocks.partitioningIndex { block in
             block.table > table
                 || block.table == table
                     && range.end.map { compareBytes(block.firstKey, $0) >= 0 } ?? false
         }
-        let inside = first { block in
+        // The range's first keys may be in the block before this one.
+        let inside = blocks.partitioningIndex { block in
             block.table > table
                 || block.table == table && compareBytes(block.firstKey, range.start) >= 0
         }
@@ -141,12 +132,12 @@ struct StoredObject: Sendable {
         return rows
     }
 
-    /// Decodes the description, which `body` must read to its end.
-    func describe<Description>(
-        _ body: (inout ByteReader) throws(DatabaseError) -> Description
-    ) throws(DatabaseError) -> Description {
+    /// Decodes the object's description, and reports an error as damage to the object.
+    func describe<Description: ByteCodable>(as _: Description.Type) throws(DatabaseError)
+        -> Description
+    {
         try Self.reading(id.name) { () throws(DatabaseError) in
-            try ByteReader.decode(description, body)
+            try Description.decode(description)
         }
     }
 
@@ -164,5 +155,16 @@ struct StoredObject: Sendable {
     static func damaged(_ name: String, _ what: String) -> DatabaseError {
         // The fault `.damaged` means that the read succeeded, but returned wrong bytes.
         DatabaseError(.damaged, "the object \(name) of the data backup is damaged: \(what)")
+    }
+}
+
+/// Runs `read` a second time if it finds damage, which may have happened only in transit.
+func retryingDamage<Value>(_ read: () throws(DatabaseError) -> Value) throws(DatabaseError) -> Value
+{
+    do throws(DatabaseError) {
+        return try read()
+    } catch {
+        guard error.fault == .damaged else { throw error }
+        return try read()
     }
 }

@@ -52,18 +52,11 @@ public struct BackupArchive: Sendable {
     ) throws(DatabaseError) -> Int {
         let records = if case .snapshot(let records) = object.contents { records.count } else { 0 }
         let bytes = try object.encoded(keys: keys) { progress(.encoding(records: $0, of: records)) }
-        let (name, size) = (object.name.text, bytes.count)
-        progress(.storing(bytes: 0, of: size))
-        try destination.putUnconfirmed(name, bytes) { progress(.storing(bytes: $0, of: size)) }
-        progress(.readingBack(bytes: 0, of: size))
-        let back = try destination.get(name) { progress(.readingBack(bytes: $0, of: size)) }
-        guard back == bytes else {
-            throw DatabaseError(
-                .storageFailed,
-                "backup upload verification failed: \(destination.description) returned"
-                    + " different bytes for \(name) than were written")
-        }
-        return bytes.count
+        let size = bytes.count
+        try destination.putVerified(
+            object.name.text, bytes, sent: { progress(.storing(bytes: $0, of: size)) },
+            received: { progress(.readingBack(bytes: $0, of: size)) })
+        return size
     }
 
     public func read(_ name: BackupName) throws(DatabaseError) -> BackupObject {

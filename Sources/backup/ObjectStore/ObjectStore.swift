@@ -73,6 +73,22 @@ extension ObjectStore {
     {
         try put(name, bytes, progress: progress)
     }
+    /// Stores an object and reads it back, and throws if the bytes differ. `sent` and `received` get
+    /// the progress of the two transfers, in bytes.
+    public func putVerified(
+        _ name: String, _ bytes: Bytes, sent: (Int) -> Void = { _ in },
+        received: (Int) -> Void = { _ in }
+    ) throws(DatabaseError) {
+        sent(0)
+        try putUnconfirmed(name, bytes, progress: sent)
+        received(0)
+        guard try get(name, progress: received) == bytes else {
+            throw DatabaseError(
+                .storageFailed,
+                "backup upload verification failed: \(description) returned different"
+                    + " bytes for \(name) than were written")
+        }
+    }
     public func get(_ name: String) throws(DatabaseError) -> Bytes { try get(name) { _ in } }
     public func get(_ name: String, _ part: ObjectPart) throws(DatabaseError) -> Bytes {
         let whole = try get(name)

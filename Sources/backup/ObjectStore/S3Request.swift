@@ -2,7 +2,6 @@
 // `%2B` in a query as `%20`, and continuation tokens contain it.
 
 import Cryptography
-import Glibc
 import HTTPClient
 import KVBase
 
@@ -21,7 +20,8 @@ struct S3Request {
 
     /// Returns the signed HTTP request. `now` is in seconds since 1970.
     func signed(with keys: S3Keys, _ settings: S3Store.Settings, now: Int) -> HTTPRequest {
-        let time = Self.timestamp(now)
+        let utc = Timestamp(milliseconds: UInt64(clamping: now) * 1_000).utc
+        let time = String(utc.prefix(19).filter { $0 != "-" && $0 != ":" }) + "Z"
         var headers = headers
         headers += [
             HTTPHeader("Host", settings.host), HTTPHeader("x-amz-content-sha256", Self.payload),
@@ -54,13 +54,5 @@ struct S3Request {
                     + "Signature=\(HexText.encode(signature))"))
         let url = "\(settings.scheme)\(settings.host)\(path)" + (query.isEmpty ? "" : "?\(query)")
         return HTTPRequest(method, url, headers: headers, body: body)
-    }
-
-    private static func timestamp(_ seconds: Int) -> String {
-        var (seconds, fields) = (seconds, tm())
-        gmtime_r(&seconds, &fields)
-        var text = [CChar](repeating: 0, count: 32)
-        let count = strftime(&text, text.count, "%Y%m%dT%H%M%SZ", &fields)
-        return String(decoding: text[..<count].map { UInt8($0) }, as: UTF8.self)
     }
 }

@@ -25,8 +25,21 @@ private func isHexDigit(_ byte: UInt8) -> Bool {
 
 /// Converts bytes to and from lower-case hexadecimal text.
 public enum HexText {
+    private static let digits = Bytes("0123456789abcdef".utf8)
+
     public static func encode(_ bytes: Bytes) -> String {
-        bytes.map { hex(UInt64($0), count: 2) }.joined()
+        String(decoding: ascii(bytes), as: UTF8.self)
+    }
+
+    /// Returns the digits as ASCII bytes, after `prefix`.
+    public static func ascii(_ bytes: Bytes, prefix: consuming Bytes = []) -> Bytes {
+        var text = prefix
+        text.reserveCapacity(text.count + 2 * bytes.count)
+        for byte in bytes {
+            text.append(digits[Int(byte >> 4)])
+            text.append(digits[Int(byte & 15)])
+        }
+        return text
     }
 
     public static func decode(_ text: String) throws(DatabaseError) -> Bytes {

@@ -1,13 +1,18 @@
 // The integer identities of the system, each in a type of its own so that they cannot be mixed.
 
 /// An identity that is an integer on the wire and in logs.
-public protocol IntegerIdentity: RawRepresentable, Hashable, Comparable, Sendable,
+public protocol IntegerIdentity: RawRepresentable, Hashable, Comparable, Sendable, ByteCodable,
     CustomStringConvertible
 where RawValue: FixedWidthInteger & UnsignedInteger & BitwiseCopyable {
     init(rawValue: RawValue)
 }
 
 extension IntegerIdentity {
+    @inlinable public func encode(into writer: inout ByteWriter) { writer.write(self) }
+    @inlinable public init(from reader: inout ByteReader) throws(DatabaseError) {
+        self = try reader.read()
+    }
+
     @inlinable
     public static func < (left: Self, right: Self) -> Bool { left.rawValue < right.rawValue }
     public var description: String { String(rawValue) }

@@ -4,7 +4,6 @@
 public enum JSONText {
     /// Appends `text` as a quoted and escaped JSON string.
     public static func append(_ text: String, to bytes: inout Bytes) {
-        let digits = Array("0123456789abcdef".utf8)
         bytes.append(UInt8(ascii: "\""))
         for byte in text.utf8 {
             switch byte {
@@ -15,9 +14,7 @@ public enum JSONText {
             case 0x0D: bytes.append(contentsOf: "\\r".utf8)
             case 0x09: bytes.append(contentsOf: "\\t".utf8)
             case 0..<0x20, 0x7F:
-                bytes.append(contentsOf: "\\u00".utf8)
-                bytes.append(digits[Int(byte >> 4)])
-                bytes.append(digits[Int(byte & 15)])
+                bytes.append(contentsOf: "\\u\(hex(UInt64(byte), count: 4))".utf8)
             default: bytes.append(byte)
             }
         }

@@ -79,11 +79,13 @@ public struct KeyRange: Hashable, Sendable {
     public func contains(_ key: Bytes) -> Bool { key.withUnsafeBytes { contains($0) } }
 
     /// Whether some key can be in both ranges.
-    public func overlaps(_ other: KeyRange) -> Bool {
-        !KeyRange(
+    public func overlaps(_ other: KeyRange) -> Bool { !intersection(other).isEmpty }
+
+    /// Returns the keys that are in both ranges, which may be none.
+    public func intersection(_ other: KeyRange) -> KeyRange {
+        KeyRange(
             start: compareBytes(start, other.start) < 0 ? other.start : start,
-            end: [end, other.end].compactMap { $0 }.min { compareBytes($0, $1) < 0 }
-        ).isEmpty
+            end: [end, other.end].compactMap { $0 }.min { compareBytes($0, $1) < 0 })
     }
 
     /// Returns the parts of this range that `others` do not cover, in order.

@@ -79,3 +79,10 @@ public struct SequencerClock: Sendable {
         return first
     }
 }
+
+extension Sequencer: ByteCodable {
+    public func encode(into writer: inout ByteWriter) { writer.write(self) }
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
+        self = try reader.readSequencer()
+    }
+}

@@ -53,19 +53,10 @@ public struct SortedMap: Sendable {
     /// The first entry whose key is not below `key`.
     public func lowerBound(_ key: UnsafeRawBufferPointer) -> Position {
         // The last chunk whose first key is at most `key` is the only one that can hold it.
-        var low = 0
-        var high = chunks.count
-        while low < high {
-            let middle = (low + high) / 2
-            if chunks[middle][0].withKey({ compareBytes($0, key) }) <= 0 {
-                low = middle + 1
-            } else {
-                high = middle
-            }
-        }
+        let low = chunks.partitioningIndex { $0[0].withKey { compareBytes($0, key) } > 0 }
         guard low > 0 else { return Position(chunk: 0, slot: 0) }
         let chunk = low - 1
-        let slot = lowerBound(key, in: chunk)
+        let slot = chunks[chunk].partitioningIndex { $0.withKey { compareBytes($0, key) } >= 0 }
         return slot < chunks[chunk].count
             ? Position(chunk: chunk, slot: slot) : Position(chunk: chunk + 1, slot: 0)
     }
@@ -176,20 +167,6 @@ public struct SortedMap: Sendable {
     private func holds(_ key: UnsafeRawBufferPointer, at position: Position) -> Bool {
         !isEnd(position)
             && chunks[position.chunk][position.slot].withKey { compareBytes($0, key) } == 0
-    }
-
-    private func lowerBound(_ key: UnsafeRawBufferPointer, in chunk: Int) -> Int {
-        var low = 0
-        var high = chunks[chunk].count
-        while low < high {
-            let middle = (low + high) / 2
-            if chunks[chunk][middle].withKey({ compareBytes($0, key) }) < 0 {
-                low = middle + 1
-            } else {
-                high = middle
-            }
-        }
-        return low
     }
 
     private mutating func insert(_ entry: Entry, key: UnsafeRawBufferPointer) {

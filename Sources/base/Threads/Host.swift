@@ -53,9 +53,7 @@ public enum Host {
             case .boot: CLOCK_BOOTTIME
             case .wall: CLOCK_REALTIME
             }
-        var time = timespec()
-        clock_gettime(id, &time)
-        return UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec)
+        return Instant(systemClock: id).nanoseconds
     }
 
     /// A random seed or identifier, never 0. Not for secrets: a simulator makes it predictable.
@@ -65,6 +63,13 @@ public enum Host {
 }
 
 extension Instant {
+    /// Reads a clock of the operating system, even in a simulation.
+    public init(systemClock id: clockid_t) {
+        var time = timespec()
+        clock_gettime(id, &time)
+        self.init(nanoseconds: UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec))
+    }
+
     /// The current time on the monotonic clock that stops while the machine is suspended. It cannot
     /// be compared with instants of other clocks.
     public static var monotonic: Instant { Instant(nanoseconds: Host.nanoseconds(on: .running)) }

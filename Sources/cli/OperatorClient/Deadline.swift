@@ -1,6 +1,8 @@
 // Time limits of blocking calls.
 
 import Glibc
+import KVBase
+import Threads
 
 /// A point on the monotonic clock by which a call must be done.
 public struct Deadline: Sendable {
@@ -34,9 +36,5 @@ public struct Deadline: Sendable {
     }
 
     /// Nanoseconds on the monotonic clock.
-    public static func now() -> UInt64 {
-        var time = timespec()
-        clock_gettime(CLOCK_MONOTONIC, &time)
-        return UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec)
-    }
+    public static func now() -> UInt64 { Instant(systemClock: CLOCK_MONOTONIC).nanoseconds }
 }

@@ -1,5 +1,7 @@
 // Numbers, sizes and durations as text.
 
+import KVBase
+
 /// Formats the figures in the output of kvctl and kvbench.
 public enum Quantity {
     /// `512 B`, `3.2 MiB`.
@@ -72,8 +74,7 @@ public enum Quantity {
     public static func decimal(_ value: Double, digits: Int = 1) -> String {
         let factor = (0..<digits).reduce(UInt64(1)) { product, _ in product * 10 }
         let scaled = UInt64((max(0, value) * Double(factor)).rounded())
-        guard digits > 0 else { return String(scaled) }
-        return "\(scaled / factor).\(String(factor + scaled % factor).dropFirst())"
+        return digits > 0 ? fixedPoint(scaled, digits: digits) : String(scaled)
     }
 
     /// A number of events per second: formatted like `count`, or below 1 like `fine`.

@@ -42,8 +42,7 @@ public enum FieldEncoding: String, CaseIterable, Sendable {
             Base64.append(bytes, to: &field)
             return field
         case .hex:
-            let digits = Bytes("0123456789abcdef".utf8)
-            return bytes.flatMap { [digits[Int($0 >> 4)], digits[Int($0 & 15)]] }
+            return HexText.ascii(bytes)
         }
     }
 

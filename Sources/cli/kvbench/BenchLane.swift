@@ -14,20 +14,20 @@ final class BenchLane: TCPConnectionDelegate {
     private var isOpen = false
     private var scanner = ReplyScanner()
     private var awaitsGreeting = false
-    /// Whether the reply to CLIENT SETNAME is outstanding. It follows that to the greeting.
+    /// Whether the reply to CLIENT SETNAME is outstanding. It follows the reply to the greeting.
     private var awaitsName = false
     /// False once the server has closed the connection instead of replying to CLIENT SETNAME.
     private var sendsName = true
-    /// Its first connection was ready for requests, or has failed.
+    /// Whether the lane's first connection has become ready for requests, or has failed.
     private var isSettled = false
-    /// The requests in flight; a ring of `pipeline` places.
+    /// The requests in flight, in a ring buffer of `pipeline` slots.
     private var requests: [BenchRequest]
     private var oldest = 0
     private(set) var inFlight = 0
-    /// What the server said to the oldest request's write, while its answer to WAIT is not there.
+    /// The reply to the oldest request's write, while the reply to its WAIT is outstanding.
     private var written: ReplyScanner.Reply?
-    /// Between two writes the second halves of read-modify-writes. They are in flight already, and go out before
-    /// anything else.
+    /// The encoded writes of read-modify-write requests whose reads were answered. They count as in
+    /// flight, and are sent before anything else.
     private var unsent: Bytes = []
 
     init(_ run: BenchRun) {
@@ -116,7 +116,8 @@ final class BenchLane: TCPConnectionDelegate {
         run.loop.schedule(after: .milliseconds(100)) { [weak self] in self?.connect() }
     }
 
-    /// Sends as many requests as there is room for, or `most`, in one write. False when there was none.
+    /// Sends as many requests as the pipeline allows, up to `most`, in one write. Returns false if
+    /// it sent none.
     @discardableResult
     func fill(most: Int = .max) -> Bool {
         guard isOpen else { return false }
@@ -139,7 +140,7 @@ final class BenchLane: TCPConnectionDelegate {
         inFlight += 1
     }
 
-    /// A reply to the oldest request.
+    /// Handles a reply to the oldest request in flight.
     private func receive(_ reply: ReplyScanner.Reply, now: Instant) {
         var request = requests[oldest]
         var reply = reply
@@ -163,7 +164,7 @@ final class BenchLane: TCPConnectionDelegate {
         }
     }
 
-    /// What became of a write that a WAIT follows.
+    /// Combines the reply to a write with that to the WAIT after it.
     private func outcome(
         of write: ReplyScanner.Reply, replicas: ReplyScanner.Reply
     ) -> ReplyScanner.Reply {

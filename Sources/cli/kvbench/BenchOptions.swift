@@ -11,14 +11,14 @@ struct UsageError: Error {
 
 struct BenchOptions {
     enum Workload: String, CaseIterable {
-        /// Writes to keys chosen by `keys`.
+        /// Writes the keys that `keys` chooses.
         case put
         case get
-        /// Writes and reads, `reads` of all being reads.
+        /// Writes and reads, with `reads` as the fraction of reads.
         case mixed
-        /// Each of `records` keys once, in order.
+        /// Writes each of the `records` keys once, in order.
         case load
-        /// Sorted pages of 100 records from a chosen key on.
+        /// Reads sorted pages of 100 records, starting at a chosen key.
         case list
         /// The core workloads of YCSB, over records that were loaded before. Source: Cooper et al.,
         /// "Benchmarking cloud serving systems with YCSB", SoCC 2010, table 2.
@@ -32,10 +32,10 @@ struct BenchOptions {
         var isYCSB: Bool { rawValue.hasPrefix("ycsb") }
     }
 
-    /// Two kinds of requests, in even alternation.
+    /// A workload of two kinds of requests, which alternate evenly.
     struct Mix {
         var main: BenchOperation
-        /// The part of the requests that is `main`.
+        /// The fraction of the requests that are `main`.
         var share: Double
         var other: BenchOperation
     }
@@ -44,15 +44,15 @@ struct BenchOptions {
 
     /// A few keys that get most of the requests, in place of `keys`.
     struct HotPart {
-        /// Key numbers, side by side.
+        /// The range of the hot keys' numbers.
         var keys: Range<UInt64>
-        /// The part of the requests that goes to them; the others get the rest.
+        /// The fraction of the requests that go to the hot keys.
         var share: Double
     }
 
-    /// Which commands carry a put and a get.
+    /// The Redis commands that are used for puts and gets.
     enum Dialect: String, CaseIterable {
-        /// HSET and HGET on a table, as Rangekeeper wants it.
+        /// HSET and HGET on a Rangekeeper table.
         case hset
         /// SET and GET, for a plain Redis.
         case set
@@ -64,34 +64,34 @@ struct BenchOptions {
     var pipeline = 1
     var workload = Workload.put
     var records = 100_000
-    /// About the spelling of flags, for standard error.
+    /// Warnings about the spelling of flags, for standard error.
     private(set) var warnings: [String] = []
-    /// Each key has one of these sizes.
+    /// The value sizes in bytes, of which each key has one.
     var valueBytes = [100]
     var distinctValues = 4_096
     var keyBytes = 16
-    /// Keys of one request.
+    /// The number of keys in one request.
     var batch = 1
-    /// Replicas that must have a write before it counts as answered; 0 does not ask.
+    /// The replicas that must have a write before it counts as answered (WAIT), or 0 not to wait.
     var replicas = 0
-    /// Requests that are due in a second, whatever became of those before; nil sends the next one when
-    /// one is answered.
+    /// The target rate in requests per second, regardless of replies (open loop). Nil sends the
+    /// next request when one is answered.
     var rate: Int?
     private var chosenKeys: Keys?
-    /// What --hot and --single-hot-key ask for.
+    /// The values of --hot and --single-hot-key.
     private var hotFraction: Double?
     private var hotShare = 0.0
     private var hasSingleHotKey = false
-    /// The part of the mixed workload's requests that reads.
+    /// The fraction of the mixed workload's requests that are reads.
     private var reads: Double?
-    /// Nanoseconds; nil when a number of requests ends the run.
+    /// The length of the run in nanoseconds; nil if a number of requests ends it.
     var duration: UInt64? = 10_000_000_000
     var requests: Int?
     var table = "bench"
     var dialect = Dialect.hset
     var seed: UInt64 = 1
     var isJSON = false
-    /// The file for a picture of the run.
+    /// The path of the SVG plot of the run, or nil for none.
     var plot: String?
     var security = BenchSecurity()
 
@@ -125,7 +125,7 @@ struct BenchOptions {
         }
     }
 
-    /// What does not go together.
+    /// Throws if options contradict each other.
     private func check() throws(UsageError) {
         let digits = String(records - 1).utf8.count
         guard keyBytes >= digits else {
@@ -163,7 +163,7 @@ struct BenchOptions {
         }
     }
 
-    /// Digits that no run outgrows.
+    /// The key length, in digits, that suffices for any run that adds keys.
     private static let growingKeyBytes = 12
 
     var keys: Keys {
@@ -185,8 +185,8 @@ struct BenchOptions {
         }
     }
 
-    /// A single hot key gets nine requests of ten, and lies in the middle of the keys; a hot part is
-    /// the first of them.
+    /// The hot keys, if any. A single hot key lies in the middle of the keys and gets nine of ten
+    /// requests; a hot fraction is the first keys.
     var hotPart: HotPart? {
         let count = UInt64(records)
         if hasSingleHotKey { return HotPart(keys: count / 2..<count / 2 + 1, share: 0.9) }
@@ -306,7 +306,8 @@ struct BenchOptions {
         return duration.count
     }
 
-    /// Releases of kvbench read any floating-point literal before the unit, as in `1e3s`.
+    /// Rewrites a duration such as `1e3s` without its exponent. Releases of kvbench read any
+    /// floating-point literal before the unit.
     private static func withoutExponent(_ value: String) -> String {
         let unit = ["ms", "s", "m"].first(where: value.hasSuffix) ?? ""
         guard let number = Double(value.dropLast(unit.count)), number > 0, number < 1e6

@@ -6,7 +6,8 @@ import Glibc
 import KVBase
 
 enum BenchProgram {
-    /// Exit codes: 0 no error occurred, 1 errors occurred or the run was cut off, 2 usage.
+    /// Runs kvbench, and returns its exit code: 0 without errors, 1 after errors or an interrupted
+    /// run, and 2 for wrong usage.
     static func run(_ arguments: [String]) -> Int32 {
         if arguments.contains("--help") || arguments.contains("-h") {
             print(BenchOptions.help)
@@ -64,7 +65,7 @@ enum BenchProgram {
         }
     }
 
-    /// Writes a line for the person who watches.
+    /// Writes a line to standard error.
     static func say(_ line: String, end: String = "\n") {
         let bytes = Array((line + end).utf8)
         _ = bytes.withUnsafeBytes { write(2, $0.baseAddress!, $0.count) }

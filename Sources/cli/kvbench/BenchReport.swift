@@ -20,7 +20,7 @@ struct BenchReport {
 
     private var succeeded: Int { counters.answered - counters.refused }
     private var loaded: Int { min(options.records, succeeded * options.batch) }
-    /// Answers without error in a second.
+    /// The successful requests per second.
     private var throughput: Double { Double(succeeded) / seconds }
     private var errors: [(kind: String, count: Int)] {
         counters.errors.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
@@ -98,7 +98,7 @@ struct BenchReport {
             + ",\"errors\":{\(kinds.joined(separator: ","))}}"
     }
 
-    /// The picture that --plot asks for; nil without it.
+    /// The SVG that --plot asks for; nil without that flag.
     var plot: String? {
         counters.timeline.map {
             TimelinePlot(
@@ -111,7 +111,7 @@ struct BenchReport {
         }
     }
 
-    /// Members of a JSON object.
+    /// Returns the histogram's quantiles in microseconds, as members of a JSON object.
     private static func micros(_ histogram: LatencyHistogram) -> [String] {
         (quantiles.map { ($0.name, histogram.quantile($0.share)) } + [("max", histogram.max)])
             .map { name, value in "\"\(name)\":\(Quantity.decimal(Double(value) / 1e3))" }

@@ -5,11 +5,11 @@ import KVBase
 enum BenchOperation {
     case read
     case write
-    /// Writes a record that is not there yet.
+    /// Writes a new record.
     case insert
     /// Reads sorted records from a key on.
     case list
-    /// Reads a record, and writes it once the answer is there.
+    /// Reads a record, and writes it once the reply has arrived.
     case modify
 
     var isChange: Bool { self != .read && self != .list }
@@ -18,11 +18,11 @@ enum BenchOperation {
 struct BenchRequest {
     var operation = BenchOperation.read
     var key: UInt64 = 0
-    /// What --batch adds.
+    /// The further keys of a request with --batch.
     var otherKeys: [UInt64] = []
-    /// When it was due, or handed to the socket if nothing says when requests are due.
+    /// When the request was due or, without a target rate, when it was sent.
     var askedAt = Instant.origin
-    /// Whether its command that is under way changes something: not so in the first half of `modify`.
+    /// Whether the request's current command is a write, which the first half of `modify` is not.
     var isWriting = false
 
     func forEachKey(_ body: (UInt64) -> Void) {

@@ -6,56 +6,61 @@ import Glibc
 import KVBase
 import RESP
 
-/// What a run counted.
+/// The counters and histograms of a benchmark run.
 struct BenchCounters {
     var answered = 0
-    /// Answers that were errors.
+    /// The number of error replies.
     var refused = 0
-    /// Reads that found no record.
+    /// The number of reads that found no record.
     var absent = 0
     var latency = LatencyHistogram()
-    /// The part of the latency that requests spent waiting to be sent. Only an open loop has it.
+    /// The part of the latency that requests spent waiting to be sent. It is measured only with a
+    /// target rate.
     var queueing = LatencyHistogram()
     var stalls: StallMeter
-    /// For --plot only.
+    /// The results over time, which are kept only for --plot.
     var timeline: Timeline?
-    /// By first word of the error, `unreplicated` for writes that too few replicas have, `closed` for
-    /// requests whose connection broke, or `unanswered` for those that still waited at the end.
+    /// The failures by the first word of their error, or `unreplicated` for writes that too few
+    /// replicas have, `closed` for requests whose connection broke, and `unanswered` for those that
+    /// still waited at the end.
     var errors: [String: Int] = [:]
 }
 
-/// The load of all connections, on one loop. Not retained by the loop: keep it while it runs.
+/// A benchmark run, which drives all connections on one event loop. The loop does not retain it, so
+/// its owner must.
 final class BenchRun {
     let options: BenchOptions
     let loop: EventLoop
     private let encoder: RequestEncoder
     private let mix: BenchOptions.Mix
-    /// What each connection says first.
+    /// The encoded command that each connection sends first, such as AUTH.
     let greeting: Bytes
-    /// Nil for plain text.
+    /// The TLS configuration; nil for plaintext.
     let tls: TLSContext?
     private var keys: KeyChooser
     private var added: AddedKeys
-    /// Requests that failed, no more than can be in flight: they come first.
+    /// The failed requests, which are retried before new ones. There are never more than can be in
+    /// flight.
     private var failed: [BenchRequest] = []
     private var lanes: [BenchLane] = []
-    /// The lane that gets the next request of an open loop.
+    /// The index of the connection that gets the next request of a run with a target rate.
     private var turn = 0
     private var sent = 0
-    /// Requests of the mix's main kind that are due.
+    /// The accumulated share of the mix's main kind of request, which decides the kind of the next
+    /// one.
     private var mainDue = 0.0
     private var startedAt: Instant
     private var hasConnected = false
     private var settledLanes = 0
-    /// When all connections were ready: from then on requests are due, and time counts.
+    /// When all connections were ready, which is when the measurement began.
     private var openedAt: Instant?
     private var isEnding = false
     private var shownAnswered = 0
 
     private(set) var counters: BenchCounters
-    /// Why the run ended before its time; nil when it did not.
+    /// Why the run ended early; nil if it did not.
     private(set) var cutOff: String?
-    /// How long it took; 0 while it goes on.
+    /// The duration of the run in seconds; 0 while it is running.
     private(set) var seconds = 0.0
     var isOver: Bool { seconds > 0 }
 
@@ -78,7 +83,7 @@ final class BenchRun {
         startedAt = loop.now
     }
 
-    /// Opens the connections; the run goes on as the loop does, and stops the loop at its end.
+    /// Opens the connections. The run proceeds as the loop does, and stops the loop at its end.
     func start() {
         loop.onSignal(SIGINT) { [unowned self] in end(cutOff: "interrupted") }
         loop.onSignal(SIGTERM) { [unowned self] in end(cutOff: "interrupted") }
@@ -88,10 +93,11 @@ final class BenchRun {
         loop.schedule(after: Self.serverTimeout) { [unowned self] in open() }
     }
 
-    /// With a server that does not answer, before the run and after it.
+    /// How long to wait for a server that does not answer, before and after the run.
     private static let serverTimeout = Nanoseconds.seconds(10)
 
-    /// Handshakes and passwords take milliseconds each, which would count against the requests of a short run.
+    /// Begins the measurement once all connections are ready. Handshakes and passwords take
+    /// milliseconds each, which would count against the requests of a short run.
     private func open() {
         guard openedAt == nil, !isOver else { return }
         startedAt = loop.now
@@ -121,7 +127,7 @@ final class BenchRun {
         return request
     }
 
-    /// Appends what the request has to say now.
+    /// Appends the request's current command.
     func encode(_ request: BenchRequest, to bytes: inout Bytes) {
         if request.isWriting {
             encoder.appendWrite(request, to: &bytes)
@@ -156,14 +162,14 @@ final class BenchRun {
         if settledLanes == lanes.count { open() }
     }
 
-    /// What the server says to the password. That it wants none is no reason to stop.
+    /// Handles the reply to the greeting. A server that needs no password is no reason to stop.
     func didGreet(_ reply: ReplyScanner.Reply) {
         if case .error(let line) = reply, options.security.password != nil, !line.hasPrefix("ERR") {
             end(cutOff: "the server refuses the password in REDISCLI_AUTH")
         }
     }
 
-    /// So many records that were asked for are not there.
+    /// Counts requested records that do not exist.
     func didMiss(_ count: Int) { counters.absent += count }
 
     func didReceiveNonsense() { counters.errors["malformed", default: 0] += 1 }
@@ -197,7 +203,7 @@ final class BenchRun {
         }
     }
 
-    /// The next request is the same again, as of a client.
+    /// Queues a failed request to be sent again, as a client would.
     private func didFail(_ request: BenchRequest) {
         recordStall(request)
         failed.append(request)
@@ -216,7 +222,8 @@ final class BenchRun {
 
     // MARK: When requests are due
 
-    /// When the next request was due, if it is by now. In a closed loop one always is.
+    /// When the next request was due, or nil if it is not due yet. Without a target rate, one
+    /// always is.
     private func nextDue(at now: Instant) -> Instant? {
         if options.rate != nil { return dueTime.flatMap { $0 <= now ? $0 : nil } }
         return openedAt == nil || isEnding || !hasMore ? nil : now
@@ -231,7 +238,8 @@ final class BenchRun {
         return due < options.duration ?? .max ? openedAt + Nanoseconds(due) : nil
     }
 
-    /// Sends what is due by now, to one connection after the other, and comes back for the next request.
+    /// Sends the requests that are due, to the connections in turn, and sets a timer for the next
+    /// one.
     private func sendDue() {
         var full = 0
         while full < lanes.count, nextDue(at: loop.now) != nil {
@@ -244,10 +252,11 @@ final class BenchRun {
         setAlarm(isFull ? .milliseconds(1) : max(Self.alarmLeast, dueTime - loop.now))
     }
 
-    /// About a turn of the loop.
+    /// The shortest alarm, which is about one iteration of the loop.
     private static let alarmLeast = Nanoseconds.microseconds(20)
 
-    /// The loop's own timers tick in milliseconds, which would count as latency. Zero is no alarm.
+    /// Sets an interval timer, or cancels it for zero. The loop's own timers tick in milliseconds,
+    /// which would count as latency.
     private func setAlarm(_ time: Nanoseconds) {
         let micros = Int(min(time, .milliseconds(999)).count / 1_000)
         var timer = itimerval()

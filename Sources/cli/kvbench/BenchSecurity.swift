@@ -6,24 +6,24 @@ import KVBase
 
 struct BenchSecurity {
     var usesTLS = false
-    /// PEM files.
+    /// The paths of the PEM files with the CAs, the client certificate and its key.
     var authorities: String?
     var certificate: String?
     var key: String?
     var user: String?
-    /// It comes from the environment, because other users can read a command line.
+    /// The password. It comes from the environment, because other users can read a command line.
     var password: Bytes?
 
     private var isSecure: Bool { usesTLS || authorities != nil || certificate != nil }
 
-    /// What each connection says first; nil when there is nothing to say. A client's part of a TLS handshake ends before the
-    /// server's: only an answer shows that both are done.
+    /// The command that each connection sends first, or nil if it needs none. A client's part of a
+    /// TLS handshake ends before the server's, so only a reply shows that both are done.
     var greeting: [Bytes]? {
         guard let password else { return isSecure ? [Bytes("PING".utf8)] : nil }
         return [Bytes("AUTH".utf8)] + [user.map { Bytes($0.utf8) }, password].compactMap(\.self)
     }
 
-    /// Nil for plain text.
+    /// Creates the TLS configuration; nil for plaintext.
     func context(host: String) throws(DatabaseError) -> TLSContext? {
         guard isSecure else { return nil }
         let known = try certificates("--ca", authorities)

@@ -36,12 +36,12 @@ struct KeyChooser {
         }
     }
 
-    /// A key below `count`, the last ones most often.
+    /// Draws a key below `count`, preferring the highest, which were added last.
     mutating func chooseNewest(of count: UInt64) -> UInt64 {
         count - 1 - min(count - 1, zipf!.rank(of: unit()))
     }
 
-    /// For what else a request leaves to chance.
+    /// Draws a number in `0..<bound` for other random choices of a request.
     mutating func below(_ bound: UInt64) -> UInt64 { random.below(bound) }
 
     private mutating func choose(_ hot: BenchOptions.HotPart) -> UInt64 {
@@ -58,12 +58,12 @@ struct KeyChooser {
     private mutating func unit() -> Double { Double(random.next() >> 11) * 0x1p-53 }
 }
 
-/// The keys behind those that were loaded, which a run adds one after the other.
+/// Tracks the keys that a run inserts, in order, after those that were loaded.
 struct AddedKeys {
     private var next: UInt64
-    /// All keys below are there.
+    /// The first key that may not exist yet; all lower ones do.
     private(set) var end: UInt64
-    /// Keys that are there although one before them is not yet.
+    /// The inserted keys above `end`, whose writes finished out of order.
     private var early: Set<UInt64> = []
 
     init(records: Int) {

@@ -1,8 +1,9 @@
 // Latencies in buckets whose width grows with the value: quantiles to 1.6 %, in fixed memory.
 
-/// Counts nanoseconds.
+/// A log-linear histogram of latencies in nanoseconds, like HdrHistogram. It is far finer than the
+/// 18 buckets of `LatencyHistogram` that daemons report.
 struct LatencyHistogram {
-    /// Buckets for each power of two.
+    /// The number of buckets for each power of two.
     private static let subBuckets = 64
     private static let subBits = 6
     private var counts = [UInt64](repeating: 0, count: 64 * subBuckets)

@@ -2,16 +2,16 @@
 
 import Compression
 import EventLoop
-import Glibc
 import KVBase
 import Metrics
+import Quantities
 import Synchronization
 import Threads
 
 /// Measures the instruments of the daemons, which sit on the path of every request.
 enum ObservationCost {
     private static let rounds: UInt64 = 20_000_000
-    /// Groups of the page that is rendered, and families with a series for each.
+    /// The size of the rendered page: this many groups, each with a series in every family.
     private static let groups = 1_000
     private static let families = 4
 
@@ -32,15 +32,15 @@ enum ObservationCost {
                 }
             }
         }
-        let began = now()
+        let began = Instant.monotonic
         let page = registry.render()
-        let rendered = now()
+        let rendered = Instant.monotonic
         let packed = Gzip.compress(page)?.count ?? page.count
-        let end = now()
+        let end = Instant.monotonic
         return """
-            counter           \(tenths(increment)) ns an increment
-            shared counter    \(tenths(shared)) ns an increment, by each of 2 threads at once
-            histogram         \(tenths(observe)) ns an observation
+            counter           \(Quantity.decimal(increment)) ns an increment
+            shared counter    \(Quantity.decimal(shared)) ns an increment, by each of 2 threads at once
+            histogram         \(Quantity.decimal(observe)) ns an observation
             page              \(families * groups) series, \(page.count) bytes: \
             \((rendered - began).count / 1_000) us
             gzip              \(packed) bytes: \((end - rendered).count / 1_000) us
@@ -48,11 +48,11 @@ enum ObservationCost {
             """
     }
 
-    /// Nanoseconds of one call.
+    /// Returns the average nanoseconds of one call of `body`.
     private static func measure(_ body: (UInt64) -> Void) -> Double {
-        let began = now()
+        let began = Instant.monotonic
         for round in 0..<rounds { body(round) }
-        return Double((now() - began).count) / Double(rounds)
+        return Double((Instant.monotonic - began).count) / Double(rounds)
     }
 
     private static func measureShared(
@@ -61,25 +61,14 @@ enum ObservationCost {
         let time = Mutex(Nanoseconds.zero)
         let count = rounds / 2
         let work: @Sendable () -> Void = {
-            let began = now()
+            let began = Instant.monotonic
             for _ in 0..<count { body() }
-            let took = now() - began
+            let took = Instant.monotonic - began
             time.withLock { $0 = max($0, took) }
         }
         let other = try NamedThread(name: "observe") { work() }
         work()
         other.join()
         return Double(time.withLock { $0 }.count) / Double(count)
-    }
-
-    private static func tenths(_ number: Double) -> String {
-        let tenths = Int((number * 10).rounded())
-        return "\(tenths / 10).\(tenths % 10)"
-    }
-
-    private static func now() -> Instant {
-        var time = timespec()
-        clock_gettime(CLOCK_MONOTONIC, &time)
-        return Instant(nanoseconds: UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec))
     }
 }

@@ -6,10 +6,10 @@ import KVBase
 /// that is not complete are kept until the rest comes.
 struct ReplyScanner {
     enum Reply: Equatable {
-        /// With so many nulls in it, each for a record that is not there.
+        /// A value or array with this many nulls, each for a record that does not exist.
         case value(nulls: Int)
         case number(Int)
-        /// The line of an error.
+        /// An error reply, with its text.
         case error(String)
 
         var isError: Bool {
@@ -26,7 +26,8 @@ struct ReplyScanner {
 
     private var kept: Bytes = []
 
-    /// Calls `body` with each reply that `bytes` complete. False when the stream is malformed.
+    /// Calls `body` with each reply that `bytes` complete. Returns false if the stream is
+    /// malformed.
     mutating func scan(
         _ bytes: UnsafeRawBufferPointer, _ body: (Reply) -> Void
     ) -> Bool {
@@ -44,7 +45,8 @@ struct ReplyScanner {
         return true
     }
 
-    /// Where the first incomplete reply starts; nil when the stream is malformed.
+    /// Calls `body` with each complete reply, and returns the offset of the first incomplete one;
+    /// nil if the stream is malformed.
     private static func scanAll(
         _ bytes: UnsafeRawBufferPointer, _ body: (Reply) -> Void
     ) -> Int? {
@@ -62,10 +64,10 @@ struct ReplyScanner {
 
     private static func step(_ bytes: UnsafeRawBufferPointer, at start: Int) -> Step {
         var offset = start
-        /// Elements still to come, of all arrays that are open.
+        /// The number of elements still expected, over all open arrays.
         var remaining = 1
         var nulls = 0
-        /// What the reply is when it is no value.
+        /// The reply, if it is a number or an error rather than a value.
         var other: Reply?
         while remaining > 0 {
             guard let end = lineEnd(bytes, from: offset) else { return .incomplete }

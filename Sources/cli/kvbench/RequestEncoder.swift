@@ -9,7 +9,7 @@ struct RequestEncoder {
     private let writeHead: Bytes
     private let readHead: Bytes
     private let listHead: Bytes
-    /// Behind each write.
+    /// The encoded WAIT command that follows each write, or nothing.
     private let wait: Bytes
     private let keyHead: Bytes
     private let values: [(head: Bytes, count: Int)]
@@ -22,7 +22,8 @@ struct RequestEncoder {
         keyHead = Self.length(options.keyBytes)
         values = options.valueBytes.map { (Self.length($0), $0) }
         let batch = options.batch
-        /// The start of a command that so many arguments follow.
+        /// Encodes the start of a command whose `words` are followed by this many further
+        /// `arguments`.
         func head(_ words: String..., arguments: Int) -> Bytes {
             var bytes: Bytes = []
             CommandEncoder.appendHeader(words.count + arguments, to: &bytes)
@@ -78,7 +79,7 @@ struct RequestEncoder {
         bytes.append(contentsOf: Self.lineEnd)
     }
 
-    /// An argument of decimal digits with leading zeros, `keyBytes` of them.
+    /// Appends a key as an argument of `keyBytes` decimal digits with leading zeros.
     private func append(_ key: UInt64, to bytes: inout Bytes) {
         bytes.append(contentsOf: keyHead)
         let start = bytes.count

@@ -2,16 +2,16 @@
 
 import KVBase
 
-/// The stall of a key is the longest time from the issue of a request for it to an answer without
-/// error: its own or, when it failed, that of the next request for the same key that succeeds.
+/// Measures outages. The stall of a key is the longest time from a request for it to a successful
+/// reply: its own or, if it failed, that of the next successful request for the key.
 struct StallMeter {
-    /// With more keys no stalls of single keys are kept.
+    /// The most keys for which stalls are tracked individually.
     private static let keysMax = 1 << 24
 
     /// For each key, the longest stall in microseconds, rounded up, plus one; 0 if the key was never requested.
     private var longest: [UInt32]
     private let isByKey: Bool
-    /// Keys that were asked for in vain since.
+    /// For each key whose last request failed, when its first unsuccessful request was issued.
     private var failedSince: [UInt64: Instant] = [:]
     private var lastServed: Instant?
     /// The longest time in which no request at all succeeded.
@@ -38,7 +38,7 @@ struct StallMeter {
         failedSince[key] = min(askedAt, failedSince[key] ?? askedAt)
     }
 
-    /// The run ends: what still waits has waited until now.
+    /// Ends the run, counting all that still waits as stalled until `now`.
     mutating func finish(now: Instant) {
         if let lastServed { silence = max(silence, now - lastServed) }
         for (key, since) in failedSince { recordStall(key, now - since) }

@@ -12,7 +12,7 @@ struct Timeline {
     private(set) var width = Nanoseconds.milliseconds(10)
     private(set) var slices: [Slice] = []
 
-    /// An answer, `time` after the start.
+    /// Records a reply that arrived `time` after the start of the run.
     mutating func record(_ latency: Nanoseconds, at time: Nanoseconds, isError: Bool) {
         while time.count / width.count >= UInt64(Self.slicesMax) { halve() }
         let index = Int(time.count / width.count)
@@ -21,7 +21,7 @@ struct Timeline {
         if isError { slices[index].errors += 1 }
     }
 
-    /// Makes one slice of every two.
+    /// Merges each two adjacent time slices into one.
     private mutating func halve() {
         width = width * 2
         var halved: [Slice] = []

@@ -4,13 +4,14 @@ import Glibc
 import KVBase
 import Quantities
 
-/// An SVG that stands alone and follows the reader's choice of light or dark.
+/// Draws a run's throughput and latency as a self-contained SVG, which follows the reader's light
+/// or dark theme.
 struct TimelinePlot {
     private let title: String
     private let slices: [Timeline.Slice]
-    /// Seconds of a slice.
+    /// The length of a time slice, in seconds.
     private let width: Double
-    /// Seconds that the run took.
+    /// The duration of the run, in seconds.
     private let duration: Double
 
     init(title: String, timeline: Timeline, duration: Double) {
@@ -23,7 +24,7 @@ struct TimelinePlot {
             isLastShort && timeline.slices.count > 1 ? timeline.slices.dropLast() : timeline.slices
     }
 
-    /// Where the curves are, in the picture's units.
+    /// The bounds of the plot areas, in SVG units.
     private static let left = 70.0
     private static let right = 880.0
     private static let throughputArea = (top: 90.0, bottom: 270.0)
@@ -104,7 +105,7 @@ struct TimelinePlot {
 
     // MARK: Pieces
 
-    /// Seconds of a slice; the run may have ended within the last one.
+    /// The length of the slice at `index` in seconds. The run may have ended within the last one.
     private func seconds(of index: Int) -> Double {
         max(width / 10, min(width, duration - Double(index) * width))
     }
@@ -113,7 +114,7 @@ struct TimelinePlot {
         Self.left + (Self.right - Self.left) * seconds / max(duration, 1e-3)
     }
 
-    /// A line through the middles of the slices, with a gap where there is no height.
+    /// Draws a line through the middles of the slices, with a gap where a height is nil.
     private func curve(_ heights: [Double?], _ style: String) -> String {
         var path = ""
         var isDrawing = false
@@ -165,13 +166,13 @@ struct TimelinePlot {
             + "\(words)</text>"
     }
 
-    /// The next of 1, 2, 5, 10 and so on.
+    /// Rounds `least` up to 1, 2 or 5 times a power of ten.
     private static func roundStep(_ least: Double) -> Double {
         let power = pow(10, floor(log10(least)))
         return [1, 2, 5, 10].map { $0 * power }.first { $0 >= least * 0.999 } ?? 10 * power
     }
 
-    /// Without zeros at the end, to two decimals; small numbers to two digits.
+    /// Formats a number with two decimals, or three below 0.1, without trailing zeros.
     private static func short(_ number: Double) -> String {
         let digits = number > 0 && number < 0.1 ? 3 : 2
         var text = Quantity.decimal(number, digits: digits)
@@ -182,7 +183,7 @@ struct TimelinePlot {
 
 }
 
-/// Milliseconds on an axis on which equal ratios are equally long.
+/// A logarithmic axis of milliseconds.
 private struct LogScale {
     private let least: Double
     private let most: Double

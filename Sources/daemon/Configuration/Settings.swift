@@ -2,8 +2,9 @@
 
 import KVBase
 
-/// Checked values and where each came from. Asking for a setting that was not declared, or as
-/// another kind, or for the value of an unset one by a non-optional accessor, stops the program.
+/// A program's validated settings, and where each value came from. It is a programming error, which
+/// stops the program, to ask for an undeclared setting, for another kind, or for an unset value
+/// through a non-optional accessor.
 public struct Settings: Sendable {
     /// Where a value came from.
     public enum Origin: Hashable, Sendable, CustomStringConvertible {
@@ -28,13 +29,13 @@ public struct Settings: Sendable {
         let setting: Setting
         var value: SettingValue?
         var origin: Origin
-        /// The value that the first release would have read, or nil if it is the same.
+        /// The value that the parser of release 0.1 would have read, or nil if it is the same.
         var former: SettingValue?
         /// A warning about the spelling of `value`.
         var warning: String?
     }
 
-    /// In the order of declaration.
+    /// The settings, in the order of declaration.
     private let entries: [Entry]
     private let indexes: [String: Int]
     /// Warnings about values that were probably not meant as they were read.
@@ -48,7 +49,7 @@ public struct Settings: Sendable {
         self.indexes = indexes
     }
 
-    /// The settings as the first release read them, for finding what it stored under those values.
+    /// The settings as release 0.1 parsed them, for finding what it stored under those values.
     public var former: Settings {
         Settings(
             entries: entries.map { entry in
@@ -63,7 +64,7 @@ public struct Settings: Sendable {
 
     public func origin(_ name: String) -> Origin { entry(name).origin }
 
-    /// A string, path, choice or address.
+    /// Returns the value of a string, path, choice or address setting.
     public func string(_ name: String) -> String {
         guard let value = optionalString(name) else { unset(name) }
         return value
@@ -77,7 +78,7 @@ public struct Settings: Sendable {
         }
     }
 
-    /// An integer or a number of bytes.
+    /// Returns the value of an integer or size setting.
     public func integer(_ name: String) -> Int {
         switch entry(name).value {
         case .integer(let value): return value
@@ -102,7 +103,7 @@ public struct Settings: Sendable {
         }
     }
 
-    /// A list or a list of addresses; empty when unset.
+    /// Returns the elements of a list or address list setting; empty if it is unset.
     public func list(_ name: String) -> [String] {
         switch entry(name).value {
         case .list(let parts): return parts
@@ -111,7 +112,7 @@ public struct Settings: Sendable {
         }
     }
 
-    /// A setting as people may see it.
+    /// A setting as it is shown to operators.
     public struct Line: Sendable {
         public let name: String
         /// The value as a user would write it: nil if unset, and `(secret)` if it is hidden.

@@ -10,7 +10,7 @@ extension SettingsFile {
         try self.init(Self.content(of: path), path: path, settings: settings)
     }
 
-    /// The bytes of a file of a megabyte at most.
+    /// Reads a file of at most a megabyte.
     static func content(of path: String) throws(ConfigurationError) -> Bytes {
         func failure() -> ConfigurationError {
             ConfigurationError(

@@ -9,7 +9,7 @@ import KVBase
 public struct SettingsLoader: Sendable {
     public enum Outcome: Sendable {
         case settings(Settings)
-        /// The settings are only to be reported, for `--check-config`.
+        /// `--check-config` was given, so the settings are only to be reported.
         case check(Settings)
         /// Text to print on standard output before exiting with 0.
         case print(String)
@@ -17,7 +17,7 @@ public struct SettingsLoader: Sendable {
 
     public let program: String
     public let version: String
-    /// One sentence for `--help`.
+    /// The one-sentence description of the program for `--help`.
     public let summary: String
     public let settings: [Setting]
 
@@ -260,7 +260,8 @@ public struct SettingsLoader: Sendable {
         var wantsHelp = false
         var wantsVersion = false
         var wantsCheck = false
-        /// In the order given; `index` is that of the setting.
+        /// The setting flags, in the order given. `index` is the setting's position among the
+        /// declared ones.
         var values: [(index: Int, flag: String, text: String)] = []
     }
 

@@ -69,8 +69,8 @@ struct AdminAccess: Sendable {
 }
 
 extension DaemonContext {
-    /// Gives the admin server this daemon's credentials and the cluster's users. Call it on any
-    /// thread, and for the first time before `startAdmin`.
+    /// Gives the admin server this daemon's credentials and the cluster's users. Any thread may
+    /// call it, and the first call must precede `startAdmin`.
     public func learn(_ credentials: Credentials) {
         let content = credentials.content
         let certificate = content.key.flatMap { key in
@@ -86,7 +86,8 @@ extension DaemonContext {
         showAdminCertificate()
     }
 
-    /// Calls `learn` after each change of the keyring, on the keyring's thread.
+    /// Keeps the admin server's credentials up to date with each change of the keyring, on the
+    /// keyring's thread.
     public func follow(_ keyring: Keyring) {
         learn(keyring.credentials)
         keyring.onChange { [self, unowned keyring] in learn(keyring.credentials) }
@@ -116,8 +117,8 @@ extension DaemonContext {
         { [self] request in originRefusal(of: request) ?? refusal(of: request) ?? page(request) }
     }
 
-    /// Programs may use any DNS name. So may health checkers, some of which pose as browsers, and the runbook links
-    /// in alerts.
+    /// Refuses browser requests from foreign origins. Programs may use any DNS name. So may health
+    /// checkers, some of which pose as browsers, and the runbook links in alerts.
     private func originRefusal(of request: AdminRequest) -> AdminResponse? {
         let allowsAnyHost =
             ["/livez", "/readyz"].contains(request.path) || request.path.hasPrefix("/runbooks/")

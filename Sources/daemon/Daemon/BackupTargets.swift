@@ -12,14 +12,16 @@ public struct BackupTargets: Sendable {
         public var keyFile: String?
     }
 
-    /// Nil if that backup is off.
+    /// The target of the data backup, and below that of the metadata backup; nil if that backup is
+    /// off.
     public private(set) var data: Target?
     public private(set) var metadata: Target?
     /// Whether both locations are `backup.destination`, where each backup has a subdirectory.
     public let isShared: Bool
     public private(set) var warnings: [String] = []
 
-    /// Throws if settings conflict. Nodes have no `backup.to`.
+    /// Derives the targets from the settings, and throws if they conflict. Nodes have no
+    /// `backup.to`.
     public init(_ settings: Settings, isController: Bool) throws(DatabaseError) {
         func exclude(_ name: String, by other: String, _ remedy: String) throws(DatabaseError) {
             guard settings.isSet(name), settings.isSet(other) else { return }

@@ -127,7 +127,7 @@ extension Settings {
         return SocketAddress(host: own.host, port: port ?? own.port).description
     }
 
-    /// Whether one of the `declared` ports is on every interface, but not in both families.
+    /// Whether one of the `declared` listeners is on every interface, but only for IPv4.
     func listensOnIPv4Only(_ declared: [Setting]) -> Bool {
         declared.contains {
             $0.name.hasPrefix("listen.") && (try? address($0.name))?.host == "0.0.0.0"

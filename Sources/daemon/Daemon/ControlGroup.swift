@@ -14,7 +14,8 @@ struct ControlGroup {
         ControlGroup(ProcessFiles.content("/proc/self/cgroup") ?? "", in: "/sys/fs/cgroup")
     }
 
-    /// `groups`: as /proc/self/cgroup names them. `root`: where the hierarchies are mounted.
+    /// `groups` is the content of /proc/self/cgroup, and `root` is where the hierarchies are
+    /// mounted.
     init(_ groups: String, in root: String) {
         let lines = groups.split(separator: "\n").map {
             $0.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)
@@ -41,8 +42,9 @@ struct ControlGroup {
     /// The lowest memory limit. This and the following limits are nil if none is set.
     var memoryBytesMax: UInt64? { (unified + legacyMemory).compactMap(Self.memoryLimit).min() }
 
-    /// The group that is closest to its limit. The outermost one is the machine, unless a container hides that. The
-    /// page cache does not count, because it always grows to fill the limit.
+    /// The memory usage of the control group that is closest to its limit. The outermost one is the
+    /// machine, unless a container hides that. The page cache does not count, because it always
+    /// grows to fill the limit.
     func memoryUsage(machineBytes: UInt64) -> ResourceUsage? {
         let usages = (unified + legacyMemory).compactMap { directory -> ResourceUsage? in
             let counts = ProcessFiles.counters("\(directory)/memory.stat")
@@ -56,8 +58,8 @@ struct ControlGroup {
         }
     }
 
-    /// The files that count kills for lack of memory, from the inside out. In version 1, a group does not count those
-    /// of the groups in it.
+    /// The files that count out-of-memory kills, innermost first. In version 1, a group does not
+    /// count the kills in its subgroups.
     var killCounters: [String] {
         unified.map { "\($0)/memory.events" }
             + legacyMemory.prefix(1).map { "\($0)/memory.oom_control" }
@@ -86,7 +88,8 @@ struct ControlGroup {
     /// The quota in cores, rounded up.
     var processorsMax: Int? { cpuQuota.map { Int(clamping: ($0 + 999) / 1_000) } }
 
-    /// The words of a file that are numbers. Without a limit it says `max` or `-1`.
+    /// Returns the numbers in a control group's file. Without a limit it says `max` or `-1`, which
+    /// yields none.
     private static func numbers(in directory: String, _ name: String) -> [UInt64] {
         let words = (ProcessFiles.content("\(directory)/\(name)") ?? "").split(
             whereSeparator: \.isWhitespace)

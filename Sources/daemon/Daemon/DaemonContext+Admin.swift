@@ -164,7 +164,7 @@ extension DaemonContext {
         health.register(in: metrics)
     }
 
-    /// The figures of the daemon's event loop.
+    /// Registers the metrics of the daemon's event loop.
     func registerLoop(_ progress: LoopProgress) {
         metrics.counter(
             "kv_loop_busy_seconds_total",

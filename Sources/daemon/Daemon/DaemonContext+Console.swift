@@ -4,8 +4,9 @@ import AdminHTTP
 import KVBase
 
 extension DaemonContext {
-    /// Serves `page` to those who may see `/debug`. Only the active controller can check a
-    /// password, so with required authentication a browser gets no more than `/readyz` shows.
+    /// Serves `page` instead of the console to those who may see `/debug`. Only the active
+    /// controller can check a password, so with required authentication a browser gets no more than
+    /// `/readyz` shows.
     public func inPlaceOfConsole(_ request: AdminRequest, _ page: () -> PlainPage) -> AdminResponse
     {
         guard refusal(of: request, showing: "/debug") != nil else { return page().response }

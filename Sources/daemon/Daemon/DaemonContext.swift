@@ -13,7 +13,8 @@ import Synchronization
 import SystemdSupport
 import Threads
 
-/// A running daemon. Made once, by `main`, before any thread exists; safe on every thread after.
+/// The process-wide services of a daemon: settings, log, metrics, health checks and shutdown.
+/// `main` creates it once, before any thread exists; afterwards it is thread-safe.
 ///
 /// ```
 /// let daemon = DaemonContext.start(name: "kvnode", summary: "...", settings: [...])
@@ -38,7 +39,7 @@ public final class DaemonContext: Sendable {
         var reloadHandlers: [@Sendable () -> Void] = []
         var stopHandlers: [@Sendable () -> Void] = []
         var adminServer: AdminServer?
-        /// What daemons add to the admin server, by path.
+        /// The pages that the daemon has added to the admin server, with their paths.
         var pages: [(path: String, page: @Sendable (AdminRequest) -> AdminResponse)] = []
         /// The actions that respond asynchronously, by path.
         var patientActions: [String: AdminServer.DeferredHandler] = [:]
@@ -49,7 +50,7 @@ public final class DaemonContext: Sendable {
         var origins = OriginPolicy(hosts: [])
         var adminCertificate: AdminCertificate?
         var isStopping = false
-        /// The id of the thread that `serve` made.
+        /// The id of the event loop thread that `serve` started.
         var loopThread: Int?
     }
 
@@ -66,12 +67,12 @@ public final class DaemonContext: Sendable {
         var restarts = false
     }
 
-    /// Reads the settings, opens the log, takes charge of the signals SIGTERM, SIGINT, SIGHUP and
-    /// SIGPIPE, and raises the limit of open files. On wrong settings, `--help`, `--version` and
-    /// `--check-config` it prints what there is to say and ends the process: 0, 2 (command line) or
-    /// 78 (configuration). Beside `settings` every daemon has those of `CommonSettings`. `validate`
-    /// looks at the settings as a whole, whenever they are read; it throws `.unauthenticated` when a secret
-    /// is missing.
+    /// Reads the settings, opens the log, takes over the signals SIGTERM, SIGINT, SIGHUP and
+    /// SIGPIPE, and raises the limit of open files. For invalid settings, `--help`, `--version` and
+    /// `--check-config`, it prints the result and exits with 0, 2 (command line) or 78
+    /// (configuration). Besides `settings`, every daemon has those of `CommonSettings`. `validate`
+    /// checks the settings as a whole whenever they are read, and throws `.unauthenticated` if a
+    /// secret is missing.
     public static func start(
         name: String, summary: String, settings: [Setting], validate: @escaping Validation,
         arguments: [String] = CommandLine.arguments
@@ -198,8 +199,8 @@ public final class DaemonContext: Sendable {
 
     func setLoopThread(_ thread: Int?) { state.withLock { $0.loopThread = thread } }
 
-    /// Adds a reason not to be ready: `check` returns nil when all is well, else the reason. It
-    /// runs on the admin server's thread.
+    /// Adds a readiness check, which returns nil if the daemon is ready and otherwise the reason.
+    /// It runs on the admin server's thread.
     public func addReadinessCheck(_ name: String, _ check: @escaping @Sendable () -> String?) {
         health.addReadinessCheck(name, check)
     }
@@ -207,15 +208,15 @@ public final class DaemonContext: Sendable {
     // MARK: Life
 
     /// Reports startup progress to `systemctl status`, and to the log at most once a second. Any
-    /// reading by the process extends the startup timeout.
+    /// disk reads of the process extend the startup timeout.
     public func startupAdvanced(_ sentence: String) {
         guard reporter.startupAdvanced(sentence) else { return }
         log.component("daemon").info(sentence)
     }
 
-    /// Start-up is over: listeners accept. Tells systemd, makes `/readyz` look at its checks, and
-    /// starts watching the progress of the stages. `status` gives the line that `systemctl status`
-    /// shows; it is called every second, on a thread of its own, until the process ends.
+    /// Ends startup, once the listeners accept connections. It notifies systemd, enables the checks
+    /// of `/readyz`, and starts watching the stages. `status` gives the line that `systemctl
+    /// status` shows; it is called every second, on a thread of its own, until the process ends.
     public func ready(status: @escaping @Sendable () -> String) {
         let home = StateDirectories(initialSettings, declared: loader.settings).home
         MemoryWatch.process.start(
@@ -228,8 +229,8 @@ public final class DaemonContext: Sendable {
             event: .started)
     }
 
-    /// Runs `handler` when the daemon stops, on the main thread; the last one registered first.
-    /// It may block for as long as a graceful stop takes.
+    /// Registers `handler` to run on the main thread when the daemon stops, in reverse order of
+    /// registration. It may block for as long as a graceful stop takes.
     public func onStop(_ handler: @escaping @Sendable () -> Void) {
         state.withLock { $0.stopHandlers.append(handler) }
     }
@@ -254,8 +255,8 @@ public final class DaemonContext: Sendable {
         stopRequest.open(StopRequest(reason: reason, exitCode: 1, restarts: true))
     }
 
-    /// Waits for SIGTERM, SIGINT or `requestStop`, runs the stop handlers and ends the process. On
-    /// the main thread.
+    /// Waits on the main thread for SIGTERM, SIGINT or `requestStop`, runs the stop handlers and
+    /// ends the process.
     public func runUntilStopped() -> Never {
         let request = stopRequest.wait()
         let daemonLog = log.component("daemon")
@@ -363,7 +364,7 @@ public final class DaemonContext: Sendable {
         requestStop(reason: signal == SIGTERM ? "SIGTERM" : "SIGINT")
     }
 
-    /// Reads all layers again. Wrong settings change nothing.
+    /// Reads the settings again from all sources. Invalid settings change nothing.
     private func reload() {
         reporter.reload {
             do throws(ConfigurationError) {

@@ -16,7 +16,7 @@ final class HealthMonitor: Sendable {
         let thread: Int?
         let progress: @Sendable () -> UInt64?
         var lastValue: UInt64?
-        /// When it last advanced or was idle.
+        /// When the stage last advanced or was idle.
         var lastAdvance: Instant
     }
 
@@ -34,7 +34,7 @@ final class HealthMonitor: Sendable {
 
     /// The service manager's watchdog, which is pinged after each check.
     struct Watchdog: Sendable {
-        /// The time within which it wants a ping.
+        /// The time within which the watchdog expects a ping.
         var interval: Nanoseconds
         var ping: @Sendable () -> Void
         var trigger: @Sendable () -> Void
@@ -66,15 +66,15 @@ final class HealthMonitor: Sendable {
         return min(second, Nanoseconds(max(1_000_000, watchdog.interval.count / 4)))
     }
 
-    /// A stage that did not advance for this long is stalled: longer than a loop's heartbeat, and
-    /// long enough for a machine short of processors.
+    /// The time without progress after which a stage counts as stalled. It exceeds a loop's
+    /// heartbeat, and allows for a machine that is short of processors.
     private var patience: Nanoseconds {
         max(.seconds(5), Nanoseconds((watchdog?.interval ?? .zero).count / 4))
     }
 
     // MARK: Registration
 
-    /// `thread` is the id of the thread that runs the stage, if it is one.
+    /// Starts watching a stage. `thread` is the id of the thread that runs it, if it has one.
     func watch(
         _ name: String, thread: Int? = nil, progress: @escaping @Sendable () -> UInt64?
     ) {
@@ -126,7 +126,7 @@ final class HealthMonitor: Sendable {
 
     // MARK: Life
 
-    /// Start-up is over: from now on stages are held to their progress.
+    /// Ends startup, after which stages must make progress.
     func begin() {
         let now = Self.now()
         let startsThread = state.withLock { state in
@@ -145,7 +145,7 @@ final class HealthMonitor: Sendable {
         }
     }
 
-    /// The stop has begun: not ready, and stages may stand still.
+    /// Begins the shutdown, during which the daemon is not ready and stages need not make progress.
     func end() {
         state.withLock { state in
             state.isReady = false
@@ -184,8 +184,8 @@ final class HealthMonitor: Sendable {
         return !isEnding
     }
 
-    /// A stage that waits in the kernel for a disk fails liveness, but the watchdog is still
-    /// pinged, because a restart would not make the disk faster.
+    /// Pings or triggers the watchdog. A stage that waits in the kernel for a disk fails liveness,
+    /// but the watchdog is still pinged, because a restart would not make the disk faster.
     private func send(_ watchdog: Watchdog, _ stalled: [Stage], at now: Instant) {
         let stuck = stalled.filter { stage in
             guard let thread = stage.thread else { return true }
@@ -245,7 +245,7 @@ final class HealthMonitor: Sendable {
         return .json("{\"stages\":[\(stages.joined(separator: ","))]}\n")
     }
 
-    /// Why `/readyz` says no; empty when it says yes.
+    /// The reasons for which `/readyz` fails; empty if the daemon is ready.
     func reasonsNotReady() -> [String] {
         let (isReady, isEnding, checks, stalled) = state.withLock {
             ($0.isReady, $0.isEnding, $0.checks, $0.stalled)
@@ -269,12 +269,7 @@ final class HealthMonitor: Sendable {
             status: reasons.isEmpty ? 200 : 503)
     }
 
-    private static func now() -> Instant {
-        var time = timespec()
-        clock_gettime(CLOCK_MONOTONIC, &time)
-        return Instant(
-            nanoseconds: UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec))
-    }
+    private static func now() -> Instant { Instant(systemClock: CLOCK_MONOTONIC) }
 
     private static func sleep(_ duration: Nanoseconds) {
         var time = timespec(

@@ -10,7 +10,7 @@ struct KillMarker: Sendable {
     /// The marker's maximum age in seconds. The counts cover other processes too, so an older one
     /// proves nothing.
     private static let ageMax = 120
-    /// In seconds. A running process keeps the file's modification time this recent.
+    /// The seconds between updates of the file's modification time by a running process.
     private static let touchInterval = 20
 
     private let path: String
@@ -24,7 +24,8 @@ struct KillMarker: Sendable {
         self.counters = counters
     }
 
-    /// Call before the first `update`.
+    /// Whether the previous process was killed for lack of memory. Call it before the first
+    /// `update`.
     func showsKill() -> Bool {
         guard age <= Self.ageMax else { return false }
         let before = ProcessFiles.counters(path)
@@ -34,7 +35,8 @@ struct KillMarker: Sendable {
         return false
     }
 
-    /// Call regularly, so that kills of other processes are not mistaken for this one's.
+    /// Records the current kill counts. Call it regularly, so that kills of other processes are not
+    /// mistaken for this one's.
     mutating func update() {
         if age >= Self.touchInterval { utimes(path, nil) }
         let counts = counts()
@@ -56,8 +58,9 @@ struct KillMarker: Sendable {
         return stat(path, &status) == 0 ? time(nil) - status.st_mtim.tv_sec : 0
     }
 
-    /// A restart usually gets a new control group with the same path and a count of 0, so names include the inode of
-    /// the group. An enclosing group, or the machine, then decides.
+    /// Reads the kill counts. A restart usually gets a new control group with the same path and a
+    /// count of 0, so names include the inode of the group. An enclosing group, or the machine,
+    /// then decides.
     private func counts() -> [(name: String, count: UInt64)] {
         counters.compactMap { file in
             var status = stat()

@@ -4,14 +4,15 @@ import Configuration
 import Glibc
 import KVBase
 
-/// The value to run with, and a warning about it for the operator.
+/// The value of a setting to run with, and a warning about it for the operator.
 public struct Kept<Value: Sendable>: Sendable {
     public var value: Value
     public var warning: String?
 }
 
 extension Settings {
-    /// Returns a setting's value, or the first release's reading of it if that is already in use.
+    /// Returns a setting's value, or what release 0.1 parsed it as if `isKnown` says that this is
+    /// already in use.
     public func text(_ name: String, isKnown: (String) -> Bool) -> Kept<String> {
         keep(name, string(name), former.string(name), isKnown) { $0 }
     }

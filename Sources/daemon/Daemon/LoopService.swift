@@ -5,20 +5,19 @@ import EventLoop
 import KVBase
 import Threads
 
-/// The part of a daemon that lives on its event loop. Touched by that thread only.
+/// The part of a daemon that runs on its event loop. Only that thread may use it.
 public protocol LoopService: AnyObject {
-    /// The settings were read again: those that follow a reload are to take effect. They may be the
-    /// same as before.
+    /// Applies the reloadable settings after they were read again. They may be the same as before.
     func reload(_ settings: Settings)
-    /// Begins an orderly stop, whose end is `EventLoop.stop`. May be called more than once.
+    /// Begins an orderly stop, which ends with `EventLoop.stop`. It may be called more than once.
     func stop()
     /// Releases everything, after the loop has ended.
     func close()
 }
 
 extension DaemonContext {
-    /// Starts a thread with an event loop, makes the service there and runs the loop until the
-    /// daemon stops. Returns when the service is made; its error is thrown here.
+    /// Starts a thread with an event loop, creates the service on it, and runs the loop until the
+    /// daemon stops. Returns once the service exists, or throws the error of `make`.
     public func serve(
         _ make: @escaping @Sendable (EventLoop) throws(DatabaseError) -> any LoopService
     ) throws(DatabaseError) {

@@ -11,17 +11,19 @@ import Threads
 /// Reads memory usage on a thread of its own, because the kernel's statistics are slow to read
 /// exactly when memory is short.
 public final class MemoryWatch: Sendable {
-    /// Only `DaemonContext` starts it, so a simulated daemon has no readings.
+    /// The instance for this process. Only `DaemonContext` starts it, so a simulated daemon has no
+    /// readings.
     public static let process = MemoryWatch()
 
     private let latest = Mutex<(state: MemoryState?, startedAt: Instant)>((nil, .origin))
-    /// Nil without a state directory, and after the stop.
+    /// The marker file that detects out-of-memory kills; nil without a state directory, and after
+    /// the stop.
     private let marker = Mutex<KillMarker?>(nil)
     private let stopped = Latch<Void>()
 
     public var state: MemoryState? { latest.withLock { $0.state } }
 
-    /// Since the daemon became ready.
+    /// The time since the daemon became ready.
     public var uptime: Nanoseconds { EventLoop.monotonicNow() - latest.withLock { $0.startedAt } }
 
     func register(in metrics: MetricsRegistry) {
@@ -38,8 +40,8 @@ public final class MemoryWatch: Sendable {
         ) { [self] in state.map { $0.followsKill ? 1 : 0 } }
     }
 
-    /// Call once the daemon owns the directory of `markerPath`. An earlier marker stays until then, so that a kill is
-    /// also reported after starts that failed.
+    /// Starts the thread. Call it once the daemon owns the directory of `markerPath`. An earlier
+    /// marker stays until then, so that a kill is also reported after starts that failed.
     func start(markerPath: String?, log: ComponentLog) {
         let group = ControlGroup.own
         var own = markerPath.map {

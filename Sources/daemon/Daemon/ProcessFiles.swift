@@ -7,9 +7,9 @@ import KVBase
 struct ThreadState: Sendable {
     var id: Int
     var name: String
-    /// One letter: R runs, S sleeps, D waits for a disk, T is stopped.
+    /// The scheduler state: R runs, S sleeps, D waits for a disk, T is stopped.
     var state: Character
-    /// The kernel's function in which it waits; empty when it runs or the kernel does not tell.
+    /// The kernel function in which the thread waits; empty if it runs or that is unknown.
     var waitsIn: String
 
     /// The calling thread's id.
@@ -23,7 +23,7 @@ struct ThreadState: Sendable {
         return parts.last.flatMap { Int($0) }
     }
 
-    /// Nil when there is no such thread (any more).
+    /// Reads the state of the thread `id`; nil if it does not exist.
     static func read(_ id: Int) -> ThreadState? {
         guard let stat = ProcessFiles.content("/proc/self/task/\(id)/stat"),
             let nameStart = stat.firstIndex(of: "("), let nameEnd = stat.lastIndex(of: ")")
@@ -41,12 +41,12 @@ struct ThreadState: Sendable {
 }
 
 enum ProcessFiles {
-    /// Descriptors of this process, in order.
+    /// Returns the open file descriptors of this process, in order.
     static func openDescriptors() -> [Int32] {
         numbers(in: "/proc/self/fd").compactMap { Int32(exactly: $0) }
     }
 
-    /// Entries of a directory that are numbers, in order.
+    /// Returns the directory's entries that are numbers, in order.
     static func numbers(in path: String) -> [Int] {
         guard let directory = opendir(path) else { return [] }
         defer { closedir(directory) }
@@ -78,7 +78,7 @@ enum ProcessFiles {
         return counts
     }
 
-    /// The lines of a file that consist of a name and a number. Empty when it cannot be read.
+    /// Parses the lines of a file that consist of a name and a number. Empty if it cannot be read.
     static func counters(_ path: String) -> [String: UInt64] {
         var counters: [String: UInt64] = [:]
         for line in (content(path, bytesMax: 16 << 10) ?? "").split(separator: "\n") {

@@ -10,7 +10,8 @@ enum ProcessSignals {
         return set
     }
 
-    /// Blocks the signals for this thread and every one it starts; ignores SIGPIPE.
+    /// Blocks the signals that the daemon handles, for this thread and those that it starts, and
+    /// ignores SIGPIPE.
     static func block() {
         var set = set()
         pthread_sigmask(SIG_BLOCK, &set, nil)
@@ -24,7 +25,7 @@ enum ProcessSignals {
         return [SIGTERM, SIGINT].contains { sigismember(&set, $0) == 1 }
     }
 
-    /// Waits for the next of these signals.
+    /// Waits for one of the blocked signals, and returns its number.
     static func wait() -> Int32 {
         var set = set()
         var number: Int32 = 0

@@ -21,7 +21,8 @@ extension Settings {
         return advice
     }
 
-    /// `setting` declares `data`: one path for a controller, a list for a node.
+    /// Returns the data directories from `setting`, which is one path for a controller and a list
+    /// for a node.
     func dataDirectories(_ setting: Setting) throws(DatabaseError) -> [String] {
         if case .path = setting.kind { return [try directory("data").value] }
         return try directories("data").value

@@ -9,7 +9,8 @@ struct StateDirectories {
     /// The first data directory, or else the one that the service manager provides.
     let home: String?
 
-    /// Skips an invalid `data` setting, which the daemon's validation reports.
+    /// Finds the directories. It skips an invalid `data` setting, which the daemon's validation
+    /// reports.
     init(_ settings: Settings, declared: [Setting]) {
         var paths: [String] = []
         if let data = declared.first(where: { $0.name == "data" }) {

@@ -33,7 +33,7 @@ final class StatusReporter: Sendable {
     /// Held while a line is sent, so that no older line can follow the final one.
     private let hasFailed = Mutex(false)
 
-    /// Throws when there can be no thread.
+    /// Starts the reporting thread, or throws if it cannot be created.
     func start() throws(DatabaseError) {
         guard ServiceManager.isPresent else { return }
         _ = try NamedThread(name: "status") { [self] in run() }
@@ -55,7 +55,7 @@ final class StatusReporter: Sendable {
         return isDue
     }
 
-    /// Start-up is over; `line` gives the status from now on.
+    /// Reports that startup is over. `line` gives the status from now on.
     func ready(_ line: @escaping @Sendable () -> String) {
         state.withLock {
             $0.phase = .serving
@@ -85,7 +85,7 @@ final class StatusReporter: Sendable {
         ServiceManager.stopping(status: current())
     }
 
-    /// The last line, which stays when the process has ended.
+    /// Sends the final status line, which stays after the process has ended.
     func failed(_ message: String) {
         hasFailed.withLock {
             $0 = true

@@ -13,9 +13,11 @@ import WireProtocol
 
 /// Collects a daemon's telemetry and sends it to controllers. It is used on the loop's thread.
 public final class TelemetryReporter {
-    /// Early, so that a daemon that has just started is not unknown for a whole interval.
+    /// The delay of the first report. It is short, so that a daemon that has just started is not
+    /// unknown for a whole interval.
     public static let firstReportDelay = Nanoseconds.milliseconds(100)
-    /// Listing descriptors takes time in proportion to their number, so more than these are counted off the loop.
+    /// The most descriptors that are counted on the event loop, since listing them takes time in
+    /// proportion to their number.
     private static let inlineDescriptorsMax: UInt64 = 256
 
     private let loop: EventLoop
@@ -59,7 +61,7 @@ public final class TelemetryReporter {
         connection.send(.telemetry) { message.encode(into: &$0) }
     }
 
-    /// After the loop has ended.
+    /// Ends the background work, after the loop has ended.
     public func close() { jobs.close() }
 
     private var certificate: CertificateValidity? {

@@ -3,8 +3,8 @@
 import KVBase
 import Synchronization
 
-/// A number that only increases. Safe on every thread; an update is one atomic addition, which
-/// costs most when several threads share one counter, so the hot path gives each thread its own.
+/// A metric that only increases. It is thread-safe: an update is one atomic addition, which costs
+/// most when several threads share one counter, so the hot path gives each thread its own.
 public final class Counter: Sendable {
     private let count = Atomic<UInt64>(0)
     init() {}
@@ -13,7 +13,7 @@ public final class Counter: Sendable {
     public var value: UInt64 { count.load(ordering: .relaxed) }
 }
 
-/// A whole number that rises and falls. Safe on every thread.
+/// An integer metric that rises and falls. It is thread-safe.
 public final class Gauge: Sendable {
     private let number = Atomic<Int64>(0)
     init() {}
@@ -23,17 +23,17 @@ public final class Gauge: Sendable {
     public var value: Int64 { number.load(ordering: .relaxed) }
 }
 
-/// Durations in seventeen buckets, each twice as wide as the one before, and one for what took
-/// longer: `requests` unless told otherwise, the same on every node. Safe on every thread; an
-/// observation adds to one bucket and to the sum, and the buckets are cumulated when they are read.
+/// A histogram of durations, with seventeen buckets whose bounds double and one for longer
+/// durations. It is thread-safe: an observation adds to one bucket and to the sum, and the buckets
+/// are cumulated when they are read.
 public final class DurationHistogram: Sendable {
     /// The range of durations that the buckets cover.
     public enum Scale: Sendable {
-        /// From 100 µs to 6.5536 s.
+        /// For requests, from 100 µs to 6.5536 s.
         case requests
-        /// Work of a disk in the background, from 10 ms to 655.36 s.
+        /// For background disk work, from 10 ms to 655.36 s.
         case upkeep
-        /// What goes on for minutes and hours, from 1 s to 65,536 s.
+        /// For operations that take minutes or hours, from 1 s to 65,536 s.
         case operations
 
         /// The upper bound of the first bucket.
@@ -66,7 +66,7 @@ public final class DurationHistogram: Sendable {
     public static let boundCount = 17
 
     public let scale: Scale
-    /// Side by side, so that an observation touches two cache lines at most.
+    /// The bucket counts, stored inline so that an observation touches two cache lines at most.
     private let buckets: InlineArray<18, Atomic<UInt64>>
     private let sum = Atomic<UInt64>(0)
 

@@ -3,7 +3,8 @@
 import KVBase
 import Synchronization
 
-/// One label of a series. Values are few and known: never a key, a range or a client's address.
+/// One label of a metric series. Its values must be few and known: never a key, a range or a
+/// client's address.
 public struct MetricLabel: Hashable, Sendable {
     public let name: String
     public let value: String
@@ -23,9 +24,9 @@ public struct MetricSample: Sendable {
     }
 }
 
-/// Families of metrics by name. Registering is for start-up and takes a lock; updating an
-/// instrument never does. Registering the same name and labels again gives the same instrument; the
-/// same name with another type or help stops the program.
+/// A daemon's Prometheus metrics, by family name. Registering is for startup and takes a lock;
+/// updating an instrument never does. Registering the same name and labels again gives the same
+/// instrument; the same name with another type or help stops the program.
 public final class MetricsRegistry: Sendable {
     public enum FamilyType: String, Sendable {
         case counter
@@ -44,7 +45,7 @@ public final class MetricsRegistry: Sendable {
     struct Series {
         let labels: [MetricLabel]
         let source: Source
-        /// The series is left out while it is off.
+        /// If set, the series is left out while this switch is off.
         let condition: MetricsSwitch?
     }
 
@@ -53,24 +54,24 @@ public final class MetricsRegistry: Sendable {
         let type: FamilyType
         let help: String
         var series: [Series] = []
-        /// Families whose series are known at the scrape only.
+        /// Returns the series of a family in which they are known only at the scrape.
         var collect: (@Sendable () -> [MetricSample])?
     }
 
     private let families = Mutex<[Family]>([])
-    /// What the last rendering cost.
+    /// The duration, size and omitted series of the last scrape.
     let renderNanoseconds = Atomic<UInt64>(0)
     let renderedBytes = Atomic<UInt64>(0)
     let seriesLeftOut = Atomic<UInt64>(0)
 
     public init() {}
 
-    /// The families as they are now; their instruments go on counting.
+    /// A copy of the list of families, whose instruments stay live.
     var currentFamilies: [Family] { families.withLock { $0 } }
 
     // MARK: Registering
 
-    /// `name` ends with `_total`.
+    /// Registers a counter, whose `name` must end with `_total`.
     public func counter(_ name: String, _ help: String, _ labels: MetricLabel...) -> Counter {
         precondition(name.hasSuffix("_total"), "\(name): counter names must end with _total")
         let made = register(name, .counter, help, labels) { .counter(Counter()) }
@@ -78,7 +79,7 @@ public final class MetricsRegistry: Sendable {
         return counter
     }
 
-    /// `shownBy`: the series is left out while that switch is off.
+    /// Registers a gauge. With `shownBy`, the series is left out while that switch is off.
     public func gauge(
         _ name: String, _ help: String, _ labels: MetricLabel..., shownBy: MetricsSwitch? = nil
     ) -> Gauge {
@@ -96,7 +97,7 @@ public final class MetricsRegistry: Sendable {
         _ = register(name, .gauge, help, labels) { .number(value) }
     }
 
-    /// A counter that someone else keeps, read at the scrape.
+    /// Registers a counter that is kept elsewhere, and read through `value` at each scrape.
     public func counter(
         _ name: String, _ help: String, _ labels: MetricLabel...,
         value: @escaping @Sendable () -> Double?
@@ -105,7 +106,7 @@ public final class MetricsRegistry: Sendable {
         _ = register(name, .counter, help, labels) { .number(value) }
     }
 
-    /// `name` ends with `_seconds`.
+    /// Registers a histogram, whose `name` must end with `_seconds`.
     public func histogram(
         _ name: String, _ help: String, _ labels: MetricLabel...,
         scale: DurationHistogram.Scale = .requests
@@ -127,8 +128,8 @@ public final class MetricsRegistry: Sendable {
         gauge.set(1)
     }
 
-    /// A family whose series come and go: `collect` is asked at each scrape, on the scraping
-    /// thread, and gives each combination of labels at most once.
+    /// Registers a family whose series come and go. `collect` is called at each scrape, on the
+    /// scraping thread, and returns each combination of labels at most once.
     public func collector(
         _ name: String, _ type: FamilyType, _ help: String,
         _ collect: @escaping @Sendable () -> [MetricSample]

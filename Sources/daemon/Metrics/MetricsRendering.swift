@@ -3,6 +3,7 @@
 import Glibc
 import KVBase
 import Synchronization
+import Threads
 
 /// A text format for Prometheus.
 public enum MetricsFormat: Sendable {
@@ -61,16 +62,18 @@ public enum MetricsFormat: Sendable {
 }
 
 extension MetricsRegistry {
-    /// A page is never longer. Series beyond that are left out and counted.
+    /// The size limit of a scrape. Series beyond it are left out and counted.
     public static let pageBytesMax = 1_000_000
-    /// Most series that one collector may bring to a page; more are left out and counted.
+    /// The most series that one collector may add to a scrape. Further ones are left out and
+    /// counted.
     public static let collectedMax = 2_048
-    /// Room for the longest line and the end of the page.
+    /// The bytes reserved for the longest line and the end of the page.
     private static let reserve = 4_096
 
-    /// All metrics as a page. Closures run here, outside of any lock.
+    /// Renders all metrics for a scrape. The closures of computed metrics run here, outside of any
+    /// lock.
     public func render(_ format: MetricsFormat = .text) -> Bytes {
-        let began = Self.monotonicNanoseconds()
+        let began = Instant(systemClock: CLOCK_MONOTONIC)
         var leftOut = 0
         var text = MetricsText(format)
         for family in currentFamilies {
@@ -97,7 +100,8 @@ extension MetricsRegistry {
             }
         }
         let page = text.finish()
-        renderNanoseconds.store(Self.monotonicNanoseconds() - began, ordering: .relaxed)
+        let time = Instant(systemClock: CLOCK_MONOTONIC) - began
+        renderNanoseconds.store(time.count, ordering: .relaxed)
         renderedBytes.store(UInt64(page.count), ordering: .relaxed)
         seriesLeftOut.store(UInt64(leftOut), ordering: .relaxed)
         return page
@@ -113,7 +117,7 @@ extension MetricsRegistry {
         }
     }
 
-    /// Registers the figures of the rendering itself.
+    /// Registers metrics about the cost of scrapes.
     public func registerRendering() {
         gauge("kv_metrics_render_seconds", "Time that the previous scrape took to render.") {
             [self] in
@@ -126,11 +130,5 @@ extension MetricsRegistry {
             "kv_metrics_series_left_out",
             "Series that the previous scrape left out to stay below its limit."
         ) { [self] in Double(seriesLeftOut.load(ordering: .relaxed)) }
-    }
-
-    private static func monotonicNanoseconds() -> UInt64 {
-        var time = timespec()
-        clock_gettime(CLOCK_MONOTONIC, &time)
-        return UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec)
     }
 }

@@ -12,7 +12,7 @@ struct MetricsText {
         bytes.reserveCapacity(64 << 10)
     }
 
-    /// The whole page.
+    /// Ends the page, and returns all of it.
     mutating func finish() -> Bytes {
         if format == .openMetrics { append("# EOF\n") }
         return bytes
@@ -93,14 +93,11 @@ struct MetricsText {
 
     private mutating func append(_ text: String) { bytes.append(contentsOf: text.utf8) }
 
-    /// Exact decimal seconds: `0.0001`, `1.6`.
+    /// Formats a duration as exact decimal seconds: `0.0001`, `1.6`.
     static func seconds(_ duration: Nanoseconds) -> String {
-        let whole = duration.count / 1_000_000_000
-        var fraction = String(duration.count % 1_000_000_000)
-        if fraction == "0" { return String(whole) }
-        fraction = String(repeating: "0", count: 9 - fraction.utf8.count) + fraction
-        while fraction.last == "0" { fraction.removeLast() }
-        return "\(whole).\(fraction)"
+        var text = fixedPoint(duration.count, digits: 9)
+        while text.last == "0" { text.removeLast() }
+        return text.last == "." ? String(text.dropLast()) : text
     }
 
     private static func number(_ value: Double) -> String {

@@ -4,8 +4,8 @@ import Glibc
 import KVBase
 import Threads
 
-/// Readings of the running process. Each asks the kernel again; nil where that fails, and in a
-/// simulated process, whose run must not depend on the real one.
+/// Reads the resource usage of this process from the kernel. A reading is nil if that fails, and in
+/// a simulated process, whose run must not depend on the real one.
 public enum ProcessMetrics {
     /// Registers the usual `process_*` families.
     public static func register(in registry: MetricsRegistry) {
@@ -40,7 +40,8 @@ public enum ProcessMetrics {
         }
     }
 
-    /// Counters do not come from /proc, which takes a descriptor to read: a gap would show as a spike afterwards.
+    /// Reads the counters with getrusage. Reading /proc takes a descriptor and so can fail, and a
+    /// gap would show as a spike afterwards.
     private static func usage() -> rusage? {
         var usage = rusage()
         guard Host.virtual == nil, getrusage(RUSAGE_SELF.rawValue, &usage) == 0 else { return nil }
@@ -75,7 +76,8 @@ public enum ProcessMetrics {
         return Double(limit.rlim_cur)
     }
 
-    /// Without /proc/stat, which a hardened unit hides: now, less the time since the start.
+    /// The process's start in seconds since 1970, computed as now minus its age, because a hardened
+    /// unit hides /proc/stat.
     static func startTimeSeconds() -> Double? {
         guard let fields = stat(), let ticks = Double(fields[19]) else { return nil }
         let sinceBoot = clock(CLOCK_BOOTTIME)

@@ -1,14 +1,14 @@
 // What is wrong with the settings, for a person at a terminal.
 
-/// How a program ends that could not start.
+/// The exit codes of a program that could not start.
 public enum StartupExitCode: Int32, Sendable {
     /// The command line was not understood.
     case usage = 2
-    /// `EX_CONFIG`: a value is wrong or missing, or a later version wrote the data. systemd does not restart
-    /// on it.
+    /// `EX_CONFIG`: a value is wrong or missing, or a later version wrote the data. systemd does
+    /// not restart the daemon.
     case configuration = 78
-    /// `EX_DATAERR`: a disk failed, or what is on it is damaged or not what belongs there. A person
-    /// must look; systemd does not restart on it.
+    /// `EX_DATAERR`: a disk failed, or its content is damaged or belongs elsewhere. An operator
+    /// must act, so systemd does not restart the daemon.
     case storage = 65
 }
 

@@ -1,7 +1,7 @@
 // Line breaking for the help of all programs.
 
 public enum HelpLayout {
-    /// Columns that no line of help exceeds.
+    /// The most columns in a line of help.
     public static let width = 100
 
     /// Joins `words` with spaces into lines of at most `columns` characters. A word is never divided.

@@ -20,14 +20,16 @@ public enum DurationText {
         ("h", 3_600_000_000_000), ("d", 86_400_000_000_000),
     ]
 
-    /// Every number needs a unit. Fractions are rounded to the nearest nanosecond.
+    /// Parses a duration, in which every number needs a unit. Fractions are rounded to the nearest
+    /// nanosecond.
     public static func parse(_ text: String) throws(QuantityError) -> Nanoseconds {
         guard let count = UInt64(exactly: try nanoseconds(text)) else { throw .tooLarge }
         return Nanoseconds(count)
     }
 
-    /// The value of a command-line flag. Released programs read a bare number as seconds, and a
-    /// duration of up to ten million days as at most 95 years, so that a deadline cannot overflow.
+    /// Parses the value of a command-line flag. Released programs read a bare number as seconds,
+    /// and a duration of up to ten million days as at most 95 years, so that a deadline cannot
+    /// overflow.
     public static func parseFlag(_ text: String) throws(QuantityError) -> Nanoseconds {
         let isBare = isBareNumber(text)
         let count = try nanoseconds(isBare ? text + "s" : text)
@@ -40,7 +42,7 @@ public enum DurationText {
         isBareNumber(text) ? "\(text) has no unit and is read as seconds; write \(text)s" : nil
     }
 
-    /// A whole number of the largest possible unit, such as `90s` or `1h`.
+    /// Formats a duration as a whole number of the largest possible unit, such as `90s` or `1h`.
     public static func write(_ duration: Nanoseconds) -> String {
         duration == .zero ? "0s" : QuantityTerm.write(duration.count, in: units)
     }
@@ -97,7 +99,8 @@ public enum SizeText {
     ]
     private static let readUnits = units + [("PB", 1_000_000_000_000_000), ("PiB", 1 << 50)]
 
-    /// A bare whole number counts bytes. Fractions are rounded to the nearest byte.
+    /// Parses a size. A bare whole number counts bytes, and fractions are rounded to the nearest
+    /// byte.
     public static func parse(_ text: String) throws(QuantityError) -> UInt64 {
         var rest = text[...]
         let term = try QuantityTerm(from: &rest)
@@ -117,7 +120,7 @@ public enum SizeText {
         return "\(text) has no unit and is read as bytes; write \(write(count))"
     }
 
-    /// A whole number of the largest possible unit, such as `64GiB` or `10TB`.
+    /// Formats a size as a whole number of the largest possible unit, such as `64GiB` or `10TB`.
     public static func write(_ count: UInt64) -> String {
         count == 0 ? "0B" : QuantityTerm.write(count, in: units)
     }
@@ -188,7 +191,8 @@ private struct QuantityTerm {
         return UInt128(whole) * factor + (UInt128(fraction) * factor + scale / 2) / scale
     }
 
-    /// `units` are in ascending order, and the first has the factor 1.
+    /// Formats `count` in the largest of `units` that divides it. They are in ascending order, and
+    /// the first has the factor 1.
     static func write(_ count: UInt64, in units: [QuantityUnit]) -> String {
         let unit = units.last { count % $0.factor == 0 } ?? units[0]
         return "\(count / unit.factor)\(unit.name)"

@@ -29,17 +29,17 @@ public struct Setting: Sendable {
     /// A second name that every source accepts. Code, reports and metrics use `name` only.
     public let alias: String?
     public let kind: Kind
-    /// In the form a user would write; nil when the setting has no value unless given.
+    /// The default, as a user would write it; nil if the setting has no value unless given.
     public let defaultValue: String?
     public let isRequired: Bool
-    /// The value is never shown, and may also be a credential.
+    /// Whether the value is never shown. A secret may also come from a systemd credential.
     public let isSecret: Bool
-    /// May also be a credential: the file that is named like the setting in the directory
-    /// `CREDENTIALS_DIRECTORY`. A path is that of the file, another value its content.
+    /// Whether the value may come from a systemd credential: the file named like the setting in
+    /// `CREDENTIALS_DIRECTORY`. A path setting gets the file's path, and any other its content.
     public let isCredential: Bool
     /// Whether a reload applies the setting. Otherwise it takes effect at the next start.
     public let reloads: Bool
-    /// One sentence.
+    /// The one-sentence description for `--help`.
     public let help: String
 
     public init(
@@ -58,10 +58,11 @@ public struct Setting: Sendable {
         self.help = help
     }
 
-    /// `listen.rpc` is `--listen-rpc`.
+    /// The setting's command-line flag, such as `--listen-rpc` for `listen.rpc`.
     public var flag: String { Spelling(name: name).flag }
 
-    /// `listen.rpc` of `kvnode` is `KVNODE_LISTEN_RPC`.
+    /// The setting's environment variable, such as `KVNODE_LISTEN_RPC` for `listen.rpc` of
+    /// `kvnode`.
     public func variable(program: String) -> String {
         Spelling(name: name).variable(program: program)
     }
@@ -136,7 +137,7 @@ public struct Setting: Sendable {
 }
 
 extension String {
-    /// Every occurrence of one character replaced by another.
+    /// Returns the string with every `old` replaced by `new`.
     func replacing(_ old: Character, with new: Character) -> String {
         String(map { $0 == old ? new : $0 })
     }

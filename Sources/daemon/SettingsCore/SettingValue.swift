@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// A value after its check.
+/// The parsed and validated value of a setting.
 public enum SettingValue: Hashable, Sendable {
     case text(String)
     case integer(Int)
@@ -78,7 +78,7 @@ public enum SettingValue: Hashable, Sendable {
         }
     }
 
-    /// The form that a user would write. Every release reads it.
+    /// Formats the value as a user would write it, in a form that every release reads.
     public func written(as kind: Setting.Kind) -> String {
         switch self {
         case .text(let text): return text
@@ -96,7 +96,7 @@ public enum SettingValue: Hashable, Sendable {
         }
     }
 
-    /// As `written`, but never a bare size that the reader would warn of.
+    /// Like `written`, but always gives a size a unit, since the parser warns of a bare one.
     public func writtenWithUnit(as kind: Setting.Kind) -> String {
         let text = written(as: kind)
         guard case .bytes = kind, let count = UInt64(text), count > 0 else { return text }

@@ -112,7 +112,7 @@ public struct SettingsFile {
 }
 
 extension StringProtocol {
-    /// Without white space at both ends.
+    /// The text without leading and trailing white space.
     var trimmed: SubSequence {
         var text = self[...].drop(while: \.isWhitespace)
         while text.last?.isWhitespace == true { text.removeLast() }

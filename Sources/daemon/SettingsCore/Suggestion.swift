@@ -1,7 +1,8 @@
 // "Did you mean": the nearest known word to a mistyped one.
 
 public enum Suggestion {
-    /// `; did you mean "x"?` for the nearest setting or key of `known`, empty when none is near.
+    /// Returns `; did you mean "x"?` for the nearest setting or key of `known`, or nothing if none
+    /// is near.
     public static func phrase(for word: String, among known: [String]) -> String {
         guard let (name, edits) = nearest(to: word, among: known),
             edits <= max(1, min(3, name.count / 2))
@@ -9,7 +10,8 @@ public enum Suggestion {
         return "; did you mean \"\(name)\"?"
     }
 
-    /// `; did you mean x?` for a command line, empty when no word is near.
+    /// Returns `; did you mean x?` for a misspelled word of a command line, or nothing if none is
+    /// near.
     public static func text(for word: String, in known: [String]) -> String {
         match(for: word, in: known).map { "; did you mean \($0)?" } ?? ""
     }

@@ -9,7 +9,7 @@ public enum TextLines {
         public var message: String { "not UTF-8 text; save the file as UTF-8" }
     }
 
-    /// The lines of a text in UTF-8 or UTF-16, whatever ends them.
+    /// Decodes a text in UTF-8 or UTF-16 into lines, with any kind of line ending.
     public static func decode(_ content: Bytes) throws(InvalidEncoding) -> [String] {
         let content = utf8(content)
         var lines: [String] = []

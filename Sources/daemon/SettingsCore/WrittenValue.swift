@@ -1,7 +1,7 @@
 // What stands behind the `=` in a settings file, taken apart.
 
-/// A value with its quotes and its trailing comment. Quotes enclose the whole value or one list
-/// element, and make `#` and `;` ordinary characters.
+/// Parses a value in a settings file, with its quotes and trailing comment. Quotes enclose the
+/// whole value or one list element, and make `#` and `;` ordinary characters.
 public struct WrittenValue {
     public private(set) var text = ""
     /// The text that is read as a comment, including its `#` or `;`.

@@ -14,14 +14,15 @@ public struct LogField: Sendable {
     }
 }
 
-/// Writes messages of one program. Safe on every thread; a message is one write, without a lock and without
-/// waiting (`LogSpace`). Not for the data path: a request logs nothing when all is well.
+/// A daemon's log. It is thread-safe, and a message is one write that takes no lock and never waits
+/// (`LogSpace`). It is not for the data path: a successful request logs nothing.
 public final class Log: Sendable {
-    /// How messages look.
+    /// The output format of messages.
     public enum Format: String, Sendable, CaseIterable {
-        /// What fits standard error: the journal's own protocol, text on a terminal, else JSON.
+        /// Chooses by standard error: the journal's protocol for the journal, text for a terminal,
+        /// and otherwise JSON.
         case automatic = "auto"
-        /// `time level component: message key=value`
+        /// One line per message: `time level component: message key=value`.
         case text
         /// One JSON object per line.
         case json
@@ -46,10 +47,10 @@ public final class Log: Sendable {
         let leftOut = Atomic<UInt64>(0)
     }
 
-    /// Messages that one call site may write in ten seconds, by default.
+    /// The default number of messages that one call site may write in ten seconds.
     public static let burstDefault = 200
 
-    /// Where the journal takes messages with fields.
+    /// The socket at which the journal accepts messages with fields.
     private static let journalSocket = "/run/systemd/journal/socket"
 
     /// Writes to `descriptor`, by default standard error. If the requested journal is missing, it
@@ -94,19 +95,20 @@ public final class Log: Sendable {
         }
     }
 
-    /// Less severe messages are dropped. The level may change at any time.
+    /// The least severe level that is written. It may change at any time.
     public var level: LogLevel {
         get { LogLevel(rawValue: levelMax.load(ordering: .relaxed))! }
         set { levelMax.store(newValue.rawValue, ordering: .relaxed) }
     }
 
-    /// Messages that one call site may write in ten seconds; 0 is no limit. May change at any time.
+    /// The most messages that one call site may write in ten seconds, or 0 for no limit. It may
+    /// change at any time.
     public var burst: Int {
         get { burstMax.load(ordering: .relaxed) }
         set { burstMax.store(newValue, ordering: .relaxed) }
     }
 
-    /// Messages written at this level so far.
+    /// The number of messages written at this level so far.
     public func count(_ level: LogLevel) -> UInt64 {
         counts[Self.index(level)].count.load(ordering: .relaxed)
     }
@@ -116,7 +118,7 @@ public final class Log: Sendable {
         counts[Self.index(level)].leftOut.load(ordering: .relaxed)
     }
 
-    /// A log that names its part of the program in every message.
+    /// Returns a log that puts the component `name` into every message.
     public func component(_ name: String) -> ComponentLog {
         ComponentLog(log: self, component: name)
     }
@@ -200,7 +202,7 @@ public final class Log: Sendable {
 }
 
 extension Log {
-    /// Whether what is written to the descriptor goes to the journal: systemd says which stream does.
+    /// Whether `descriptor` is connected to the journal, according to `JOURNAL_STREAM`.
     public static func isJournal(_ descriptor: Int32) -> Bool {
         guard let stream = getenv("JOURNAL_STREAM").map({ String(cString: $0) }) else {
             return false

@@ -1,39 +1,39 @@
 // The kinds of events in the log that programs look for.
 
-/// A kind of event. Its id is the journal's MESSAGE_ID, so that
-/// `journalctl MESSAGE_ID=...` finds every event of the kind, whatever its words; an id is never given
-/// to another kind. They are listed in docs/reference/diagnostics.md too.
+/// A kind of logged event. Its id is the journal's MESSAGE_ID, so that `journalctl MESSAGE_ID=...`
+/// finds every event of the kind, whatever its text. Ids are never reused, and are listed in
+/// docs/reference/diagnostics.md.
 public struct LogEvent: Sendable {
-    /// In lower case with underscores.
+    /// The event's name, in lower case with underscores.
     public let name: String
-    /// 32 hexadecimal digits.
+    /// The journal's MESSAGE_ID, which has 32 hexadecimal digits.
     public let id: String
 
-    /// Start-up is over, the daemon serves.
+    /// Startup is over, and the daemon serves requests.
     public static let started = LogEvent(
         name: "started", id: "8f36c4874e754da9b5bcd7916f1acda0")
     /// The daemon was asked to stop.
     public static let stopping = LogEvent(
         name: "stopping", id: "ec0c41a038684794af240988ab3f753f")
-    /// The stop is over.
+    /// The daemon has finished stopping.
     public static let stopped = LogEvent(
         name: "stopped", id: "35cf80ea08ef492eae83ed773c224883")
     /// The settings were read again.
     public static let settingsRead = LogEvent(
         name: "settings_read", id: "4ab39308363649029013b100022948c5")
-    /// The settings were to be read again and are wrong; the old ones hold.
+    /// A reload found invalid settings, so the previous ones stay in effect.
     public static let settingsRejected = LogEvent(
         name: "settings_rejected", id: "738b0bc509f5469ab40fa39b86bdd011")
     /// The log level was changed while running.
     public static let logLevelChanged = LogEvent(
         name: "log_level_changed", id: "cfe66d3d7fbc49998a706039db10d173")
-    /// The start cannot go on; the process ends.
+    /// Startup has failed, and the process ends.
     public static let startFailed = LogEvent(
         name: "start_failed", id: "bc5e2c89e7a7400a8ff97cded0611e75")
     /// A watched stage makes no progress.
     public static let stageStalled = LogEvent(
         name: "stage_stalled", id: "0f71b1e8b49e4d9d8563c77372d9e1ec")
-    /// Messages of one kind came too fast and were left out.
+    /// Messages of one kind exceeded the rate limit and were dropped.
     public static let messagesLeftOut = LogEvent(
         name: "messages_left_out", id: "1b9ff751fa824f26ac613a86c1a1cf76")
     /// A request took longer than slow.request.
@@ -69,7 +69,7 @@ public struct LogEvent: Sendable {
     /// This controller is no longer active.
     public static let controllerStandsBy = LogEvent(
         name: "controller_stands_by", id: "8e9879b356e346309ab17eb568e158a9")
-    /// The active controller decided something.
+    /// The active controller recorded a decision in its event log.
     public static let decision = LogEvent(
         name: "decision", id: "f3155033de7348c4a12112d388d3590f")
 

@@ -1,12 +1,12 @@
 // The levels of log messages.
 
-/// How much a message matters, most first. Raw values are syslog's priorities.
+/// The severity of a log message, highest first. Raw values are syslog's priorities.
 public enum LogLevel: UInt8, Sendable, CaseIterable, Comparable {
-    /// Something failed that the program exists to do.
+    /// The program failed at one of its tasks.
     case error = 3
-    /// Something is wrong that the program copes with.
+    /// Something is wrong, but the program copes with it.
     case warning = 4
-    /// A rare event that an operator should see: a leader change, a disk given up.
+    /// A rare event that an operator should see, such as a leader change or a failed disk.
     case notice = 5
     /// A normal event.
     case info = 6

@@ -3,9 +3,10 @@
 import Glibc
 import KVBase
 import Synchronization
+import Threads
 
-/// Lets `burst` messages of each call site through in ten seconds, and counts the rest. Safe on
-/// every thread.
+/// Rate-limits log messages: it lets `burst` messages of each call site through in ten seconds, and
+/// counts the rest. It is thread-safe.
 final class LogLimiter: Sendable {
     enum Verdict: Equatable {
         case write
@@ -32,7 +33,7 @@ final class LogLimiter: Sendable {
 
     private let windows = Mutex<[Site: Window]>([:])
 
-    /// `burst` 0 lets everything through.
+    /// Decides whether a message from `site` is written. A `burst` of 0 lets everything through.
     func judge(_ site: Site, burst: Int, now: Instant) -> Verdict {
         guard burst > 0 else { return .write }
         return windows.withLock { windows in
@@ -52,10 +53,5 @@ final class LogLimiter: Sendable {
         }
     }
 
-    static func now() -> Instant {
-        var time = timespec()
-        clock_gettime(CLOCK_MONOTONIC_COARSE, &time)
-        return Instant(
-            nanoseconds: UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec))
-    }
+    static func now() -> Instant { Instant(systemClock: CLOCK_MONOTONIC_COARSE) }
 }

@@ -3,6 +3,7 @@
 import CSystemd
 import Glibc
 import KVBase
+import Threads
 
 public struct LogRecord: Sendable {
     public let program: String
@@ -12,12 +13,12 @@ public struct LogRecord: Sendable {
     public let fields: [LogField]
     public let event: LogEvent?
 
-    /// `2026-01-31T12:00:00.123Z warning raft: message key=value`
+    /// Formats the record as `2026-01-31T12:00:00.123Z warning raft: message key=value`.
     func textLine() -> Bytes {
         Bytes("\(Self.timestamp()) \(level.name) \(component): \(words)\n".utf8)
     }
 
-    /// `message key=value`, on one line.
+    /// The message and its fields on one line: `message key=value`.
     public var words: String {
         var line: Bytes = []
         for byte in message.utf8 { line.append(byte < 0x20 ? 0x20 : byte) }
@@ -52,8 +53,8 @@ public struct LogRecord: Sendable {
         return line
     }
 
-    /// Fields as the journal knows them: `KV_COMPONENT=`, `KV_` and the key in capitals; an event
-    /// has its `MESSAGE_ID=` and `KV_EVENT=`. The message repeats the fields, since journalctl
+    /// The record as journal fields: `KV_COMPONENT=`, and `KV_` with each key in capitals; an event
+    /// also has `MESSAGE_ID=` and `KV_EVENT=`. The message repeats the fields, since journalctl
     /// shows only that.
     var journalEntry: [String] {
         var parts = [
@@ -68,7 +69,7 @@ public struct LogRecord: Sendable {
         return parts
     }
 
-    /// False when the journal refused.
+    /// Sends the record to the journal. Returns false if that fails.
     func sendToJournal() -> Bool {
         // One buffer for all, since the vector points into it.
         var bytes: Bytes = []
@@ -87,19 +88,8 @@ public struct LogRecord: Sendable {
         }
     }
 
-    /// RFC 3339, UTC, milliseconds.
+    /// The current time in RFC 3339 form, in UTC with milliseconds.
     private static func timestamp() -> String {
-        var time = timespec()
-        clock_gettime(CLOCK_REALTIME, &time)
-        var parts = tm()
-        gmtime_r(&time.tv_sec, &parts)
-        func padded(_ number: Int, _ digits: Int) -> String {
-            let text = String(number)
-            return String(repeating: "0", count: max(0, digits - text.utf8.count)) + text
-        }
-        return padded(Int(parts.tm_year) + 1900, 4) + "-" + padded(Int(parts.tm_mon) + 1, 2) + "-"
-            + padded(Int(parts.tm_mday), 2) + "T" + padded(Int(parts.tm_hour), 2) + ":"
-            + padded(Int(parts.tm_min), 2) + ":" + padded(Int(parts.tm_sec), 2) + "."
-            + padded(Int(time.tv_nsec) / 1_000_000, 3) + "Z"
+        Timestamp(milliseconds: Instant(systemClock: CLOCK_REALTIME).nanoseconds / 1_000_000).utc
     }
 }

@@ -3,8 +3,9 @@
 import Glibc
 import KVBase
 
-/// A container's log driver may stall, and so may a journal whose disk hangs. Writers, which
-/// include event loops, must not block, so messages that do not fit are dropped.
+/// Tests whether a log destination can take a message without blocking. A container's log driver
+/// may stall, and so may a journal whose disk hangs. Writers, which include event loops, must not
+/// block, so messages that do not fit are dropped.
 enum LogSpace {
     /// The bytes that a writable pipe or socket accepts at once. A file accepts a whole line.
     static func pieceBytes(of descriptor: Int32) -> Int {

@@ -11,8 +11,8 @@ struct NotifySocket: Sendable {
     private let descriptor: Int32
     private let address: Bytes
 
-    /// `path` is that of a socket in the file system, or begins with `@` for an abstract one. Nil when
-    /// it is neither, or too long.
+    /// Creates a socket for `path`, which is in the file system or begins with `@` for an abstract
+    /// one. Fails if it is neither, or too long.
     init?(path: String) {
         var name = Bytes(path.utf8)
         guard name.count > 1, name.count < MemoryLayout.size(ofValue: sockaddr_un().sun_path)

@@ -4,14 +4,15 @@
 import CSystemd
 import Glibc
 import KVBase
+import Threads
 
 /// The thread-safe interface to systemd. Calls do nothing if systemd did not start the process.
 public enum ServiceManager {
     private static let handed = ServiceEnvironment.take()
 
-    /// Takes over what the service manager put into the environment for this process, and removes it
-    /// there: children must neither speak for the service nor take its sockets. To be called before
-    /// any thread exists.
+    /// Reads what the service manager put into the environment, and removes it there, so that
+    /// children neither speak for the service nor take its sockets. Call it before any thread
+    /// exists.
     public static func adopt() { _ = handed }
 
     /// Restores the environment that `adopt` removed, except for sockets, before a re-execution.
@@ -26,40 +27,39 @@ public enum ServiceManager {
     /// Whether a service manager is listening.
     public static var isPresent: Bool { handed.socket != nil }
 
-    /// Start-up is over, or a reload is.
+    /// Reports that startup or a reload is over.
     public static func ready(status: String) { notify("READY=1\nSTATUS=\(line(status))") }
 
-    /// One line for `systemctl status`.
+    /// Sets the line that `systemctl status` shows.
     public static func status(_ status: String) { notify("STATUS=\(line(status))") }
 
-    /// The settings are being read again; `ready` ends it.
+    /// Reports that the settings are being read again, until `ready` is called.
     public static func reloading() {
-        var time = timespec()
-        clock_gettime(CLOCK_MONOTONIC, &time)
-        let microseconds = Int64(time.tv_sec) * 1_000_000 + Int64(time.tv_nsec) / 1_000
+        let microseconds = Instant(systemClock: CLOCK_MONOTONIC).nanoseconds / 1_000
         notify("RELOADING=1\nMONOTONIC_USEC=\(microseconds)")
     }
 
     public static func stopping(status: String) { notify("STOPPING=1\nSTATUS=\(line(status))") }
 
-    /// Start-up or stop needs this much more time from now on. Only to be sent when progress was
-    /// made, or a hang would go unseen.
+    /// Asks for this much more time to start or stop. Send it only after progress, or a hang would
+    /// go unnoticed.
     public static func extendTimeout(_ time: Nanoseconds) {
         notify("EXTEND_TIMEOUT_USEC=\(time.count / 1_000)")
     }
 
     public static func watchdogPing() { notify("WATCHDOG=1") }
 
-    /// Has systemd end the service at once as if it had not pinged in time.
+    /// Makes systemd end the service at once, as if it had missed its watchdog ping.
     public static func watchdogTrigger() { notify("WATCHDOG=trigger") }
 
-    /// The time within which systemd wants a ping; nil when it wants none from this process.
+    /// The time within which systemd expects a watchdog ping; nil if it expects none from this
+    /// process.
     public static var watchdogInterval: Nanoseconds? { handed.watchdogInterval }
 
     /// A listening socket that systemd opened for this process.
     public struct ListeningSocket: Sendable {
         public let descriptor: Int32
-        /// `FileDescriptorName=` of the socket unit.
+        /// The `FileDescriptorName=` of the socket unit.
         public let name: String
     }
 

@@ -14,7 +14,8 @@ extension UInt64 {
 }
 
 extension Nanoseconds {
-    /// Below 2^45, so sums and differences of a few of them fit an `Int`.
+    /// The duration in whole milliseconds. That is below 2^45, so sums and differences of a few of
+    /// them fit an `Int`.
     var millis: Int { Int(count / 1_000_000) }
 }
 
@@ -23,14 +24,15 @@ struct Portion {
     let range: Range<Int>
     private let whole: Range<Int>
 
-    /// Nil if the ranges do not overlap.
+    /// Clips the interval `whole` to `limits`; nil if they do not overlap.
     init?(of whole: Range<Int>, in limits: Range<Int>) {
         range = whole.clamped(to: limits)
         self.whole = whole
         if range.isEmpty { return nil }
     }
 
-    /// Assumes that events are spread evenly. The shares of adjacent portions add up exactly.
+    /// Returns the part of `count` events that falls into this portion, assuming that they are
+    /// spread evenly. The shares of adjacent portions add up exactly.
     func share(of count: UInt64) -> UInt64 {
         guard count > 0, range != whole else { return count }
         func share(before time: Int) -> UInt64 {

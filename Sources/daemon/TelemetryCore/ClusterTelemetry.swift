@@ -6,12 +6,13 @@ import KVBase
 /// wall clock and then follows the monotonic clock. Controllers thus agree on the steps, and a
 /// change of any wall clock affects no rate.
 public struct ClusterTelemetry: Sendable {
-    /// Further daemons are ignored until others expire.
+    /// The most daemons that are tracked. Further ones are ignored until others expire.
     public static let daemonsMax = 4_096
     private static let step = TelemetrySeries.stepMillis
-    /// Older parts of a report do not enter the history.
+    /// The age in milliseconds beyond which parts of a report do not enter the history.
     private static let latenessMax = 60_000
-    /// A step is shown once every daemon has had time to report its end.
+    /// The milliseconds after which a step of the history is shown, so that every daemon has had
+    /// time to report its end.
     private static let settleMillis = TelemetryReport.interval.millis + 500
     private static let forecastDaysMax: UInt64 = 3_650
 
@@ -33,7 +34,7 @@ public struct ClusterTelemetry: Sendable {
 
     // MARK: Recording
 
-    /// Reports that were received before are ignored.
+    /// Adds a daemon's reports, except those that were received before.
     public mutating func receive(_ message: TelemetryMessage, from name: DaemonName, now: Instant) {
         let time = time(now)
         expire(at: time)
@@ -106,19 +107,20 @@ public struct ClusterTelemetry: Sendable {
 
     // MARK: Latest values
 
-    /// Nil if the daemon has not reported for an hour.
+    /// Returns a daemon's latest report; nil if it has not reported for an hour.
     public func latest(of name: DaemonName, now: Instant) -> DaemonSample? {
         daemons[name]?.newest?.sample(of: name, at: time(now))
     }
 
     // MARK: Recent windows
 
-    /// What clients saw at all routers. Nil unless a router is reporting.
+    /// Returns the clients' traffic at all routers in the last `span`; nil unless a router is
+    /// reporting.
     public func clientWindow(_ span: Nanoseconds = .seconds(10), now: Instant) -> TelemetryWindow? {
         window(over: daemons.keys.filter { $0.kind == .router }, span, now)
     }
 
-    /// Nil unless the daemon is reporting.
+    /// Returns a daemon's figures for the last `span`; nil unless it is reporting.
     public func window(
         of name: DaemonName, _ span: Nanoseconds = .seconds(10), now: Instant
     ) -> TelemetryWindow? {
@@ -201,7 +203,8 @@ public struct ClusterTelemetry: Sendable {
         }
     }
 
-    /// From the timeline to the wall clock. In whole seconds, so that points keep their times from one call to the next.
+    /// The offset from the timeline to the wall clock, in milliseconds. It is rounded to whole
+    /// seconds, so that points keep their times from one call to the next.
     private func shift(now: Instant, wallClock: Timestamp) -> Int {
         (Self.millis(wallClock) - time(now)) / 1_000 * 1_000
     }

@@ -21,7 +21,7 @@ public struct DaemonName: Hashable, Sendable {
 
 /// A daemon's latest report.
 public struct DaemonSample: Hashable, Sendable {
-    /// Three missed reports, and some slack.
+    /// The age at which a report is stale: three missed reports, and some slack.
     public static let staleAfter = Nanoseconds.seconds(7)
 
     public var daemon: DaemonName
@@ -44,7 +44,8 @@ public struct DaemonSample: Hashable, Sendable {
 struct DaemonTelemetry: Sendable {
     private static let streamsMax = 64
 
-    /// In the order of their last messages. None is empty.
+    /// The reports of each process of this name, in the order of their last messages. None is
+    /// empty.
     private var streams: [ReportStream] = []
     var history = SeriesHistory()
 

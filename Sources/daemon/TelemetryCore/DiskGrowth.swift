@@ -2,14 +2,15 @@
 
 import KVBase
 
-/// Sums the changes that each node reports, so that a node that joins or goes silent does not look like growth.
+/// Estimates the growth of the cluster's disk usage. It sums the changes that each node reports, so
+/// that a node that joins or goes silent does not look like growth.
 struct DiskGrowth: Sendable {
     private static let sampleMillis = 300_000
     private static let dayMillis = 86_400_000
     /// The number of samples that cover half an hour.
     private static let samplesMin = 7
 
-    /// Wraps around; only differences are used.
+    /// The sum of all changes in disk usage. It wraps around, and only differences are used.
     private var total: UInt64 = 0
     private var samples: [(time: Int, total: UInt64)] = []
 
@@ -23,8 +24,9 @@ struct DiskGrowth: Sendable {
         samples.append((time, total))
     }
 
-    /// The median over all spans of a quarter of the history. One jump, as from an import or a repair, lies in too
-    /// few of them to count. Nil without enough history or without growth.
+    /// The daily growth, as the median over all spans of a quarter of the history. One jump, as
+    /// from an import or a repair, lies in too few of them to count. Nil without enough history or
+    /// without growth.
     var bytesPerDay: UInt64? {
         guard samples.count >= Self.samplesMin else { return nil }
         let rates = zip(samples, samples.dropFirst(samples.count / 4)).map { early, late in

@@ -4,7 +4,7 @@
 public struct FileSystemUsage: Hashable, Sendable {
     struct Identity: Hashable, Sendable {
         var host: String
-        /// 0 if unknown.
+        /// The file system's device number; 0 if it is unknown.
         var device: UInt64
     }
 
@@ -22,8 +22,8 @@ extension FileSystemUsage {
 }
 
 extension Sequence<FileSystemUsage> {
-    /// Bytes in the distinct file systems; nil if there are none. The highest reading of each counts, so the result
-    /// does not depend on the order.
+    /// The used and total bytes of the distinct file systems; nil if there are none. The highest
+    /// reading of each counts, so the result does not depend on the order.
     public var total: ResourceUsage? {
         var identified: [FileSystemUsage.Identity: ResourceUsage] = [:]
         var others: [ResourceUsage] = []

@@ -2,13 +2,14 @@
 
 import KVBase
 
-/// Has the buckets of the daemons' request duration metrics: bounds double from 100 µs to 6.5536 s, and the last
-/// bucket is unbounded. All values are microseconds.
+/// A compact histogram of request latencies in microseconds, which daemons send and controllers
+/// merge. It has the buckets of the daemons' request duration metrics: bounds double from 100 µs to
+/// 6.5536 s, and the last bucket is unbounded.
 public struct LatencyHistogram: Hashable, Sendable {
     public static let bucketCount = 18
     private static let firstBound: UInt64 = 100
 
-    /// Not cumulative, and without trailing zeros.
+    /// The number of samples in each bucket, not cumulative and without trailing zeros.
     public private(set) var counts: [UInt64]
     public private(set) var maximum: UInt64
 
@@ -23,7 +24,8 @@ public struct LatencyHistogram: Hashable, Sendable {
 
     public var count: UInt64 { counts.reduce(into: 0) { $0.addClamping($1) } }
 
-    /// Interpolates within a bucket, and never exceeds the maximum. 990 is p99. Nil without samples.
+    /// Returns a percentile, such as p99 for 990; nil without samples. It interpolates within a
+    /// bucket, and never exceeds the maximum.
     public func percentile(perMille: UInt64) -> UInt64? {
         let total = count
         var rank = max(1, total - total.scaled(by: 1_000 - min(perMille, 1_000), over: 1_000))

@@ -3,10 +3,11 @@
 import KVBase
 
 struct ReportStream: Sendable {
-    /// What windows need of a report.
+    /// The figures of one report that a `TelemetryWindow` is computed from.
     private struct Entry {
         var interval: Range<Int>
-        /// Later than the interval's start where it overlaps the previous one.
+        /// The time from which this report counts, which is later than its interval's start if that
+        /// overlaps the previous one.
         var start: Int
         var traffic: Traffic
         var cpuTime: Nanoseconds
@@ -15,7 +16,8 @@ struct ReportStream: Sendable {
     private static let entriesMax =
         TelemetryWindow.spanMax.millis / TelemetryReport.interval.millis + 2
     private static let delayTolerance = 1_000
-    /// A backlog arrives at once. Messages that stay late for this long mean that the sender's clock was paused.
+    /// How long messages may arrive late, in milliseconds, before the sender's clock is assumed to
+    /// have been paused. A backlog instead arrives at once.
     private static let latePatience = 3_000
 
     let incarnation: UInt64
@@ -66,7 +68,7 @@ struct ReportStream: Sendable {
         return (interval, start)
     }
 
-    /// Adds what happened in `range`.
+    /// Adds the traffic and CPU time of the time `range` to `window`.
     func add(_ range: Range<Int>, to window: inout TelemetryWindow) {
         for entry in entries.reversed() {
             guard entry.interval.upperBound > range.lowerBound else { break }

@@ -3,17 +3,17 @@
 import KVBase
 
 public enum SeriesKind: Int, CaseIterable, Sendable {
-    /// Thousandths of a request per second.
+    /// The rates of requests and errors, in thousandths per second.
     case requests, errors
-    /// Microseconds.
+    /// Latency percentiles, in microseconds.
     case p50, p99, p999
-    /// Thousandths of a core.
+    /// CPU use, in thousandths of a core.
     case cpu
-    /// Bytes.
+    /// Memory and disk sizes, in bytes.
     case memory, diskUsed, diskTotal
-    /// Log entries.
+    /// Replication lag, in log entries.
     case lag
-    /// Bytes per second.
+    /// Copy and disk throughput, in bytes per second.
     case copy, diskRead, diskWrite
     /// Open client connections and file descriptors.
     case connections, descriptors
@@ -21,7 +21,7 @@ public enum SeriesKind: Int, CaseIterable, Sendable {
     var isTraffic: Bool { [.requests, .errors, .p50, .p99, .p999].contains(self) }
 }
 
-/// The values of one step. Nil means unknown.
+/// The values of one step (a fixed time interval) of a telemetry series. Nil means unknown.
 public struct SeriesPoint: Sendable {
     /// Each value plus one, or 0 for nil: optionals would double the memory of the history.
     private var stored = InlineArray<15, UInt64>(repeating: 0)
@@ -53,9 +53,9 @@ public struct DaemonLine: Sendable {
     public var values: [UInt64?]
 }
 
-/// A step that can still receive reports.
+/// A step of the telemetry history that can still receive reports.
 struct OpenStep: Sendable {
-    /// From the first to the last moment that any report covers. Rates refer to it.
+    /// The period that reports cover within the step, over which rates are computed.
     private struct Coverage {
         private var (start, end) = (Int.max, Int.min)
 
@@ -70,9 +70,9 @@ struct OpenStep: Sendable {
         }
     }
 
-    /// Memory, lag, connections and descriptors.
+    /// The step's memory, lag, connections and descriptors.
     var gauges = SeriesPoint()
-    /// As each node last reported them.
+    /// The file systems of each node, as it last reported them.
     var fileSystems: [DaemonName: [FileSystemUsage]] = [:]
     private var traffic = Traffic()
     private var trafficCoverage = Coverage()
@@ -133,7 +133,8 @@ struct OpenStep: Sendable {
     }
 }
 
-/// Steps are numbered by their time on the timeline. Recent ones keep their histograms; older ones only a point.
+/// The telemetry history of one daemon or the cluster, in steps that are numbered by their time.
+/// Recent steps keep their histograms, and older ones only a point.
 struct SeriesHistory: Sendable {
     static let stepsMax = 360
 
@@ -142,7 +143,7 @@ struct SeriesHistory: Sendable {
     private var closed = [SeriesPoint](repeating: SeriesPoint(), count: stepsMax)
     private var closedEnd = 0
 
-    /// Precondition: the step has not been closed.
+    /// The step with this number, which must not have been closed.
     subscript(open step: Int) -> OpenStep {
         get { open[step] ?? OpenStep() }
         set { open[step] = newValue }

@@ -3,14 +3,15 @@
 import KVBase
 
 public struct TelemetryMessage: Hashable, Sendable {
-    /// Also how many reports a daemon keeps for controllers that it cannot reach.
+    /// The most reports in one message, which is also how many a daemon keeps for controllers that
+    /// it cannot reach.
     public static let reportsMax = 15
 
     /// Identifies one start of the process.
     public var incarnation: UInt64
     /// The sender's uptime.
     public var sentAt: Nanoseconds
-    /// Oldest first.
+    /// The reports, oldest first.
     public var reports: [TelemetryReport]
 
     public init(incarnation: UInt64, sentAt: Nanoseconds, reports: [TelemetryReport]) {
@@ -34,7 +35,8 @@ public struct TelemetryMessage: Hashable, Sendable {
     }
 }
 
-/// Raw values are on the wire: never renumber. Readers skip unknown tags, and bytes after what they know of a field.
+/// The tag of a field in an encoded report. Raw values are on the wire: never renumber. Readers
+/// skip unknown tags, and bytes after what they know of a field.
 private enum TelemetryField: UInt8 {
     case traffic = 1
     case cpuTime = 2

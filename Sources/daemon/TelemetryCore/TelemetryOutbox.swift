@@ -6,7 +6,7 @@ import KVBase
 public struct TelemetryTotals: Sendable {
     public var requests: UInt64 = 0
     public var errors: UInt64 = 0
-    /// By the buckets of `LatencyHistogram`.
+    /// The number of requests in each bucket of `LatencyHistogram`.
     public var latencies = [UInt64](repeating: 0, count: LatencyHistogram.bucketCount)
     public var cpuTime = Nanoseconds.zero
     public var copiedBytes: UInt64 = 0
@@ -16,7 +16,8 @@ public struct TelemetryTotals: Sendable {
 }
 
 public struct TelemetryOutbox: Sendable {
-    /// How far one connection has been served. A new connection starts with all reports that are kept.
+    /// The position up to which reports have been sent on one connection. A new connection starts
+    /// with all reports that are kept.
     public struct Cursor: Sendable {
         fileprivate var sentThrough = Nanoseconds.zero
         public init() {}

@@ -2,12 +2,13 @@
 
 import KVBase
 
-/// One interval in the life of a node or router. Counts cover the interval; the rest is as of its end.
+/// The telemetry of a node or router for one interval. Counts cover the interval; the rest is as of
+/// its end.
 public struct TelemetryReport: Hashable, Sendable {
     public static let interval = Nanoseconds.seconds(2)
     /// A read or write that has been in flight for longer is overdue.
     public static let overdueAfter = Nanoseconds.seconds(1)
-    /// Longer lists are truncated on the wire.
+    /// The most followers and file systems in a report. Longer lists are truncated on the wire.
     public static let followersMax = 32
     public static let fileSystemsMax = 256
 
@@ -28,16 +29,17 @@ public struct TelemetryReport: Hashable, Sendable {
 
     public var overdueRequests: UInt64 = 0
     public var connections: ResourceUsage?
-    /// The setting `metrics.names` is off.
+    /// Whether the setting `metrics.names` is off.
     public var hidesNames = false
 
     // MARK: Nodes
 
-    /// One per working data directory.
+    /// The file system of each working data directory.
     public var fileSystems: [FileSystemUsage] = []
     /// The bytes copied for repairs and shard moves.
     public var copiedBytes: UInt64 = 0
-    /// Between the process and its storage devices, so without reads from the page cache. Nil from release 0.4.
+    /// The bytes moved between the process and its storage devices, so without reads from the page
+    /// cache. Nil from daemons of release 0.4.
     public var diskTraffic: DiskTraffic?
     /// Nodes that are behind in groups that this node leads, worst first.
     public var followers: [FollowerLag] = []
@@ -59,9 +61,10 @@ public struct ResourceUsage: Hashable, Sendable {
 }
 
 public struct MemoryState: Hashable, Sendable {
-    /// Bytes that the kernel cannot drop, in the fullest control group around the process or in its machine.
+    /// The memory that the kernel cannot reclaim, in the fullest control group around the process
+    /// or in its machine.
     public var usage: ResourceUsage
-    /// The kernel killed the previous process of this daemon for lack of memory.
+    /// Whether the kernel killed the previous process of this daemon for lack of memory.
     public var followsKill: Bool
 
     public init(usage: ResourceUsage, followsKill: Bool) {
@@ -82,7 +85,7 @@ public struct DiskTraffic: Hashable, Sendable {
 
 /// The certificate of a daemon that expires first.
 public struct CertificateValidity: Hashable, Sendable {
-    /// "daemon" for its own, or "ca" for an issuer of that.
+    /// Which certificate it is: "daemon" for the daemon's own, or "ca" for one of its issuers.
     public var use: String
     public var expires: Timestamp
     /// Whether the cluster issues and renews it, as opposed to the operator's own CA.

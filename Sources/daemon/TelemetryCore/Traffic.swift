@@ -32,7 +32,7 @@ public struct Traffic: Hashable, Sendable {
     }
 }
 
-/// The last few seconds of one daemon, or of all routers.
+/// The traffic and CPU time of one daemon, or of all routers, over the last few seconds.
 public struct TelemetryWindow: Hashable, Sendable {
     public static let spanMax = Nanoseconds.seconds(60)
 
@@ -40,7 +40,7 @@ public struct TelemetryWindow: Hashable, Sendable {
     public var duration: Nanoseconds
     public var traffic: Traffic
     public var cpuTime = Nanoseconds.zero
-    /// As of the latest reports.
+    /// The number of requests that have been in flight for too long, as of the latest reports.
     public var overdueRequests: UInt64 = 0
 
     public init(duration: Nanoseconds = .zero, traffic: Traffic = Traffic()) {
@@ -48,10 +48,10 @@ public struct TelemetryWindow: Hashable, Sendable {
         self.traffic = traffic
     }
 
-    /// Thousandths of a request per second, so that rare events do not round to zero.
+    /// The request rate in thousandths per second, so that rare events do not round to zero.
     public var requestMilliRate: UInt64 { milliRate(of: traffic.requests) }
     public var errorMilliRate: UInt64 { milliRate(of: traffic.errors) }
-    /// Thousandths of a core.
+    /// The CPU use, in thousandths of a core.
     public var cpu: UInt64 { cpuTime.count.scaled(by: 1_000, over: duration.count) }
 
     private func milliRate(of count: UInt64) -> UInt64 {

@@ -4,6 +4,7 @@ import Glibc
 import HTTPClient
 import KVBase
 import Synchronization
+import Threads
 
 /// A blocking, thread-safe client of etcd's JSON gateway. Any request may be sent more than once,
 /// so mutations use comparisons to stay idempotent.
@@ -292,8 +293,4 @@ private final class LineSplitter<Message: EtcdMessage> {
 }
 
 /// The clock that requests are timed by.
-func monotonicNow() -> Instant {
-    var time = timespec()
-    clock_gettime(CLOCK_MONOTONIC, &time)
-    return Instant(nanoseconds: UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec))
-}
+func monotonicNow() -> Instant { Instant(systemClock: CLOCK_MONOTONIC) }

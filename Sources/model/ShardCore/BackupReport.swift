@@ -28,20 +28,16 @@ public struct BackupReport: Hashable, Sendable {
     }
 
     func encode(into writer: inout ByteWriter) {
-        writer.write(list: assignments) { writer, assignment in assignment.encode(into: &writer) }
-        writer.write(list: lacking) { writer, group in writer.write(group) }
+        writer.write(list: assignments)
+        writer.write(list: lacking)
         writer.write(problem)
         writer.write(heldBytes)
         writer.write(spooledBytes)
     }
 
     init(from reader: inout ByteReader) throws(DatabaseError) {
-        assignments = try reader.readList(elementBytesMin: UploadReport.encodedBytes) {
-            (reader) throws(DatabaseError) in try UploadReport(from: &reader)
-        }
-        lacking = try reader.readList(elementBytesMin: 4) { (reader) throws(DatabaseError) in
-            try reader.read()
-        }
+        assignments = try reader.readList(elementBytesMin: UploadReport.encodedBytes)
+        lacking = try reader.readList(elementBytesMin: 4)
         problem = try reader.readString()
         heldBytes = try reader.readAmount()
         spooledBytes = try reader.readAmount()
@@ -49,7 +45,7 @@ public struct BackupReport: Hashable, Sendable {
 }
 
 /// The upload progress of one group, from the node that is assigned to it.
-public struct UploadReport: Hashable, Sendable {
+public struct UploadReport: Hashable, Sendable, ByteCodable {
     public var group: GroupID
     /// The `UploadAssignment.number` under which this node uploads the group.
     public var number: UInt64
@@ -83,7 +79,7 @@ public struct UploadReport: Hashable, Sendable {
 
     fileprivate static let encodedBytes = 64
 
-    fileprivate func encode(into writer: inout ByteWriter) {
+    public func encode(into writer: inout ByteWriter) {
         writer.write(group)
         writer.write(number)
         writer.write(stored)
@@ -94,7 +90,7 @@ public struct UploadReport: Hashable, Sendable {
         writer.write(pagesDue)
     }
 
-    fileprivate init(from reader: inout ByteReader) throws(DatabaseError) {
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
         group = try reader.read()
         number = try reader.readUInt64()
         stored = try reader.read()

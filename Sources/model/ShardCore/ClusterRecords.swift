@@ -50,7 +50,7 @@ public struct Shard: Hashable, Sendable {
 }
 
 /// Where one replica of a group lives.
-public struct Placement: Hashable, Sendable {
+public struct Placement: Hashable, Sendable, ByteCodable {
     public var replica: ReplicaID
     public var node: NodeID
     /// The index of the data directory in the node's configuration.
@@ -76,7 +76,7 @@ public struct Placement: Hashable, Sendable {
 }
 
 /// A replication group as the cluster map holds it.
-public struct Group: Hashable, Sendable {
+public struct Group: Hashable, Sendable, ByteCodable {
     public enum State: UInt8, Sendable {
         /// The group's replicas are being created, or it has not had a leader yet.
         case creating = 1
@@ -110,16 +110,14 @@ public struct Group: Hashable, Sendable {
     public func encode(into writer: inout ByteWriter) {
         writer.write(id)
         writer.write(engine.rawValue)
-        writer.write(list: placements) { writer, placement in placement.encode(into: &writer) }
+        writer.write(list: placements)
         writer.write(state.rawValue | (isRaftGroup ? 0 : Self.unledFlag))
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
         id = try reader.read()
         engine = try reader.readEnum()
-        placements = try reader.readList(elementBytesMin: 9) { (reader) throws(DatabaseError) in
-            try Placement(from: &reader)
-        }
+        placements = try reader.readList(elementBytesMin: 9)
         let byte = try reader.readUInt8()
         guard let state = State(rawValue: byte & ~Self.unledFlag) else {
             throw DatabaseError(
@@ -131,7 +129,7 @@ public struct Group: Hashable, Sendable {
 }
 
 /// A node as the cluster map holds it: what others need to reach it.
-public struct Node: Hashable, Sendable {
+public struct Node: Hashable, Sendable, ByteCodable {
     public var id: NodeID
     public var name: String
     /// The `host:port` at which routers, peers and controllers reach the node.

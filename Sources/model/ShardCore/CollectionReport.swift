@@ -3,7 +3,7 @@
 import KVBase
 
 public struct CollectionReport: Hashable, Sendable {
-    public struct DamagedKey: Hashable, Sendable {
+    public struct DamagedKey: Hashable, Sendable, ByteCodable {
         /// Reports travel in heartbeats and are stored in operations, so longer keys are truncated.
         public static let keyBytesMax = 256
 
@@ -52,14 +52,12 @@ public struct CollectionReport: Hashable, Sendable {
     func encode(into writer: inout ByteWriter) {
         writer.write(checkedCount)
         writer.write(damagedCount)
-        writer.write(list: damagedKeys) { writer, key in key.encode(into: &writer) }
+        writer.write(list: damagedKeys)
     }
 
     init(from reader: inout ByteReader) throws(DatabaseError) {
         checkedCount = try reader.readAmount()
         damagedCount = try reader.readAmount()
-        damagedKeys = try reader.readList(elementBytesMin: 9) { (reader) throws(DatabaseError) in
-            try DamagedKey(from: &reader)
-        }
+        damagedKeys = try reader.readList(elementBytesMin: 9)
     }
 }

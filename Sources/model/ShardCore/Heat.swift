@@ -67,7 +67,7 @@ public struct Heat: Hashable, Sendable {
 }
 
 /// The load of one shard in the last period that a node or router counted.
-public struct ShardHeat: Hashable, Sendable {
+public struct ShardHeat: Hashable, Sendable, ByteCodable {
     static let byteCount = 28
 
     public var shard: ShardID
@@ -78,7 +78,7 @@ public struct ShardHeat: Hashable, Sendable {
         self.heat = heat
     }
 
-    func encode(into writer: inout ByteWriter) {
+    public func encode(into writer: inout ByteWriter) {
         writer.write(shard)
         writer.write(UInt32(clamping: heat.reads))
         writer.write(UInt32(clamping: heat.writes))
@@ -86,7 +86,7 @@ public struct ShardHeat: Hashable, Sendable {
         writer.write(heat.time)
     }
 
-    init(from reader: inout ByteReader) throws(DatabaseError) {
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
         shard = try reader.read()
         heat = Heat(
             reads: UInt64(try reader.readUInt32()), writes: UInt64(try reader.readUInt32()),
@@ -108,13 +108,11 @@ public struct ClientHeat: Hashable, Sendable {
 
     public func encode(into writer: inout ByteWriter) {
         writer.write(name)
-        writer.write(list: shards) { writer, shard in shard.encode(into: &writer) }
+        writer.write(list: shards)
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
         name = try reader.readString()
-        shards = try reader.readList(elementBytesMin: ShardHeat.byteCount) {
-            (reader) throws(DatabaseError) in try ShardHeat(from: &reader)
-        }
+        shards = try reader.readList(elementBytesMin: ShardHeat.byteCount)
     }
 }

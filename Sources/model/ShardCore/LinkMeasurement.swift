@@ -4,7 +4,7 @@ import KVBase
 
 /// The latency and packet loss to one peer since the previous report about it, which is one second
 /// in most clusters.
-public struct LinkMeasurement: Hashable, Sendable {
+public struct LinkMeasurement: Hashable, Sendable, ByteCodable {
     /// The most links in one report. A node with more peers reports them in turn, so that its links
     /// take about 600 bytes a second at most.
     public static let countMax = 32
@@ -31,7 +31,7 @@ public struct LinkMeasurement: Hashable, Sendable {
         self.interruptionAge = interruptionAge
     }
 
-    func encode(into writer: inout ByteWriter) {
+    public func encode(into writer: inout ByteWriter) {
         writer.write(peer)
         writer.write(roundTrip.map { max(1, UInt32(clamping: $0.count / 1_000)) } ?? 0)
         writer.write(sent)
@@ -39,7 +39,7 @@ public struct LinkMeasurement: Hashable, Sendable {
         writer.write(UInt32(clamping: interruptionAge.count / 1_000_000))
     }
 
-    init(from reader: inout ByteReader) throws(DatabaseError) {
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
         peer = try reader.read()
         let microseconds = UInt64(try reader.readUInt32())
         roundTrip = microseconds == 0 ? nil : .microseconds(microseconds)

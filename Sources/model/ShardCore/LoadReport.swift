@@ -60,7 +60,7 @@ public struct ShardLoad: Hashable, Sendable {
 }
 
 /// The load of everything that a node leads. It replaces the node's previous report.
-public struct LoadReport: Hashable, Sendable {
+public struct LoadReport: Hashable, Sendable, ByteCodable {
     /// The most shards in a report, which names only the busiest so that its size is bounded.
     public static let shardsMax = 64
     /// The most entries in `heat`. They are smaller than shard loads, so a report may have more of
@@ -115,21 +115,18 @@ public struct LoadReport: Hashable, Sendable {
     func encodeCosts(into writer: inout ByteWriter) {
         for group in groups { group.cost.encode(into: &writer) }
         for shard in shards { shard.cost.encode(into: &writer) }
-        writer.write(vitals != nil)
-        vitals?.encode(into: &writer)
-        writer.write(list: transactionalTables) { writer, table in writer.write(table) }
+        writer.write(optional: vitals)
+        writer.write(list: transactionalTables)
     }
 
     mutating func readCosts(from reader: inout ByteReader) throws(DatabaseError) {
         for index in groups.indices { groups[index].cost = try LoadCost(from: &reader) }
         for index in shards.indices { shards[index].cost = try LoadCost(from: &reader) }
-        vitals = try reader.readBool() ? try NodeVitals(from: &reader) : nil
-        transactionalTables = try reader.readList(elementBytesMin: 4) {
-            (reader) throws(DatabaseError) in try reader.read()
-        }
+        vitals = try reader.readOptional(NodeVitals.self)
+        transactionalTables = try reader.readList(elementBytesMin: 4)
     }
 
-    func encode(into writer: inout ByteWriter) {
+    public func encode(into writer: inout ByteWriter) {
         writer.write(list: groups) { writer, load in
             writer.write(load.group)
             writer.write(load.reads)
@@ -147,7 +144,7 @@ public struct LoadReport: Hashable, Sendable {
         }
     }
 
-    init(from reader: inout ByteReader) throws(DatabaseError) {
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
         heat = []
         groups = try reader.readList(elementBytesMin: 12) { (reader) throws(DatabaseError) in
             GroupLoad(

@@ -4,7 +4,7 @@ import KVBase
 
 /// A committed log entry that a replica is known to have stored. The controller sends it to a
 /// registering node, which thereby detects a disk restored from an old copy.
-public struct LogReminder: Hashable, Sendable {
+public struct LogReminder: Hashable, Sendable, ByteCodable {
     static let byteCount = 20
 
     public var replica: ReplicaID
@@ -17,13 +17,13 @@ public struct LogReminder: Hashable, Sendable {
         self.index = index
     }
 
-    func encode(into writer: inout ByteWriter) {
+    public func encode(into writer: inout ByteWriter) {
         writer.write(replica)
         writer.write(term)
         writer.write(index)
     }
 
-    init(from reader: inout ByteReader) throws(DatabaseError) {
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
         replica = try reader.read()
         term = try reader.read()
         index = try reader.read()

@@ -4,7 +4,7 @@ import KVBase
 import QuorumCore
 
 /// One change of the cluster map. Records replace earlier ones of the same id.
-public enum MapChange: Hashable, Sendable {
+public enum MapChange: Hashable, Sendable, ByteCodable {
     case table(Table)
     case tableRemoved(TableID)
     case shard(Shard)

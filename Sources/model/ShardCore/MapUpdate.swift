@@ -58,7 +58,7 @@ public struct MapUpdate: Hashable, Sendable {
         writer.write(to)
         writer.write(piece)
         writer.write(isLast)
-        writer.write(list: changes) { writer, change in change.encode(into: &writer) }
+        writer.write(list: changes)
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -67,9 +67,7 @@ public struct MapUpdate: Hashable, Sendable {
         to = try reader.read()
         piece = try reader.readUInt32()
         isLast = try reader.readBool()
-        changes = try reader.readList(elementBytesMin: 5) { (reader) throws(DatabaseError) in
-            try MapChange(from: &reader)
-        }
+        changes = try reader.readList(elementBytesMin: 5)
     }
 }
 

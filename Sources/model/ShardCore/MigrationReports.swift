@@ -4,7 +4,7 @@ import KVBase
 
 /// The progress of a shard copy. The target's leader sends it in every heartbeat until the copy is
 /// finished.
-public struct CopyReport: Hashable, Sendable {
+public struct CopyReport: Hashable, Sendable, ByteCodable {
     public var shard: ShardID
     /// The epoch at which the group activated the shard.
     public var epoch: Epoch
@@ -30,7 +30,7 @@ public struct CopyReport: Hashable, Sendable {
         self.isThrottled = isThrottled
     }
 
-    func encode(into writer: inout ByteWriter) {
+    public func encode(into writer: inout ByteWriter) {
         writer.write(shard)
         writer.write(epoch)
         writer.write(isWhole)
@@ -39,7 +39,7 @@ public struct CopyReport: Hashable, Sendable {
         writer.write(isThrottled)
     }
 
-    init(from reader: inout ByteReader) throws(DatabaseError) {
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
         shard = try reader.read()
         epoch = try reader.read()
         isWhole = try reader.readBool()
@@ -73,7 +73,7 @@ public struct SpaceShortage: Hashable, Sendable {
 
 /// A digest of one replica's records of a shard, at the log position of a `verify` command. It is
 /// in every heartbeat until the shard's epoch changes or the replica forgets it.
-public struct ShardDigest: Hashable, Sendable {
+public struct ShardDigest: Hashable, Sendable, ByteCodable {
     public var group: GroupID
     public var replica: ReplicaID
     public var shard: ShardID
@@ -109,7 +109,7 @@ public struct ShardDigest: Hashable, Sendable {
         digest == other.digest && records == other.records
     }
 
-    func encode(into writer: inout ByteWriter) {
+    public func encode(into writer: inout ByteWriter) {
         writer.write(group)
         writer.write(replica)
         writer.write(shard)
@@ -119,7 +119,7 @@ public struct ShardDigest: Hashable, Sendable {
         writer.write(records)
     }
 
-    init(from reader: inout ByteReader) throws(DatabaseError) {
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
         group = try reader.read()
         replica = try reader.read()
         shard = try reader.read()

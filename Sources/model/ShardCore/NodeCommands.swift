@@ -175,7 +175,7 @@ public struct NodeCommands: Hashable, Sendable {
             case .replaceVoters(let group, let voters):
                 writer.write(UInt8(9))
                 writer.write(group)
-                writer.write(list: voters) { writer, voter in voter.encode(into: &writer) }
+                writer.write(list: voters)
             case .removeReplica(let group, let replica, let reason):
                 writer.write(UInt8(10))
                 writer.write(group)
@@ -194,7 +194,7 @@ public struct NodeCommands: Hashable, Sendable {
                 writer.write(group)
                 writer.write(replica)
                 writer.write(term)
-                writer.write(list: voters) { writer, voter in voter.encode(into: &writer) }
+                writer.write(list: voters)
             case .setAside(let group, let replica, let reason):
                 writer.write(UInt8(19))
                 writer.write(group)
@@ -225,7 +225,7 @@ public struct NodeCommands: Hashable, Sendable {
                 writer.write(shard)
                 writer.write(replica)
                 records.encode(into: &writer)
-                writer.write(list: awaited) { $0.write($1) }
+                writer.write(list: awaited)
             case .checkSplit(let group, let shard):
                 writer.write(UInt8(40))
                 writer.write(group)
@@ -255,11 +255,11 @@ public struct NodeCommands: Hashable, Sendable {
                 writer.write(UInt8(27))
                 writer.write(group)
                 writer.write(replica)
-                writer.write(list: sources) { $0.write($1) }
+                writer.write(list: sources)
             }
         }
         guard let assignments else { return }
-        writer.write(list: assignments) { writer, assignment in assignment.encode(into: &writer) }
+        writer.write(list: assignments)
         if let uploadInterval { writer.write(uploadInterval.count) }
     }
 
@@ -284,9 +284,7 @@ public struct NodeCommands: Hashable, Sendable {
                 let group: GroupID = try reader.read()
                 action = .replaceVoters(
                     group,
-                    try reader.readList(elementBytesMin: 9) { (reader) throws(DatabaseError) in
-                        try Placement(from: &reader)
-                    })
+                    try reader.readList(of: Placement.self, elementBytesMin: 9))
             case 10:
                 action = .removeReplica(
                     try reader.read(), try reader.read(), reason: try reader.readString())
@@ -295,9 +293,7 @@ public struct NodeCommands: Hashable, Sendable {
             case 18:
                 action = .reform(
                     try reader.read(), try reader.read(), try reader.read(),
-                    voters: try reader.readList(elementBytesMin: 9) {
-                        (reader) throws(DatabaseError) in try Placement(from: &reader)
-                    })
+                    voters: try reader.readList(of: Placement.self, elementBytesMin: 9))
             case 19:
                 action = .setAside(
                     try reader.read(), try reader.read(), reason: try reader.readString())
@@ -314,9 +310,7 @@ public struct NodeCommands: Hashable, Sendable {
             case 24:
                 action = .refill(
                     try reader.read(), try reader.read(), from: try ArchivedRecords(from: &reader),
-                    awaited: try reader.readList(elementBytesMin: 4) {
-                        (reader) throws(DatabaseError) in try reader.read()
-                    })
+                    awaited: try reader.readList(elementBytesMin: 4))
             case 40: action = .checkSplit(try reader.read(), try reader.read())
             case 41:
                 action = .checkHandover(
@@ -327,9 +321,7 @@ public struct NodeCommands: Hashable, Sendable {
             case 27:
                 action = .fillFrom(
                     try reader.read(), try reader.read(),
-                    sources: try reader.readList(elementBytesMin: 4) {
-                        (reader) throws(DatabaseError) in try reader.read()
-                    })
+                    sources: try reader.readList(elementBytesMin: 4))
             case 28: action = .readFrom(try reader.read(), try RestoreSource(from: &reader))
             case 29:
                 action = .probeSource(
@@ -340,15 +332,13 @@ public struct NodeCommands: Hashable, Sendable {
             return NodeCommand(id: id, action: action)
         }
         guard !reader.isAtEnd else { return }
-        assignments = try reader.readList(elementBytesMin: UploadAssignment.encodedBytes) {
-            (reader) throws(DatabaseError) in try UploadAssignment(from: &reader)
-        }
+        assignments = try reader.readList(elementBytesMin: UploadAssignment.encodedBytes)
         if !reader.isAtEnd { uploadInterval = Nanoseconds(try reader.readUInt64()) }
     }
 }
 
 /// The result of a command. After `.notLeader`, ask the group's current leader.
-public struct CommandOutcome: Hashable, Sendable {
+public struct CommandOutcome: Hashable, Sendable, ByteCodable {
     public var id: UInt64
     public var controllerTerm: Term
     /// Nil means that the command succeeded, durably.
@@ -386,20 +376,17 @@ public struct CommandOutcome: Hashable, Sendable {
 
     /// Encodes `outcomes` as the body of a frame. Precondition: only the last one has `shards`.
     public static func encode(_ outcomes: [CommandOutcome], into writer: inout ByteWriter) {
-        writer.write(list: outcomes) { writer, outcome in outcome.encode(into: &writer) }
+        writer.write(list: outcomes)
         guard let shards = outcomes.last?.shards else { return }
-        writer.write(list: shards) { writer, shard in shard.encode(into: &writer) }
+        writer.write(list: shards)
     }
 
     public static func list(from reader: inout ByteReader) throws(DatabaseError) -> [CommandOutcome]
     {
-        var outcomes = try reader.readList(elementBytesMin: 17) { (reader) throws(DatabaseError) in
-            try CommandOutcome(from: &reader)
-        }
+        var outcomes = try reader.readList(of: CommandOutcome.self, elementBytesMin: 17)
         guard !reader.isAtEnd, !outcomes.isEmpty else { return outcomes }
-        outcomes[outcomes.count - 1].shards = try reader.readList(elementBytesMin: 20) {
-            (reader) throws(DatabaseError) in try ShardInventory(from: &reader)
-        }
+        outcomes[outcomes.count - 1].shards = try reader.readList(
+            of: ShardInventory.self, elementBytesMin: 20)
         return outcomes
     }
 }

@@ -15,7 +15,7 @@ public enum ShardStanding: Hashable, Sendable {
 }
 
 /// A shard as recorded in its group's replicated state.
-public struct ShardInventory: Hashable, Sendable {
+public struct ShardInventory: Hashable, Sendable, ByteCodable {
     public var shard: Shard
     public var partitioning: Partitioning
     public var standing: ShardStanding
@@ -44,7 +44,7 @@ public struct ShardInventory: Hashable, Sendable {
         return true
     }
 
-    func encode(into writer: inout ByteWriter) {
+    public func encode(into writer: inout ByteWriter) {
         shard.encode(into: &writer)
         partitioning.encode(into: &writer)
         switch standing {
@@ -59,7 +59,7 @@ public struct ShardInventory: Hashable, Sendable {
         }
     }
 
-    init(from reader: inout ByteReader) throws(DatabaseError) {
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
         shard = try Shard(from: &reader)
         partitioning = try Partitioning(from: &reader)
         switch try reader.readUInt8() {
@@ -118,10 +118,10 @@ public struct ReplicaInventory: Hashable, Sendable {
         writer.write(isServing)
         writer.write(term)
         writer.write(applied)
-        writer.write(list: voters) { writer, voter in voter.encode(into: &writer) }
-        writer.write(list: learners) { writer, replica in writer.write(replica) }
+        writer.write(list: voters)
+        writer.write(list: learners)
         writer.write(isChanging)
-        writer.write(list: shards) { writer, shard in shard.encode(into: &writer) }
+        writer.write(list: shards)
         if isLeaderless { writer.write(true) }
     }
 
@@ -133,16 +133,10 @@ public struct ReplicaInventory: Hashable, Sendable {
         isServing = try reader.readBool()
         term = try reader.read()
         applied = try reader.read()
-        voters = try reader.readList(elementBytesMin: 9) { (reader) throws(DatabaseError) in
-            try Placement(from: &reader)
-        }
-        learners = try reader.readList(elementBytesMin: 4) { (reader) throws(DatabaseError) in
-            try reader.read()
-        }
+        voters = try reader.readList(elementBytesMin: 9)
+        learners = try reader.readList(elementBytesMin: 4)
         isChanging = try reader.readBool()
-        shards = try reader.readList(elementBytesMin: 20) { (reader) throws(DatabaseError) in
-            try ShardInventory(from: &reader)
-        }
+        shards = try reader.readList(elementBytesMin: 20)
         if !reader.isAtEnd { isLeaderless = try reader.readBool() }
     }
 }
@@ -191,9 +185,9 @@ public struct NodeInventory: Hashable, Sendable {
         writer.write(controllerTerm)
         writer.write(isControlled)
         writer.write(mapRevision)
-        writer.write(list: nodes) { writer, node in node.encode(into: &writer) }
-        writer.write(list: tables) { writer, table in table.encode(into: &writer) }
-        writer.write(list: groups) { writer, group in group.encode(into: &writer) }
+        writer.write(list: nodes)
+        writer.write(list: tables)
+        writer.write(list: groups)
         // Older tools do not read beyond this point.
         if !security.isEmpty { writer.write(security) }
     }
@@ -204,15 +198,9 @@ public struct NodeInventory: Hashable, Sendable {
         controllerTerm = try reader.read()
         isControlled = try reader.readBool()
         mapRevision = try reader.read()
-        nodes = try reader.readList(elementBytesMin: 18) { (reader) throws(DatabaseError) in
-            try Node(from: &reader)
-        }
-        tables = try reader.readList(elementBytesMin: 12) { (reader) throws(DatabaseError) in
-            try Table(from: &reader)
-        }
-        groups = try reader.readList(elementBytesMin: 10) { (reader) throws(DatabaseError) in
-            try Group(from: &reader)
-        }
+        nodes = try reader.readList(elementBytesMin: 18)
+        tables = try reader.readList(elementBytesMin: 12)
+        groups = try reader.readList(elementBytesMin: 10)
         if !reader.isAtEnd { security = try reader.readBytes() }
     }
 }

@@ -100,7 +100,7 @@ public struct NodeAdmission: Hashable, Sendable {
         writer.write(controllerTerm)
         // Older nodes do not read on.
         guard !reminders.isEmpty else { return }
-        writer.write(list: reminders) { writer, reminder in reminder.encode(into: &writer) }
+        writer.write(list: reminders)
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -110,10 +110,7 @@ public struct NodeAdmission: Hashable, Sendable {
         reminders =
             reader.isAtEnd
             ? []
-            : try reader.readList(elementBytesMin: LogReminder.byteCount) {
-                (reader) throws(DatabaseError) in
-                try LogReminder(from: &reader)
-            }
+            : try reader.readList(of: LogReminder.self, elementBytesMin: LogReminder.byteCount)
     }
 }
 
@@ -163,7 +160,7 @@ public struct DiskReport: Hashable, Sendable {
 }
 
 /// One member of a group, as the group's leader sees it.
-public struct MemberReport: Hashable, Sendable {
+public struct MemberReport: Hashable, Sendable, ByteCodable {
     /// The member's role in the group. Raw values are on the wire.
     public enum Role: UInt8, Sendable {
         case voter = 1
@@ -186,7 +183,7 @@ public struct MemberReport: Hashable, Sendable {
         self.snapshotBytes = snapshotBytes
     }
 
-    func encode(into writer: inout ByteWriter) {
+    public func encode(into writer: inout ByteWriter) {
         writer.write(replica)
         writer.write(role.rawValue)
         writer.write(match)
@@ -194,7 +191,7 @@ public struct MemberReport: Hashable, Sendable {
         if let snapshotBytes { writer.write(snapshotBytes) }
     }
 
-    init(from reader: inout ByteReader) throws(DatabaseError) {
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
         replica = try reader.read()
         role = try reader.readEnum()
         match = try reader.read()
@@ -269,7 +266,7 @@ public struct ReplicaReport: Hashable, Sendable {
 }
 
 /// A shard of a quorum table, as one of its replicas sees it.
-public struct RangeReport: Hashable, Sendable {
+public struct RangeReport: Hashable, Sendable, ByteCodable {
     public var shard: ShardID
     /// The epoch of the placement that the replica has stored.
     public var epoch: Epoch
@@ -295,24 +292,22 @@ public struct RangeReport: Hashable, Sendable {
         self.silent = silent
     }
 
-    func encode(into writer: inout ByteWriter) {
+    public func encode(into writer: inout ByteWriter) {
         writer.write(shard)
         writer.write(epoch)
         writer.write(isFilled)
         writer.write(kept)
         writer.write(oldestDelete)
-        writer.write(list: silent) { $0.write($1) }
+        writer.write(list: silent)
     }
 
-    init(from reader: inout ByteReader) throws(DatabaseError) {
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
         shard = try reader.read()
         epoch = try reader.read()
         isFilled = try reader.readBool()
         kept = try reader.readUInt32()
         oldestDelete = try reader.readUInt64()
-        silent = try reader.readList(elementBytesMin: 4) { (reader) throws(DatabaseError) in
-            try reader.read()
-        }
+        silent = try reader.readList(elementBytesMin: 4)
     }
 }
 
@@ -432,9 +427,9 @@ public struct NodeHeartbeat: Hashable, Sendable {
             writer.write(replica.applied)
             writer.write(replica.leader)
             writer.write(replica.isServing)
-            writer.write(list: replica.members) { writer, member in member.encode(into: &writer) }
+            writer.write(list: replica.members)
             guard replica.role == .leaderless else { return }
-            writer.write(list: replica.ranges) { writer, range in range.encode(into: &writer) }
+            writer.write(list: replica.ranges)
         }
         writer.write(list: shards) { writer, shard in
             writer.write(shard.shard)
@@ -444,14 +439,13 @@ public struct NodeHeartbeat: Hashable, Sendable {
             writer.write(shard.middle)
             shard.spread.encode(into: &writer)
         }
-        writer.write(load != nil)
-        load?.encode(into: &writer)
-        writer.write(list: copies) { writer, copy in copy.encode(into: &writer) }
-        writer.write(list: digests) { writer, digest in digest.encode(into: &writer) }
+        writer.write(optional: load)
+        writer.write(list: copies)
+        writer.write(list: digests)
         // Release 0.1 ignores the following fields, and does not send them.
         if marked != 0 || silentFollowers != nil { writer.write(marked) }
         guard let silentFollowers else { return }
-        writer.write(list: silentFollowers) { writer, replica in writer.write(replica) }
+        writer.write(list: silentFollowers)
         writer.write(list: disks.indices.filter { disks[$0].state == .full }) { writer, position in
             writer.write(UInt32(position))
         }
@@ -471,7 +465,7 @@ public struct NodeHeartbeat: Hashable, Sendable {
             writer.write(dated.time.count)
         }
         guard !heat.isEmpty || backup != nil else { return }
-        writer.write(list: heat) { writer, shard in shard.encode(into: &writer) }
+        writer.write(list: heat)
         guard let backup else { return }
         backup.encode(into: &writer)
         writer.write(list: digests) { writer, digest in writer.write(digest.floor) }
@@ -495,8 +489,8 @@ public struct NodeHeartbeat: Hashable, Sendable {
         timings.encode(into: &writer)
         writer.write(UInt16(clamping: load?.vitals?.quotaUse ?? 0))
         writer.write(UInt16(clamping: load?.vitals?.cpuLimit ?? 1_000))
-        writer.write(list: load?.blockedGroups ?? []) { writer, group in writer.write(group) }
-        writer.write(list: load?.links ?? []) { writer, link in link.encode(into: &writer) }
+        writer.write(list: load?.blockedGroups ?? [])
+        writer.write(list: load?.links ?? [])
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -522,13 +516,9 @@ public struct NodeHeartbeat: Hashable, Sendable {
                 lastTerm: try reader.read(), lastIndex: try reader.readCount(),
                 commit: try reader.read(), applied: try reader.read(), leader: try reader.read(),
                 isServing: try reader.readBool(),
-                members: try reader.readList(elementBytesMin: 14) {
-                    (reader) throws(DatabaseError) in try MemberReport(from: &reader)
-                })
+                members: try reader.readList(of: MemberReport.self, elementBytesMin: 14))
             guard replica.role == .leaderless else { return replica }
-            replica.ranges = try reader.readList(elementBytesMin: 25) {
-                (reader) throws(DatabaseError) in try RangeReport(from: &reader)
-            }
+            replica.ranges = try reader.readList(elementBytesMin: 25)
             return replica
         }
         shards = try reader.readList(elementBytesMin: 29) { (reader) throws(DatabaseError) in
@@ -537,18 +527,12 @@ public struct NodeHeartbeat: Hashable, Sendable {
                 bytes: try reader.readAmount(), records: try reader.readAmount(),
                 middle: try reader.readOptionalBytes(), spread: try KeySpread(from: &reader))
         }
-        load = try reader.readBool() ? try LoadReport(from: &reader) : nil
-        copies = try reader.readList(elementBytesMin: 26) { (reader) throws(DatabaseError) in
-            try CopyReport(from: &reader)
-        }
-        digests = try reader.readList(elementBytesMin: 40) { (reader) throws(DatabaseError) in
-            try ShardDigest(from: &reader)
-        }
+        load = try reader.readOptional(LoadReport.self)
+        copies = try reader.readList(elementBytesMin: 26)
+        digests = try reader.readList(elementBytesMin: 40)
         marked = reader.isAtEnd ? 0 : try reader.readUInt64()
         guard !reader.isAtEnd else { return }
-        silentFollowers = try reader.readList(elementBytesMin: 4) {
-            (reader) throws(DatabaseError) in try reader.read()
-        }
+        silentFollowers = try reader.readList(elementBytesMin: 4)
         guard !reader.isAtEnd else { return }
         let full = try reader.readList(elementBytesMin: 4) { (reader) throws(DatabaseError) in
             Int(try reader.readUInt32())
@@ -568,15 +552,11 @@ public struct NodeHeartbeat: Hashable, Sendable {
             DatedAhead(group: try reader.read(), time: Nanoseconds(try reader.readUInt64()))
         }
         guard !reader.isAtEnd else { return }
-        let heat = try reader.readList(elementBytesMin: ShardHeat.byteCount) {
-            (reader) throws(DatabaseError) in try ShardHeat(from: &reader)
-        }
+        let heat = try reader.readList(of: ShardHeat.self, elementBytesMin: ShardHeat.byteCount)
         load?.heat = heat
         guard !reader.isAtEnd else { return }
         backup = try BackupReport(from: &reader)
-        let floors = try reader.readList(elementBytesMin: Sequencer.byteCount) {
-            (reader) throws(DatabaseError) in try reader.readSequencer()
-        }
+        let floors = try reader.readList(of: Sequencer.self, elementBytesMin: Sequencer.byteCount)
         for (position, floor) in zip(digests.indices, floors) { digests[position].floor = floor }
         let problems = try reader.readList(elementBytesMin: 8) { (reader) throws(DatabaseError) in
             (shard: try reader.read(ShardID.self), text: try reader.readString())
@@ -611,13 +591,10 @@ public struct NodeHeartbeat: Hashable, Sendable {
         load?.vitals?.quotaUse = UInt32(min(quotaUse, 1_000))
         let cpuLimit = try reader.readUInt16()
         load?.vitals?.cpuLimit = UInt32(min(max(cpuLimit, 1), 1_000))
-        let blocked = try reader.readList(elementBytesMin: 4) { (reader) throws(DatabaseError) in
-            try reader.read(GroupID.self)
-        }
+        let blocked = try reader.readList(of: GroupID.self, elementBytesMin: 4)
         load?.blockedGroups = blocked
-        let links = try reader.readList(elementBytesMin: LinkMeasurement.byteCount) {
-            (reader) throws(DatabaseError) in try LinkMeasurement(from: &reader)
-        }
+        let links = try reader.readList(
+            of: LinkMeasurement.self, elementBytesMin: LinkMeasurement.byteCount)
         load?.links = links
     }
 }

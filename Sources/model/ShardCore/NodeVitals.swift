@@ -3,7 +3,7 @@
 import KVBase
 
 /// How much CPU time a node used since its previous load report, and how much time it lost.
-public struct NodeVitals: Hashable, Sendable {
+public struct NodeVitals: Hashable, Sendable, ByteCodable {
     private static let windowMax = Nanoseconds.seconds(3_600)
 
     /// The time that the figures cover, normally one second.
@@ -28,13 +28,13 @@ public struct NodeVitals: Hashable, Sendable {
         self.stalled = stalled
     }
 
-    func encode(into writer: inout ByteWriter) {
+    public func encode(into writer: inout ByteWriter) {
         writer.write(window.count)
         writer.write(UInt16(clamping: cpu))
         writer.write(UInt16(clamping: stalled))
     }
 
-    init(from reader: inout ByteReader) throws(DatabaseError) {
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
         window = Nanoseconds(try reader.readAmount(Self.windowMax.count))
         cpu = UInt32(try reader.readUInt16())
         stalled = UInt32(min(try reader.readUInt16(), 1_000))

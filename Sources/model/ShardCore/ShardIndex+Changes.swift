@@ -110,13 +110,8 @@ extension ShardIndex {
     // MARK: Ids
 
     private static func holds(_ id: ShardID, _ sorted: [ShardID]) -> Bool {
-        var low = 0
-        var high = sorted.count
-        while low < high {
-            let middle = (low + high) / 2
-            if sorted[middle] < id { low = middle + 1 } else { high = middle }
-        }
-        return low < sorted.count && sorted[low] == id
+        let index = sorted.partitioningIndex { $0 >= id }
+        return index < sorted.count && sorted[index] == id
     }
 
     /// Returns the elements of `all` that are not in `some`. Both must be sorted.

@@ -103,7 +103,7 @@ public enum Partitioning: Hashable, Sendable, CustomStringConvertible {
 }
 
 /// A table as the cluster map holds it.
-public struct Table: Hashable, Sendable {
+public struct Table: Hashable, Sendable, ByteCodable {
     public enum State: UInt8, Sendable {
         /// The table's shards are being created, and clients cannot see it yet.
         case creating = 1

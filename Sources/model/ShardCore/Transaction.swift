@@ -88,7 +88,7 @@ public struct Transaction {
 
 /// The response to one operation of a transaction, the same as if it had run alone. It must not
 /// outlive the bytes that it was read from.
-public struct TransactionResponse {
+public struct TransactionResponse: ByteCodable {
     public var error: ErrorCode?
     /// Whether the record exists, or existed before the write.
     public var found: Bool
@@ -129,9 +129,7 @@ public struct TransactionResponse {
         _ bytes: UnsafeRawBufferPointer
     ) throws(DatabaseError) -> [TransactionResponse] {
         var reader = ByteReader(bytes)
-        let responses = try reader.readList(elementBytesMin: 22) { (reader) throws(DatabaseError) in
-            try TransactionResponse(from: &reader)
-        }
+        let responses = try reader.readList(of: TransactionResponse.self, elementBytesMin: 22)
         try reader.expectEnd()
         return responses
     }

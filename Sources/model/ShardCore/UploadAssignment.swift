@@ -4,7 +4,7 @@
 import KVBase
 
 /// Assigns a node's replica to upload the changes that its group applies.
-public struct UploadAssignment: Hashable, Sendable {
+public struct UploadAssignment: Hashable, Sendable, ByteCodable {
     public var group: GroupID
     /// The number of this assignment, which increases with each reassignment. A replica obeys the
     /// highest number that it has seen.
@@ -25,14 +25,14 @@ public struct UploadAssignment: Hashable, Sendable {
 
     static let encodedBytes = 28
 
-    func encode(into writer: inout ByteWriter) {
+    public func encode(into writer: inout ByteWriter) {
         writer.write(group)
         writer.write(number)
         writer.write(stored)
         writer.write(storedTerm)
     }
 
-    init(from reader: inout ByteReader) throws(DatabaseError) {
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
         group = try reader.read()
         number = try reader.readUInt64()
         stored = try reader.read()

@@ -97,10 +97,7 @@ public struct DecimalNumber: Hashable, Sendable {
 
     /// The decimal text, without insignificant zeros.
     public var text: Bytes {
-        func padded(_ limb: Int64) -> String {
-            let text = "\(limb.magnitude)"
-            return String(repeating: "0", count: Self.digits - text.utf8.count) + text
-        }
+        func padded(_ limb: Int64) -> String { zeroPadded(limb.magnitude, digits: Self.digits) }
         var text = (limbs.last ?? 0) < 0 ? "-" : ""
         text += limbs.count > 1 ? "\(limbs[limbs.count - 1].magnitude)" : "0"
         for limb in limbs.dropFirst().dropLast().reversed() { text += padded(limb) }

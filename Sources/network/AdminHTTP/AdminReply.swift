@@ -5,15 +5,16 @@ import CMicroHTTPD
 import KVBase
 import Synchronization
 
-/// A connection or a server of libmicrohttpd, which takes care of threads itself.
+/// A pointer to a libmicrohttpd connection or server. `@unchecked`: the library does its own
+/// locking.
 private struct Handle: @unchecked Sendable {
     let pointer: OpaquePointer
 }
 
-/// The destination of the response to one request.
+/// The handle through which a deferred handler sends the response to one request.
 public final class AdminReply: Sendable {
     private struct State {
-        /// Nil once the response was sent.
+        /// The suspended connection; nil once the response was sent.
         var connection: Handle?
         var response: AdminResponse?
     }
@@ -70,7 +71,7 @@ final class SuspendedRequests: Sendable {
         }
         for reply in replies { reply.send(.text("the server is shutting down\n", status: 503)) }
         MHD_stop_daemon(server)
-        // The next one may have its place in memory.
+        // A later server may get the same address in memory.
         state.withLock { $0.ending = nil }
     }
 }

@@ -1,4 +1,4 @@
-// The admin HTTP server: metrics, health and what else an operator may look at, on libmicrohttpd with
+// The admin HTTP server for metrics, health checks and status pages. It runs on libmicrohttpd, with
 // a thread of its own.
 
 import CMicroHTTPD
@@ -9,9 +9,9 @@ import Synchronization
 
 /// A request as a handler sees it.
 public struct AdminRequest: Sendable {
-    /// `GET`, `HEAD` or `POST`; any method for a handler of a subtree.
+    /// The HTTP method: `GET`, `HEAD` or `POST`, or any for the handler of a subtree.
     public let method: String
-    /// Without the query, `%` escapes resolved.
+    /// The URL's path, without the query and with `%` escapes resolved.
     public let path: String
     /// The peer address, if known.
     public let client: SocketAddress?
@@ -36,7 +36,7 @@ public struct AdminRequest: Sendable {
         self.query = query
     }
 
-    /// A field of its header, such as `Accept`; nil when absent.
+    /// Returns the value of a header field, such as `Accept`; nil if it is absent.
     public func field(_ name: String) -> String? {
         let wanted = name.lowercased()
         return fields.first { $0.name.lowercased() == wanted }?.value
@@ -48,13 +48,13 @@ public struct AdminRequest: Sendable {
     public func parameter(_ name: String) -> String? { query.first { $0.name == name }?.value }
 }
 
-/// What a handler answers.
+/// A handler's HTTP response.
 public struct AdminResponse: Sendable {
     public var status: Int
     public var contentType: String
     /// The `Content-Encoding` of the body; nil for none.
     public var contentEncoding: String?
-    /// Further fields of its header.
+    /// Additional header fields.
     public var fields: [(name: String, value: String)] = []
     public var body: Bytes
 
@@ -80,7 +80,7 @@ public struct AdminResponse: Sendable {
 /// The TLS key and certificates of an admin server, as PEM.
 public struct AdminCertificate: Equatable, Sendable {
     public var key: Bytes
-    /// Its own certificate first.
+    /// The certificate chain, starting with the server's own certificate.
     public var chain: Bytes
 
     public init(key: Bytes, chain: Bytes) {
@@ -94,24 +94,25 @@ public struct AdminCertificate: Equatable, Sendable {
 /// waits. A `DeferredHandler` responds later; one whose path ends in `/` gets every request below that path.
 public final class AdminServer: @unchecked Sendable {
     public typealias Handler = @Sendable (AdminRequest) -> AdminResponse
-    /// Must eventually send a response.
+    /// A handler that responds later, from any thread. It must eventually send a response.
     public typealias DeferredHandler = @Sendable (AdminRequest, AdminReply) -> Void
 
-    /// The library stops accepting here. The margin is for evicted connections that it has yet to close.
+    /// The number of connections at which libmicrohttpd stops accepting. The margin is for evicted
+    /// connections that it has yet to close.
     private static let connectionsMax = UInt32(ConnectionSlots.capacity + 32)
     private static let connectionTimeoutSeconds: UInt32 = 3
     private static let connectionMemoryBytes: Int = 32 << 10
     /// The size limit of an action's body.
     private static let bodyBytesMax = 1 << 20
 
-    /// Plain HTTP or TLS.
+    /// Whether the server speaks plain HTTP or TLS.
     public enum Form: Sendable {
         case plain
-        /// TLS, from `show` on. Earlier connections wait.
+        /// TLS, once a certificate has been set. Earlier connections wait.
         case secure
     }
 
-    /// Where it listens, with the port that the kernel chose if 0 was asked for.
+    /// The listening address, with the port that the kernel chose if 0 was asked for.
     public let address: SocketAddress
     public var port: UInt16 { address.port }
     public var isSecure: Bool { form == .secure }
@@ -120,7 +121,8 @@ public final class AdminServer: @unchecked Sendable {
     private let servers: Mutex<Servers>
 
     private struct Servers {
-        /// The listening socket; nil after `stop`. Each server has a copy, since one that cannot start closes it or not.
+        /// The listening socket; nil after `stop`. Each libmicrohttpd server gets a duplicate,
+        /// since one that fails to start may or may not close it.
         var socket: Int32?
         var current: OpaquePointer?
         /// The server with the previous certificate. It accepts no connections, and stops at the next rotation, when
@@ -148,7 +150,7 @@ public final class AdminServer: @unchecked Sendable {
         }
     }
 
-    /// Throws `unavailable` when it cannot listen at `address`.
+    /// Starts to listen at `address`, or throws `unavailable`.
     public init(
         address: SocketAddress, form: Form = .plain, handlers: [String: Handler],
         actions: [String: Handler] = [:], patientActions: [String: DeferredHandler] = [:]
@@ -220,7 +222,8 @@ public final class AdminServer: @unchecked Sendable {
         return true
     }
 
-    /// Ends the server and its thread; open connections are closed. Not from a handler.
+    /// Stops the server and its thread, and closes open connections. It must not be called from a
+    /// handler.
     public func stop() {
         servers.withLock { servers in
             if let current = servers.current { router.resting.end(current) }
@@ -263,13 +266,14 @@ public final class AdminServer: @unchecked Sendable {
 
     /// The part of an action's body that has arrived.
     private final class Upload {
-        /// Bodies arrive before their senders are authenticated, so they share a budget. Small ones always fit.
+        /// The memory limit for all request bodies together, which arrive before their senders are
+        /// authenticated. Small ones always fit.
         private static let totalBytesMax = 32 << 20
         private static let smallBytesMax = 16 << 10
         private static let totalBytes = Atomic(0)
 
         private(set) var bytes: Bytes = []
-        /// Set once the body is being discarded.
+        /// The error response, which is set once the body is being discarded.
         private(set) var refusal: AdminResponse?
         /// Set for a request whose response is deferred.
         var reply: AdminReply?

@@ -6,7 +6,8 @@ import Glibc
 import SecurityCore
 import Synchronization
 
-/// Limits connections by eviction, not per address, since behind a proxy all clients share one.
+/// Limits the connections of an admin port by eviction, not per address, since behind a proxy all
+/// clients share one.
 final class ConnectionSlots: Sendable {
     static let capacity = 512
 
@@ -18,7 +19,8 @@ final class ConnectionSlots: Sendable {
 
     private struct State {
         var bySocket: [Int32: Slot] = [:]
-        /// HTTP authenticates requests, so connections stay pending until they close.
+        /// All open connections, as candidates for eviction. HTTP authenticates requests, so a
+        /// connection never stops being one.
         var pending = PendingLogins<Slot>()
     }
 
@@ -36,7 +38,8 @@ final class ConnectionSlots: Sendable {
         }
     }
 
-    /// Must be called before the descriptor is closed, since its number is then reused.
+    /// Forgets a connection. Call it before the descriptor is closed, since its number is then
+    /// reused.
     func remove(_ socket: Int32) {
         state.withLock { state in
             if let slot = state.bySocket.removeValue(forKey: socket) { state.pending.remove(slot) }

@@ -6,7 +6,8 @@ public struct OriginPolicy: Sendable {
 
     public init(hosts: [String]) { self.hosts = Set(hosts.map { $0.lowercased() } + ["localhost"]) }
 
-    /// Nil if the request is allowed. `checksHost`: the `Host` header must be an IP address or a name of this daemon.
+    /// Returns the status and reason for refusing the request, or nil if it is allowed. With
+    /// `checksHost`, the `Host` header must be an IP address or a name of this daemon.
     public func refusal(of request: AdminRequest, checksHost: Bool) -> (
         status: Int, reason: String
     )? {
@@ -28,14 +29,14 @@ public struct OriginPolicy: Sendable {
         return nil
     }
 
-    /// Without brackets and port.
+    /// Returns the host of a URL's authority, without brackets and port.
     private static func host(of authority: String) -> String {
         authority.hasPrefix("[")
             ? String(authority.dropFirst().prefix { $0 != "]" })
             : String(authority.prefix { $0 != ":" })
     }
 
-    /// No name consists of digits and dots, or has a colon.
+    /// Whether `host` is an IP address. No DNS name consists of digits and dots, or has a colon.
     private static func isAddress(_ host: String) -> Bool {
         !host.isEmpty
             && (host.contains(":") || host.utf8.allSatisfy { $0 == 0x2E || 0x30...0x39 ~= $0 })
@@ -43,8 +44,9 @@ public struct OriginPolicy: Sendable {
 }
 
 extension AdminRequest {
-    /// A same-origin GET over plain HTTP has neither `Origin` nor `Sec-Fetch-Site`, and some browsers let scripts
-    /// replace `User-Agent`. Browsers also add `Accept-Language`, which curl and Prometheus do not send.
+    /// Whether a browser may have sent the request. A same-origin GET over plain HTTP has neither
+    /// `Origin` nor `Sec-Fetch-Site`, and some browsers let scripts replace `User-Agent`. Browsers
+    /// also add `Accept-Language`, which curl and Prometheus do not send.
     public var mayBeFromBrowser: Bool {
         ["Origin", "Sec-Fetch-Site", "Referer", "Accept-Language"].contains { field($0) != nil }
             || field("User-Agent")?.hasPrefix("Mozilla/") == true

@@ -1,7 +1,6 @@
-// A page for browsers that the server makes whole: no script, no further file.
+// A self-contained HTML status page, without scripts or further files.
 
 import EventLoop
-import Glibc
 import KVBase
 
 /// Builds an HTML page. It accepts only text, so that no name can inject markup.
@@ -17,7 +16,8 @@ public struct PlainPage {
 
         public init(stringLiteral text: String) { self = .text(text) }
 
-        /// Words are broken only where one would make the table wider than a phone screen.
+        /// The piece as an HTML table cell. Words are broken only where one would make the table
+        /// wider than a phone screen.
         fileprivate var cell: String {
             switch self {
             case .text(let text), .bad(let text), .code(let text), .link(let text, _):
@@ -37,12 +37,13 @@ public struct PlainPage {
         }
     }
 
-    /// The browser reloads at this interval, and so returns to the console once there is one.
+    /// The interval at which the browser reloads the page, and so returns to the console once that
+    /// is available.
     private static let refreshSeconds = 10
     /// The most rows of a table, which keeps the page small in any cluster.
     private static let rowsMax = 200
 
-    /// In the colours of the console.
+    /// The page's style sheet, in the colours of the console.
     private static let style = """
         :root { color-scheme: light dark; font: clamp(15px, .42vw + 9px, 25px)/1.45 system-ui, sans-serif;
           --page: #f4f6f8; --ink: #1a2330; --soft: #586474; --line: #dbe1e8; --accent: #1f56c3; --bad: #b3261e }
@@ -113,7 +114,8 @@ public struct PlainPage {
         return response
     }
 
-    /// "since 2031-05-04 01:13:06 UTC (4 min ago)". `instant`: by the monotonic clock; nil for the start of the process.
+    /// Returns text such as "since 2031-05-04 01:13:06 UTC (4 min ago)". `instant` is on the
+    /// monotonic clock, and nil means the start of the process.
     public static func since(_ instant: Instant?) -> String {
         guard let instant else { return "since it started" }
         let age = EventLoop.monotonicNow() - instant
@@ -124,18 +126,9 @@ public struct PlainPage {
             case ..<7_200: "\(seconds / 60) min"
             default: "\(seconds / 3_600) h"
             }
-        return "since \(time(ago: age)) (\(length) ago)"
-    }
-
-    private static func time(ago age: Nanoseconds) -> String {
-        var seconds = time_t(
-            (Nanoseconds(EventLoop.wallClockNanoseconds()) - age).count / 1_000_000_000)
-        var parts = tm()
-        gmtime_r(&seconds, &parts)
-        var buffer = [CChar](repeating: 0, count: 40)
-        let count = strftime(&buffer, 40, "%F %T UTC", &parts)
-        return String(
-            decoding: buffer[..<count].map { UInt8(truncatingIfNeeded: $0) }, as: UTF8.self)
+        let then = Nanoseconds(EventLoop.wallClockNanoseconds()) - age
+        let time = Timestamp(milliseconds: then.count / 1_000_000).utc
+        return "since \(time.prefix(10)) \(time.dropFirst(11).prefix(8)) UTC (\(length) ago)"
     }
 }
 

@@ -3,9 +3,10 @@
 import KVBase
 import Threads
 
-/// Runs jobs one after the other, each on a thread of its own, and calls back on the loop. Made and
-/// used on the loop's thread. Such work is rare and at most a few jobs wait, so no thread is kept. A job
-/// whose thread does not start fails like any other, and the next one is tried.
+/// Runs blocking jobs in order, each on a thread of its own, and calls back on the event loop. It
+/// is created and used on the loop's thread. Such work is rare and at most a few jobs wait, so no
+/// thread is kept. A job whose thread does not start fails like any other, and the next one is
+/// tried.
 public final class BackgroundJobs {
     public typealias Outcome = Result<any Sendable, DatabaseError>
 
@@ -19,9 +20,9 @@ public final class BackgroundJobs {
         (String, sending @escaping () -> Void) throws(DatabaseError) -> NamedThread
 
     private var queue: [Job] = []
-    /// The first of the queue is under way.
+    /// Whether the first job in the queue is running.
     private var isRunning = false
-    /// Waits for the thread of that job.
+    /// Waits for the thread of the running job.
     private var join: (() -> Void)?
     private let startThread: StartThread
     private let mailbox: Mailbox<Outcome>
@@ -38,7 +39,7 @@ public final class BackgroundJobs {
         finish = { [unowned self] in ended($0) }
     }
 
-    /// `completion` is called on the loop, unless the loop ends before.
+    /// Queues `work`. `completion` is called on the loop, unless the loop ends first.
     public func run<Value: Sendable>(
         _ name: String, _ work: @escaping @Sendable () throws(DatabaseError) -> Value,
         _ completion: @escaping (Result<Value, DatabaseError>) -> Void
@@ -65,7 +66,7 @@ public final class BackgroundJobs {
         start()
     }
 
-    /// Waits for the job under way; the others are dropped.
+    /// Waits for the running job, and drops the others.
     public func close() {
         queue.removeAll()
         isRunning = false

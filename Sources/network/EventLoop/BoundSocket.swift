@@ -5,9 +5,9 @@ import Glibc
 import KVBase
 
 public enum BoundSocket {
-    /// A non-blocking socket at `address`, which the caller owns, and where it is bound: to another port
-    /// than asked for when that was 0. Throws `unavailable` when the address is taken or not allowed, and
-    /// `exhausted` when this machine does not have it, which may be for as long as it takes to boot.
+    /// Binds a non-blocking socket, which the caller then owns, and returns it with its address,
+    /// whose port the kernel chooses for 0. Throws `unavailable` if the address is taken or not
+    /// allowed, and `exhausted` if this machine does not have it, as may happen while it boots.
     public static func open(
         _ address: SocketAddress
     ) throws(DatabaseError) -> (descriptor: Int32, address: SocketAddress) {

@@ -9,32 +9,33 @@ import Threads
 ///
 /// A loop runs once: when `run` returns, every handle is closed.
 public final class EventLoop {
-    /// The longest time between two turns of a loop that is not stuck.
+    /// The longest time between two iterations (turns) of a loop that is not stuck.
     public static let heartbeatInterval = Nanoseconds.milliseconds(500)
 
     /// Counters that other threads may read.
     public let progress = LoopProgress()
 
     let driver: any LoopDriver
-    /// Every read of every connection lands here; its content lives for one callback.
+    /// The buffer that all connections read into. Its content is valid for one callback.
     let readBuffer: UnsafeMutableRawBufferPointer
-    /// Most bytes that a connection hands out at once.
+    /// The most bytes that a connection delivers in one callback.
     public static let readBytesMax = 256 << 10
     let handshakes = HandshakeTurns()
     private var turnEndBodies: [() -> Void] = []
-    /// Nil while the loop waits. libuv could measure this, but at two system calls per wait.
+    /// When the current turn's first callback began; nil while the loop waits. libuv could measure
+    /// this, but at two system calls per wait.
     @exclusivity(unchecked) private var workBegan: Instant?
-    /// Set once `close` has begun, after which no new handle lives for long.
+    /// Whether `close` has begun, after which new handles are closed at once.
     private(set) var isClosing = false
 
-    /// Throws `unavailable` when the system has no file descriptors or memory left for a loop.
+    /// Creates a libuv loop. Throws `unavailable` if the system lacks file descriptors or memory.
     public convenience init() throws(DatabaseError) {
         let driver = try UVLoop()
         self.init(driver: driver)
         driver.loop = self
     }
 
-    /// For a simulator, which calls `endTurn` and `close` instead of `run`.
+    /// Creates a loop for a simulator, which calls `endTurn` and `close` instead of `run`.
     public init(driver: any LoopDriver) {
         self.driver = driver
         readBuffer = .allocate(byteCount: Self.readBytesMax, alignment: 4096)
@@ -44,7 +45,8 @@ public final class EventLoop {
 
     // MARK: Running
 
-    /// Turns until `stop`, then closes every handle: each open connection's delegate hears of it.
+    /// Runs the loop until `stop`, and then closes every handle, which notifies each open
+    /// connection's delegate.
     public func run() {
         precondition(!isClosing, "internal error: the event loop was started twice")
         startHeartbeat()
@@ -57,8 +59,8 @@ public final class EventLoop {
     /// Ends `run` after the current turn. On the loop's thread only.
     public func stop() { driver.stop() }
 
-    /// Closes every handle of a loop that has not run, or has ended; idempotent. Not from within
-    /// a callback of the loop: there, call `stop`. What callbacks start meanwhile is closed too.
+    /// Closes every handle of a loop that has not run or has ended, including those that callbacks
+    /// open meanwhile. It is idempotent. A callback of the loop must call `stop` instead.
     public func close() {
         guard !isClosing else { return }
         isClosing = true
@@ -73,16 +75,17 @@ public final class EventLoop {
     /// spent suspended, because other machines rely on leases, promises and deadlines.
     public var now: Instant { Self.monotonicNow() }
 
-    /// The same clock, for threads that have no loop.
+    /// Reads the clock of `now`, for threads that have no loop.
     public static func monotonicNow() -> Instant {
         Instant(nanoseconds: Host.nanoseconds(on: .boot))
     }
 
-    /// The clock that stands still while the machine is suspended, as timers and devices do. Its instants
-    /// mean nothing beside those of `now`.
+    /// Reads the monotonic clock that stops while the machine is suspended, as timers and devices
+    /// do. Its instants cannot be compared with those of `now`.
     public static func runningNow() -> Instant { .monotonic }
 
-    /// Nanoseconds since 1970. May jump; only sequencers and displays use it.
+    /// The wall-clock time in nanoseconds since 1970. It may jump, so only sequencers and displays
+    /// use it.
     public static func wallClockNanoseconds() -> UInt64 { Host.nanoseconds(on: .wall) }
 
     /// Runs `body` on the loop's thread once `after` has passed, then every `repeating` if given.
@@ -103,8 +106,9 @@ public final class EventLoop {
     /// producer must register before its consumer.
     public func onTurnEnd(_ body: @escaping () -> Void) { turnEndBodies.append(body) }
 
-    /// A way into the loop for other threads, holding at most `capacity` undelivered messages.
-    /// `receive` runs on the loop's thread with everything that was posted since it last ran.
+    /// Creates a queue through which other threads send at most `capacity` undelivered messages to
+    /// the loop. `receive` runs on the loop's thread with everything that was posted since it last
+    /// ran.
     public func makeMailbox<Message: Sendable>(
         capacity: Int, _ receive: @escaping ([Message]) -> Void
     ) -> Mailbox<Message> {
@@ -119,9 +123,9 @@ public final class EventLoop {
         SignalWatcher.start(driver: libuv, number: number, body)
     }
 
-    /// Turns so far; see `LoopProgress.turns`.
+    /// The number of loop iterations so far.
     public var turns: UInt64 { progress.turns }
-    /// See `LoopProgress.busyNanoseconds`.
+    /// The total time that the loop has spent in callbacks rather than waiting.
     public var busyNanoseconds: UInt64 { progress.busyNanoseconds }
 
     // MARK: Internals
@@ -134,7 +138,7 @@ public final class EventLoop {
         return driver
     }
 
-    /// Called first by every callback.
+    /// Starts measuring the turn's busy time. Every callback calls it first.
     func beginWork() {
         if workBegan == nil { workBegan = Self.runningNow() }
     }

@@ -1,24 +1,28 @@
-// TLS handshakes cost up to milliseconds of computing each, by the curve: thousands at once take turns with all else.
+// A TLS handshake costs up to milliseconds of CPU time, so thousands at once must be interleaved
+// with other work.
 
 import CUV
 import Glibc
 import KVBase
+import Threads
 
 /// Schedules the TLS handshakes of one loop's accepted connections. Waiting ones are not read.
 final class HandshakeTurns {
-    /// Each handshake step must be followed by as much time for other work, and this much may be
-    /// owed. Other work thus waits at most this long plus one step.
+    /// The CPU time that handshakes may use ahead of other work. Each handshake step must be
+    /// followed by as much time for other work, which thus waits at most this long plus one step.
     private static let creditMax = Nanoseconds.milliseconds(8)
     /// The most waiting handshakes that may proceed in one turn of the loop.
     private static let grantsMax = 8
-    /// The most unfinished handshakes. Beyond it, the oldest is dropped once it is this slow.
+    /// The most unfinished handshakes. Beyond it, the oldest is dropped once it has taken longer
+    /// than `patience`.
     private static let openMax = 512
     private static let patience = Nanoseconds.seconds(1)
 
     private var paidUntil = Instant.origin
     /// The unfinished handshakes, oldest first.
     private var open: [(layer: SecureLayer, since: Instant)] = []
-    /// The handshakes that wait to continue, and to begin. The former go first, so some finish.
+    /// The handshakes that wait to continue, and those that wait to begin. The former go first, so
+    /// that some finish.
     private var begun: [SecureLayer] = []
     private var new: [SecureLayer] = []
     /// How many at the front of each queue were granted a step in this turn, but ran out of time.
@@ -32,17 +36,14 @@ final class HandshakeTurns {
     /// The time until the next step is allowed.
     private var rest: Nanoseconds { paidUntil - (EventLoop.runningNow() + Self.creditMax) }
 
-    /// Whether a step may be taken now. `isGranted` is set for a handshake that has waited.
+    /// Whether a handshake step may run now. `isGranted` is set for a handshake that has waited in
+    /// the queue.
     func isFree(isBegun: Bool, isGranted: Bool) -> Bool {
         (isGranted || begun.isEmpty && (isBegun || new.isEmpty && mayBegin)) && rest == .zero
     }
 
     /// The thread's CPU time, which excludes the time when other processes run.
-    static func computingTime() -> Instant {
-        var time = timespec()
-        clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time)
-        return Instant(nanoseconds: UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec))
-    }
+    static func computingTime() -> Instant { Instant(systemClock: CLOCK_THREAD_CPUTIME_ID) }
 
     /// Charges a step that started at `began`, as measured by `computingTime`.
     func didStep(since began: Instant) {

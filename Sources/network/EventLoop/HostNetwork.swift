@@ -1,4 +1,4 @@
-// Hosts by the beginning of their addresses.
+// Matches IP addresses against network prefixes.
 
 import Glibc
 import KVBase
@@ -9,7 +9,8 @@ public struct HostNetwork: Hashable, Sendable {
     private let address: Bytes
     private let prefixBits: Int
 
-    /// Fails for anything else, such as a host name.
+    /// Parses an address with an optional prefix length. Fails for anything else, such as a host
+    /// name.
     public init?(_ text: String) {
         let parts = text.split(separator: "/", maxSplits: 1, omittingEmptySubsequences: false)
         guard let address = Self.address(of: String(parts[0])) else { return nil }

@@ -8,7 +8,7 @@ public protocol LoopDriver: AnyObject {
     func stop()
     /// Closes all timers, wakers and sockets, including those that callbacks open meanwhile.
     func close()
-    /// See `EventLoop.schedule`.
+    /// Starts a timer, as described for `EventLoop.schedule`.
     func schedule(
         after: Nanoseconds, repeating: Nanoseconds?, _ body: @escaping () -> Void
     ) -> LoopTimer
@@ -17,7 +17,7 @@ public protocol LoopDriver: AnyObject {
     func makeWaker(
         receive: @escaping () -> Void, detach: @escaping () -> Void
     ) -> @Sendable () -> Void
-    /// A socket that is not connected yet.
+    /// Creates a socket that is not connected yet.
     func makeSocket() -> any TCPSocket
     func listen(at address: SocketAddress, backlog: Int) throws(DatabaseError)
         -> any ListeningSocket
@@ -27,7 +27,8 @@ public typealias LoopTimer = any ScheduledTimer
 
 /// A timer that the loop keeps until it has run or was cancelled.
 public protocol ScheduledTimer: AnyObject {
-    /// Has a repeating timer run next once `after` has passed, and from then on as before. Safe within the body.
+    /// Makes a repeating timer fire next after `after`, and then at its usual interval. The timer's
+    /// body may call it.
     func restart(after: Nanoseconds)
     /// Ends the timer; its body is released and will not run again. Idempotent, and safe within the body.
     func cancel()
@@ -35,39 +36,43 @@ public protocol ScheduledTimer: AnyObject {
 
 public protocol ListeningSocket: AnyObject {
     var localAddress: SocketAddress { get }
-    /// Gets each new connection, or nil if accepting it failed. Released by `close`.
+    /// The callback for each new connection, which gets nil if accepting failed. `close` releases
+    /// it.
     var accept: (((any TCPSocket)?) -> Void)? { get set }
-    /// Idempotent.
+    /// Stops listening. It is idempotent.
     func close()
 }
 
 /// The unbuffered socket beneath a `TCPConnection`. After `close`, only its properties are used.
 public protocol TCPSocket: AnyObject {
-    /// Set once, before any other call. Released after `didClose`.
+    /// The receiver of the socket's events. It is set once, before any other call, and released
+    /// after `didClose`.
     var events: TCPConnection.SocketEvents? { get set }
-    /// `didConnect` or `didFail` follows.
+    /// Starts to connect. `didConnect` or `didFail` follows.
     func connect(to address: SocketAddress)
     func startReading()
     func stopReading()
-    /// Returns how many of the bytes the send buffer had room for.
+    /// Writes without blocking, and returns how many bytes fit into the send buffer.
     func tryWrite(_ bytes: UnsafeRawBufferPointer) throws(DatabaseError) -> Int
-    /// Writes as room becomes available; `didWrite` follows from the loop. One batch at a time.
+    /// Writes a batch as the send buffer drains, after which the loop calls `didWrite`. Only one
+    /// batch may be in progress.
     func write(_ batch: [ArraySlice<UInt8>]) throws(DatabaseError)
     /// The bytes of the current batch that are not in the send buffer yet.
     var unwrittenBytes: Int { get }
-    /// `TCP_USER_TIMEOUT`.
+    /// Sets how long sent data may stay unacknowledged (`TCP_USER_TIMEOUT`).
     func setSilenceMax(_ time: Nanoseconds)
-    /// `TCP_CORK`: a partial packet waits for more bytes, or for the end of the stream.
+    /// Holds back a partial packet until more bytes or the end of the stream follow (`TCP_CORK`).
     func cork()
     /// Ends the outgoing stream; false on failure.
     func shutDownWrites() -> Bool
-    /// `didClose` follows from the loop.
+    /// Closes the socket. The loop then calls `didClose`.
     func close()
     /// Whether the peer has ended its stream, even if bytes are still unread.
     var hasPeerLeft: Bool { get }
     var remoteAddress: SocketAddress? { get }
     var localAddress: SocketAddress? { get }
     var descriptor: Int32? { get }
-    /// Costs a system call. Nil where the system keeps none.
+    /// The kernel's counters for the socket, at the cost of a system call. Nil if the system keeps
+    /// none.
     var statistics: TCPStatistics? { get }
 }

@@ -11,15 +11,15 @@ public final class LoopProgress: Sendable {
 
     init() {}
 
-    /// Turns of the loop so far. A loop that is not stuck turns at least every
+    /// The number of loop iterations so far. A loop that is not stuck iterates at least every
     /// `EventLoop.heartbeatInterval`, even with nothing to do.
     public var turns: UInt64 { turnCount.load(ordering: .relaxed) }
 
     /// Nanoseconds that the loop spent in callbacks rather than waiting.
     public var busyNanoseconds: UInt64 { busyCount.load(ordering: .relaxed) }
 
-    /// The longest time by which a heartbeat came late since the last call: what a request had to
-    /// wait for the loop in the worst case.
+    /// Returns and resets the longest delay of the loop's heartbeat timer, which is the longest
+    /// that a request had to wait for the loop.
     public func takeDelayMax() -> Nanoseconds {
         Nanoseconds(delayMax.exchange(0, ordering: .relaxed))
     }

@@ -16,8 +16,8 @@ public final class LoopThread: Sendable {
         self.progress = progress
     }
 
-    /// Starts a thread, makes a loop on it, runs `setup` there and then the loop. Returns when
-    /// `setup` has, with its result (the mailboxes by which to reach the loop, as a rule).
+    /// Starts a thread that creates a loop, calls `setup` and then runs the loop. Returns once
+    /// `setup` has, with its result, which is usually the mailboxes by which to reach the loop.
     public static func start<Result: Sendable>(
         name: String, _ setup: @escaping @Sendable (EventLoop) throws(DatabaseError) -> Result
     ) throws(DatabaseError) -> (thread: LoopThread, result: Result) {
@@ -49,9 +49,9 @@ public final class LoopThread: Sendable {
         }
     }
 
-    /// Asks the loop to end; from any thread, idempotent.
+    /// Asks the loop to end. It is idempotent, and any thread may call it.
     public func stop() { _ = stopMailbox.post(()) }
 
-    /// Waits until the loop has ended. At most once.
+    /// Waits until the loop has ended. Call it at most once.
     public func join() { thread.join() }
 }

@@ -10,23 +10,24 @@ import Synchronization
 public final class Mailbox<Message: Sendable>: @unchecked Sendable {
     private struct State {
         var queue: [Message] = []
-        /// Until the loop has ended.
+        /// False once the loop has ended.
         var isOpen = true
     }
 
-    /// A bare function in a `Mutex` would be wrapped in another thunk by each access.
+    /// Wraps the wake function, because a bare function in a `Mutex` would be wrapped in another
+    /// thunk by each access.
     private struct Waker {
         let wake: @Sendable () -> Void
     }
 
-    /// Most messages that wait at a time.
+    /// The most messages that may wait at a time.
     public let capacity: Int
     private let state = Mutex(State())
-    /// Nil once the loop has ended. Not under the lock of the queue: the loop wakes at once, often
-    /// on the poster's processor, and would spin for that lock.
+    /// Wakes the loop; nil once it has ended. It is not under the queue's lock, because the loop
+    /// wakes at once, often on the poster's processor, and would spin for that lock.
     private let wake = Mutex<Waker?>(nil)
-    /// Empty between deliveries; swapped with the queue so that both keep their memory. Only the
-    /// loop's thread touches it.
+    /// An empty array that each delivery swaps with the queue, so that both keep their memory. Only
+    /// the loop's thread touches it.
     private var spare: [Message] = []
 
     init(capacity: Int) {
@@ -34,11 +35,11 @@ public final class Mailbox<Message: Sendable>: @unchecked Sendable {
         self.capacity = capacity
     }
 
-    /// Queues `message` and wakes the loop. False when `capacity` messages wait already or the loop
-    /// has ended: the message was not taken.
+    /// Queues `message` and wakes the loop. Returns false, without queuing it, if `capacity`
+    /// messages already wait or the loop has ended.
     public func post(_ message: Message) -> Bool { post(count: 1) { $0.append(message) } }
 
-    /// Queues all of `messages`, or none of them when there is not room for all.
+    /// Queues all of `messages`, or none of them if they do not all fit.
     public func post(contentsOf messages: [Message]) -> Bool {
         post(count: messages.count) { $0.append(contentsOf: messages) }
     }
@@ -53,7 +54,7 @@ public final class Mailbox<Message: Sendable>: @unchecked Sendable {
         return waiting != nil
     }
 
-    /// Messages that wait for the loop.
+    /// The number of messages that wait for the loop.
     public var count: Int { state.withLock { $0.queue.count } }
 
     func attach(to driver: any LoopDriver, _ receive: @escaping ([Message]) -> Void) {

@@ -1,17 +1,18 @@
-// What a proxy says of a client before the client's own bytes: the PROXY protocol of HAProxy, versions 1 and 2.
+// The header that a proxy sends before a client's own bytes: the PROXY protocol of HAProxy,
+// versions 1 and 2.
 
 import Glibc
 import KVBase
 
 public struct ProxyHeader: Equatable, Sendable {
     public var byteCount: Int
-    /// Nil for the proxy's own connections, such as health checks.
+    /// The client's address; nil for the proxy's own connections, such as health checks.
     public var client: SocketAddress?
 
     public enum Reading: Equatable, Sendable {
         /// More bytes are needed to tell.
         case incomplete
-        /// The connection begins without one.
+        /// The connection does not begin with a PROXY header.
         case missing
         case header(ProxyHeader)
     }
@@ -19,10 +20,11 @@ public struct ProxyHeader: Equatable, Sendable {
     private static let textMark = Bytes("PROXY ".utf8)
     private static let binaryMark: Bytes = [13, 10, 13, 10, 0, 13, 10, 81, 85, 73, 84, 10]
     private static let textBytesMax = 107
-    /// Proxies append details such as TLS data, but no known header reaches this size.
+    /// The size limit of a version 2 header. Proxies append details such as TLS data, but no known
+    /// header reaches it.
     private static let binaryBytesMax = 4_096
 
-    /// Looks at the first bytes of a connection. Throws `.malformed` for a header that cannot be read.
+    /// Parses the first bytes of a connection. Throws `.malformed` for an invalid header.
     public static func read(_ bytes: UnsafeRawBufferPointer) throws(DatabaseError) -> Reading {
         for (mark, read) in [(textMark, readText), (binaryMark, readBinary)] {
             let count = min(mark.count, bytes.count)
@@ -36,7 +38,7 @@ public struct ProxyHeader: Equatable, Sendable {
         DatabaseError(.malformed, "PROXY protocol: \(why)")
     }
 
-    /// `PROXY TCP4 client proxy port port`, and a line's end.
+    /// Parses a version 1 header: `PROXY TCP4 client proxy port port` and a line end.
     private static func readText(
         _ bytes: UnsafeRawBufferPointer
     ) throws(DatabaseError) -> Reading {
@@ -61,7 +63,8 @@ public struct ProxyHeader: Equatable, Sendable {
                 byteCount: byteCount, client: SocketAddress(host: String(words[2]), port: port)))
     }
 
-    /// The mark 12, version and command 1, family 1, bytes that follow 2; then addresses and ports, and more.
+    /// Parses a version 2 header: signature 12, version and command 1, family 1, length of the rest
+    /// 2; then addresses, ports and extensions.
     private static func readBinary(
         _ bytes: UnsafeRawBufferPointer
     ) throws(DatabaseError) -> Reading {

@@ -3,29 +3,30 @@
 import Cryptography
 import KVBase
 
-/// Belongs to one connection, and encrypts and decrypts its data. What the owner writes during the handshake waits as
-/// plain text.
+/// The TLS layer of one connection, which encrypts and decrypts its data. What the owner writes
+/// during the handshake is buffered as plaintext.
 final class SecureLayer {
     private unowned let connection: TCPConnection
     private let isDialled: Bool
-    /// For an accepted connection, this is nil if this side has no certificate.
+    /// The TLS configuration. For an accepted connection, it is nil if this side has no
+    /// certificate.
     private let context: TLSContext?
     private let takesPlainText: Bool
-    /// Nil while the first bytes of an accepted connection have not told what it is.
+    /// The TLS session; nil until the first bytes of an accepted connection show that it uses TLS.
     @exclusivity(unchecked) private var session: TLSSession?
     /// The first bytes, buffered until they show whether the connection uses TLS.
     private var opening: Bytes = []
     private var waiting: [Bytes] = []
     @exclusivity(unchecked) private(set) var waitingBytes = 0
-    /// The handshake is done, and the owner knows.
+    /// Whether the handshake is done and the connection's owner has been notified.
     @exclusivity(unchecked) private(set) var isOpen = false
     @exclusivity(unchecked) private var hasFailed = false
-    /// The owner writes nothing more.
+    /// Whether the owner has finished writing.
     private var isEnding = false
     private var timer: LoopTimer?
     private var turn = Turn.free
 
-    /// Whether an accepted connection may go on with its handshake.
+    /// The place of an accepted connection's handshake in the loop's queue (`HandshakeTurns`).
     private enum Turn {
         /// The handshake may proceed if no others are waiting.
         case free
@@ -33,7 +34,8 @@ final class SecureLayer {
         case granted
     }
 
-    /// An alert that says why there can be no handshake: certificate_unobtainable (RFC 6066, section 9).
+    /// The TLS alert for a side that has no certificate: certificate_unobtainable (RFC 6066,
+    /// section 9).
     private static let noCertificate: Bytes = [21, 3, 3, 0, 2, 2, 111]
     /// How long the connection stays open so that the peer can read an alert.
     private static let linger = Nanoseconds.seconds(1)
@@ -60,7 +62,7 @@ final class SecureLayer {
     var isSecure: Bool { session != nil }
     var peerCertificate: Certificate? { isOpen ? session?.peerCertificate : nil }
 
-    /// See `TLSSession`; nil before the handshake is done.
+    /// The channel binding of the TLS session; nil before the handshake is done.
     var binding: Bytes? { isOpen ? session?.binding() : nil }
 
     // MARK: Opening
@@ -169,7 +171,7 @@ final class SecureLayer {
 
     // MARK: Reading
 
-    /// Whether the next bytes may be read; not while others have their turn.
+    /// Whether the next bytes may be read, which they may not while other handshakes go first.
     var hasTurn: Bool {
         // What comes after a failure is dropped, which costs nothing.
         isOpen || isDialled || hasFailed
@@ -188,7 +190,8 @@ final class SecureLayer {
         connection.startReading()
     }
 
-    /// Hands on what is in `bytes` in one piece: a delegate that pauses reading gets nothing more.
+    /// Decrypts `bytes` and delivers the plaintext in one piece, since a delegate that pauses
+    /// reading gets nothing more.
     func receive(_ bytes: UnsafeRawBufferPointer) {
         guard !hasFailed else { return }
         guard let session else { return open(with: bytes) }

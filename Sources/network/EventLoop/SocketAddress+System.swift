@@ -5,7 +5,7 @@ import Glibc
 import KVBase
 
 extension SocketAddress {
-    /// The system's form when the host is a number, nil when it is a name.
+    /// The address as a `sockaddr` if the host is numeric; nil if it is a name.
     private var numeric: sockaddr_storage? {
         var storage = sockaddr_storage()
         let status = withUnsafeMutableBytes(of: &storage) { raw in
@@ -23,7 +23,8 @@ extension SocketAddress {
         hosts.compactMap { SocketAddress(host: $0, port: port).numeric }
     }
 
-    /// Where to connect to, the best first; nil for a name, which must be looked up.
+    /// The system addresses to connect to, best first; nil for a host name, which must be looked
+    /// up.
     var targets: [sockaddr_storage]? {
         // As a destination, the wildcard address means this machine.
         isEveryInterface ? forms("127.0.0.1", "::1") : numeric.map { [$0] }
@@ -48,7 +49,7 @@ extension SocketAddress {
         return Self.storages(of: list)
     }
 
-    /// All addresses of a look-up's answer, in its order.
+    /// Returns all addresses of a `getaddrinfo` result, in its order.
     static func storages(of list: UnsafeMutablePointer<addrinfo>) -> [sockaddr_storage] {
         sequence(first: list, next: { $0.pointee.ai_next }).map { info in
             var storage = sockaddr_storage()
@@ -102,7 +103,7 @@ extension SocketAddress {
         self.init(storage)
     }
 
-    /// Where a socket is bound.
+    /// Reads the local address of a socket.
     public init?(of descriptor: Int32) {
         var storage = sockaddr_storage()
         var length = socklen_t(MemoryLayout<sockaddr_storage>.size)
@@ -114,7 +115,8 @@ extension SocketAddress {
         self.init(storage)
     }
 
-    /// What `uv_tcp_getsockname` or `uv_tcp_getpeername` say about a socket.
+    /// Reads a socket's address with `query`, which is `uv_tcp_getsockname` or
+    /// `uv_tcp_getpeername`.
     static func of(
         _ tcp: UnsafeMutablePointer<uv_tcp_t>,
         _ query: (
@@ -129,7 +131,7 @@ extension SocketAddress {
         return status == 0 ? SocketAddress(storage) : nil
     }
 
-    /// Passes the system's form to a C function.
+    /// Calls `body` with a `sockaddr` pointer to `storage`.
     static func withSockaddr(
         _ storage: sockaddr_storage, _ body: (UnsafePointer<sockaddr>) -> Int32
     ) -> Int32 {

@@ -3,12 +3,12 @@
 import Cryptography
 import KVBase
 
-/// What a connection tells its owner, always on the loop's thread. Each method may close this
+/// Receives the events of a connection, always on the loop's thread. Each method may close this
 /// connection or any other one.
 public protocol TCPConnectionDelegate: AnyObject {
     /// An outgoing connection is established. This is not called for accepted ones.
     func connectionDidConnect(_ connection: TCPConnection)
-    /// Bytes came. They are valid during the call only, and never after `close` was called.
+    /// Bytes have arrived. They are valid only during the call, which never follows `close`.
     func connection(_ connection: TCPConnection, didReceive bytes: UnsafeRawBufferPointer)
     /// Unwritten bytes fell below `writeLowWaterBytes` after having been above
     /// `writeHighWaterBytes`.
@@ -26,12 +26,14 @@ extension TCPConnectionDelegate {
 
 /// One TCP connection, with `TCP_NODELAY` and keep-alive. The loop keeps it until it is closed.
 public final class TCPConnection {
-    /// Held strongly until it is told of the close. A weak reference would slow every retain of it.
+    /// The receiver of the connection's events, held strongly until it is notified of the close. A
+    /// weak reference would slow every retain of it.
     @exclusivity(unchecked) public var delegate: (any TCPConnectionDelegate)?
     /// Above this many unwritten bytes the owner should stop producing; see `connectionDidDrain`.
     public var writeHighWaterBytes = 1 << 20
     public var writeLowWaterBytes = 256 << 10
-    /// A connection that would hold more unwritten bytes than this is closed as `overloaded`.
+    /// The most unwritten bytes that the connection may hold. Beyond it, it is closed as
+    /// `overloaded`.
     public var writeBytesMax = 256 << 20
     /// The connection ends if sent data is not acknowledged within this time. Nil leaves it to the
     /// system, which retransmits with growing pauses for a quarter of an hour, and so recovers
@@ -49,9 +51,9 @@ public final class TCPConnection {
     private enum Phase {
         case connecting
         case open
-        /// Closes once everything is written.
+        /// The connection closes once everything is written.
         case finishing
-        /// Everything is written and this side ended; the peer's is not.
+        /// Everything is written and this side is shut down, but the peer has not closed yet.
         case lingering
         case closed
     }
@@ -60,7 +62,7 @@ public final class TCPConnection {
     private let socket: any TCPSocket
     private var phase: Phase
     @exclusivity(unchecked) private var writes = WriteQueue()
-    /// Nil for plain text, as soon as that is known.
+    /// The TLS layer; nil once the connection is known to be plaintext.
     @exclusivity(unchecked) private var layer: SecureLayer?
     /// The total bytes that `write` has accepted.
     private var acceptedBytes = 0
@@ -70,7 +72,7 @@ public final class TCPConnection {
     private var hasPeerEnded = false
     private var closeReason: DatabaseError?
     private var lingerTime = Nanoseconds.zero
-    /// Runs until the connection is established.
+    /// The timeout for connecting, which runs until the connection is established.
     private var connectTimer: LoopTimer?
     private var connectTimeout = Nanoseconds.zero
 
@@ -165,7 +167,8 @@ public final class TCPConnection {
 
     // MARK: Reading
 
-    /// Stops the calls of `didReceive`, and a handshake; the peer feels it when the socket buffers are full.
+    /// Stops delivering received bytes, and pauses a handshake. The peer is slowed down once the
+    /// socket buffers are full.
     public func pauseReading() {
         isPaused = true
         stopReading()
@@ -227,8 +230,8 @@ public final class TCPConnection {
     /// Bytes given to `write` that the kernel has not taken yet; with TLS, as encrypted.
     public var pendingWriteBytes: Int { writes.pendingBytes + (layer?.waitingBytes ?? 0) }
 
-    /// Bytes that the kernel has taken since the connection was opened, those of TLS itself included. Stands still
-    /// while the peer reads nothing and all buffers between are full.
+    /// The bytes that the kernel has accepted since the connection was opened, including TLS
+    /// overhead. It stops growing once the peer reads nothing and all buffers are full.
     public var writtenBytes: Int {
         acceptedBytes - writes.pendingBytes + writes.bytesInFlight - socket.unwrittenBytes
     }
@@ -256,7 +259,7 @@ public final class TCPConnection {
         phase == .open || (phase == .finishing && connectTimer == nil)
     }
 
-    /// Sends `bytes` as they are.
+    /// Sends `bytes` to the socket without encrypting them.
     func transmit(_ bytes: consuming [UInt8]) {
         guard phase == .connecting || isConnected, !bytes.isEmpty else { return }
         guard let written = bytes.withUnsafeBytes({ writeAtOnce($0) }), written < bytes.count
@@ -374,7 +377,7 @@ public final class TCPConnection {
         return isConnected
     }
 
-    /// The handshake is done, and what waited for it was written.
+    /// Called once the TLS handshake is done and the data that waited for it is written.
     func didSecure(isDialled: Bool) {
         guard phase != .closed else { return }
         if isDialled { delegate?.connectionDidConnect(self) }
@@ -383,7 +386,8 @@ public final class TCPConnection {
         finishIfWritten()
     }
 
-    /// An accepted connection began without TLS; `waiting` was written before.
+    /// Switches an accepted connection that began without TLS to plaintext, and sends what was
+    /// `waiting` for that decision.
     func becomePlain(_ waiting: [Bytes]) {
         layer = nil
         for bytes in waiting { transmit(bytes) }
@@ -392,7 +396,7 @@ public final class TCPConnection {
         finishIfWritten()
     }
 
-    /// Closes once everything is written; see `closeAfterWrites`.
+    /// Closes with `error` once everything is written, like `closeAfterWrites`.
     func end(for error: DatabaseError, linger: Nanoseconds) {
         guard phase != .closed else { return }
         closeReason = error
@@ -409,7 +413,7 @@ public final class TCPConnection {
     /// A channel binding: a signature over it is valid only for this connection. Nil for plaintext.
     public var binding: Bytes? { layer?.binding }
 
-    /// Whether it is TLS, as far as that is known.
+    /// Whether the connection is known to use TLS.
     public var isSecure: Bool { layer?.isSecure ?? false }
 
     /// Whether the connection should use TLS, but its handshake has failed or not finished.
@@ -421,7 +425,7 @@ public final class TCPConnection {
     /// True from the connection's establishment until `close`.
     public var isOpen: Bool { isConnected && layer?.isOpen != false }
 
-    /// The peer: as given to `connect`, or as the system names it.
+    /// The peer's address, as given to `connect` or as the system reports it.
     public let remoteAddress: SocketAddress
 
     /// This side's address; nil before the connection is established and after it was closed.
@@ -430,12 +434,13 @@ public final class TCPConnection {
     /// The file descriptor, or nil once the connection is closed.
     public var descriptor: Int32? { socket.descriptor }
 
-    /// Costs a system call. Nil once it is closed, and where the system keeps none.
+    /// The kernel's counters for the connection, at the cost of a system call. Nil once it is
+    /// closed, or if the system keeps none.
     public var statistics: TCPStatistics? { socket.statistics }
 }
 
 extension TCPConnection {
-    /// How a socket calls its connection, and keeps it alive.
+    /// The callbacks through which a socket notifies its connection, and keeps it alive.
     public struct SocketEvents {
         fileprivate let connection: TCPConnection
 
@@ -447,7 +452,8 @@ extension TCPConnection {
         /// Where the next read goes. Empty while a TLS handshake has to wait for its turn.
         var readBuffer: UnsafeMutableRawBufferPointer { connection.room }
 
-        /// Stops reading until that turn has come. False if there is no handshake to wait for.
+        /// Stops reading until the TLS handshake may continue. Returns false if there is no
+        /// handshake to wait for.
         func deferRead() -> Bool {
             guard connection.phase != .lingering, let layer = connection.layer else { return false }
             connection.stopReading()
@@ -455,7 +461,7 @@ extension TCPConnection {
             return true
         }
 
-        /// Between 1 and `EventLoop.readBytesMax` bytes.
+        /// Delivers between 1 and `EventLoop.readBytesMax` received bytes.
         public func didRead(_ bytes: UnsafeRawBufferPointer) { connection.didRead(bytes) }
 
         public func didReadEnd() { connection.didReadEnd() }

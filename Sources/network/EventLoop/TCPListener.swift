@@ -4,9 +4,9 @@ import KVBase
 
 /// Accepts TCP connections on one address until `close`.
 public final class TCPListener {
-    /// The address it is bound to, with the port that the kernel chose if 0 was asked for.
+    /// The listening address, with the port that the kernel chose if 0 was asked for.
     public var localAddress: SocketAddress { socket.localAddress }
-    /// Connections that could not be taken, for want of file descriptors as a rule.
+    /// The number of connections that could not be accepted, usually for lack of file descriptors.
     public private(set) var acceptFailures: UInt64 = 0
     private let socket: any ListeningSocket
 

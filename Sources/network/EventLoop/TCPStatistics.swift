@@ -3,7 +3,8 @@
 import Glibc
 import KVBase
 
-/// A part of `TCP_INFO`. The counters are in segments, and wrap around.
+/// The kernel's counters for one TCP connection, from `TCP_INFO`. They count segments, and wrap
+/// around.
 public struct TCPStatistics: Sendable {
     /// Segments with data, including retransmissions.
     public let sent: UInt32
@@ -28,7 +29,8 @@ public struct TCPStatistics: Sendable {
         static let end = 232
     }
 
-    /// Nil before Linux 5.4, which added the last of these fields.
+    /// Reads the counters of a socket. Fails before Linux 5.4, which added the last of these
+    /// fields.
     init?(descriptor: Int32) {
         var info = Bytes(repeating: 0, count: Offset.end)
         var length = socklen_t(info.count)

@@ -1,13 +1,14 @@
 // The unwritten bytes of a connection, handed to its socket in gathered batches.
 
-/// Byte arrays in the order of writing. At most one batch is with the socket at a time; the rest waits
-/// and goes along in the next.
+/// The unwritten data of a connection, in order. At most one batch is being written at a time, and
+/// the rest waits for the next.
 struct WriteQueue {
-    /// Buffers in one `writev`; far below the system's 1,024.
+    /// The most buffers in one `writev`, which is far below the system's limit of 1,024.
     private static let batchCountMax = 256
 
     private(set) var pendingBytes = 0
-    /// Bytes of the batch that is with the socket, including those that the kernel has taken.
+    /// The size of the batch that is being written, including the bytes that the kernel has
+    /// accepted.
     private(set) var bytesInFlight = 0
     private var waiting: [ArraySlice<UInt8>] = []
 
@@ -20,7 +21,7 @@ struct WriteQueue {
         waiting.append(rest)
     }
 
-    /// The next batch, unless one is under way or nothing waits.
+    /// Returns the next batch to write, unless one is in progress or nothing waits.
     mutating func startBatch() -> [ArraySlice<UInt8>]? {
         guard bytesInFlight == 0, !waiting.isEmpty else { return nil }
         let batch = Array(waiting.prefix(Self.batchCountMax))

@@ -7,11 +7,11 @@ import Synchronization
 /// An HTTP client that several threads may use at once. It keeps connections for reuse.
 public final class HTTPClient: Sendable {
     private let security: HTTPSecurity
-    /// Handles that no request uses, each with its open connections.
+    /// The libcurl handles that no request uses, each with its open connections.
     private let idle = Mutex<[TransferHandle]>([])
     private let idleConnectionsMax: Int
 
-    /// libcurl asks for one call before any thread uses it.
+    /// Initializes libcurl, which must happen once before any thread uses it.
     private static let isReady: Bool = curl_global_init(Int(CURL_GLOBAL_DEFAULT)) == CURLE_OK
 
     public init(_ security: HTTPSecurity = HTTPSecurity(), idleConnectionsMax: Int = 4)
@@ -41,7 +41,7 @@ public final class HTTPClient: Sendable {
         try run(request, abort: abort, receive: receive) { _ in }
     }
 
-    /// One request on a connection of its own, which is closed afterwards.
+    /// Performs one request on a new connection, which is closed afterwards.
     public static func performOnce(
         _ request: HTTPRequest, _ security: HTTPSecurity
     ) throws(HTTPFailure) -> HTTPResponse {
@@ -51,7 +51,8 @@ public final class HTTPClient: Sendable {
         return try handle.run(request, security, abort: nil, receive: nil) { _ in }
     }
 
-    /// Percent escapes of RFC 3986, as signatures want them. ASCII that is in `kept` stays as it is.
+    /// Percent-encodes `text` by RFC 3986, as request signatures require. ASCII characters in
+    /// `kept` stay as they are.
     public static func escape(_ text: String, keeping kept: String = "") -> String {
         var escaped = ""
         for byte in text.utf8 {

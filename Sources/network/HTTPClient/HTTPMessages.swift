@@ -5,14 +5,15 @@ import Synchronization
 
 /// The TLS and authentication options of requests. They never appear in messages or logs.
 public struct HTTPSecurity: Sendable {
-    /// PEM file of the authorities that the server's certificate is checked against; nil: the system's.
+    /// The PEM file of the CAs that the server's certificate is checked against; nil for the
+    /// system's.
     public var authorityFile: String?
     /// PEM text of the only CAs to trust. It replaces `authorityFile` and the system's CAs.
     public var authorities: Bytes?
     /// PEM files of the client's own certificate and key.
     public var certificateFile: String?
     public var keyFile: String?
-    /// For HTTP basic authentication.
+    /// The user name and password for HTTP basic authentication.
     public var user: String?
     public var password: String?
     /// Whether to use the environment's proxies, such as `https_proxy`. Local peers need none.
@@ -23,7 +24,7 @@ public struct HTTPSecurity: Sendable {
 
 public struct HTTPHeader: Hashable, Sendable {
     public var name: String
-    /// Empty: a header that libcurl would send by itself is left out.
+    /// The header's value. An empty one suppresses a header that libcurl would send by itself.
     public var value: String
 
     public init(_ name: String, _ value: String) {
@@ -34,7 +35,7 @@ public struct HTTPHeader: Hashable, Sendable {
 
 public struct HTTPRequest: Sendable {
     public var method: String
-    /// `http://` or `https://`, already escaped.
+    /// The `http://` or `https://` URL, already escaped.
     public var url: String
     public var headers: [HTTPHeader] = []
     public var body: Bytes?
@@ -43,7 +44,7 @@ public struct HTTPRequest: Sendable {
     public var timeout: Duration? = .seconds(60)
     /// Fails a transfer that moves less than 4 KiB in this time, whatever its size.
     public var stallTimeout: Duration?
-    /// A longer response is an error. For streams, this applies only to statuses outside 2xx.
+    /// The size limit of the response body. For streams, it applies only to statuses outside 2xx.
     public var responseBytesMax = 64 << 20
 
     public init(_ method: String, _ url: String, headers: [HTTPHeader] = [], body: Bytes? = nil) {
@@ -57,9 +58,9 @@ public struct HTTPRequest: Sendable {
 public struct HTTPResponse: Sendable {
     public var status: Int
     public var body: Bytes
-    /// The server's clock, in seconds since 1970, if it told it.
+    /// The server's time from its Date header, in seconds since 1970.
     public var date: UInt64?
-    /// Whether it has an ETag header.
+    /// Whether the response has an ETag header.
     public var hasEntityTag = false
 
     public var isSuccess: Bool { (200..<300).contains(status) }
@@ -69,7 +70,7 @@ public struct HTTPResponse: Sendable {
 public struct HTTPFailure: Error {
     public enum Cause: Sendable {
         case connection, timeout, certificate
-        /// Not HTTP, or too long.
+        /// The response is not HTTP, or is too long.
         case response
     }
 
@@ -82,7 +83,8 @@ public struct HTTPFailure: Error {
     }
 }
 
-/// Ends requests from another thread: those that run with it, at once, and those that begin later.
+/// Cancels HTTP requests from another thread: those that are running with it, and those that begin
+/// later.
 public final class HTTPAbort: Sendable {
     private struct State {
         var isAborted = false
@@ -103,7 +105,7 @@ public final class HTTPAbort: Sendable {
         }
     }
 
-    /// `wake` is called at an abort, until `removeWaker`, from any thread.
+    /// Registers `wake`, which any thread may call at an abort until `removeWaker`.
     func addWaker(_ wake: @escaping @Sendable () -> Void) -> Int {
         state.withLock { state in
             state.next += 1

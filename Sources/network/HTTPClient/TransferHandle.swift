@@ -5,14 +5,17 @@ import Glibc
 import KVBase
 import Threads
 
-/// Used by one thread at a time; libcurl's handles may move between threads.
+/// Runs one libcurl transfer at a time, and keeps its connections open for the next.
+///
+/// `@unchecked`: one thread at a time uses it, and libcurl's handles may move between threads.
 final class TransferHandle: @unchecked Sendable {
-    /// The only part that another thread may touch, and only by `curl_multi_wakeup`.
+    /// The libcurl multi handle. It is the only part that another thread may touch, and only by
+    /// `curl_multi_wakeup`.
     private let multi: OpaquePointer
     private let easy: OpaquePointer
     /// libcurl's detailed message for the last failure.
     private let detail: UnsafeMutablePointer<CChar>
-    /// A transfer that moves fewer bytes counts as stalled.
+    /// A transfer that moves fewer bytes than this within its stall timeout counts as stalled.
     private static let progressBytesMin = 4_096
 
     /// A handle that is used only for wake-ups. It is never stale, as wakers end with each run.
@@ -55,7 +58,7 @@ final class TransferHandle: @unchecked Sendable {
             self.receive = receive
         }
 
-        /// False ends the transfer.
+        /// Handles a piece of the response body. Returning false ends the transfer.
         func take(_ piece: UnsafeRawBufferPointer) -> Bool {
             if let receive, (200..<300).contains(rk_curl_status(easy)) {
                 isEnough = !receive(piece)
@@ -188,7 +191,8 @@ final class TransferHandle: @unchecked Sendable {
         return codes
     }
 
-    /// Nil when aborted. `step`: something may have been sent or received.
+    /// Runs the transfer, and returns its result or nil if it was aborted. `step` is called
+    /// whenever something may have been sent or received.
     private func transfer(_ abort: HTTPAbort?, stall: Duration?, _ step: () -> Void) -> CURLcode? {
         let multiHandle = UnsafeMutableRawPointer(multi)
         let easyHandle = UnsafeMutableRawPointer(easy)

@@ -5,7 +5,7 @@
 import KVBase
 import Synchronization
 
-/// A ping that was answered.
+/// The result of a ping: its round-trip time and the peer's clock.
 public struct RoundTrip: Hashable, Sendable {
     public var duration: Nanoseconds
     /// The other side's wall clock when it answered, in nanoseconds since 1970.
@@ -19,8 +19,8 @@ public struct RoundTrip: Hashable, Sendable {
 
 /// Estimates this daemon's clock offset from the active controller. Any thread may read it.
 public final class ClockOffset: Sendable {
-    /// Clocks of daemons may differ by this much; one that differs by `warningBound` is reported.
-    /// docs/internals/clocks.md says what depends on it.
+    /// The most by which the clocks of daemons may differ. A difference of `warningBound` is
+    /// reported. docs/internals/clocks.md says what depends on it.
     public static let bound = Nanoseconds.milliseconds(500)
     public static let warningBound = Nanoseconds.milliseconds(300)
     /// The name of the gauge that exports the offset.
@@ -38,7 +38,7 @@ public final class ClockOffset: Sendable {
         var offset: Int64
         var duration: Nanoseconds
         var takenAt: Instant
-        /// The other side's wall clock less this side's monotonic one.
+        /// The peer's wall clock minus this side's monotonic clock.
         var origin: UInt64
 
         func agrees(with other: Sample) -> Bool {
@@ -50,7 +50,7 @@ public final class ClockOffset: Sendable {
 
     private struct State {
         var reference = ""
-        /// The newest last.
+        /// The recent samples, oldest first.
         var samples: [Sample] = []
 
         var best: Sample? { samples.min { $0.duration < $1.duration } }
@@ -88,7 +88,8 @@ public final class ClockOffset: Sendable {
         record(RoundTrip(duration: .zero, peerWallClock: 0), from: "", now: now, wallClock: 0)
     }
 
-    /// In nanoseconds; above zero when this daemon's clock is ahead. Nil when nothing is known.
+    /// Returns the offset in nanoseconds, which is positive if this daemon's clock is ahead; nil if
+    /// it is unknown.
     public func value(at now: Instant) -> Int64? {
         state.withLock { $0.isFresh(at: now) ? $0.best?.offset : nil }
     }
@@ -108,7 +109,7 @@ public final class ClockOffset: Sendable {
         }
     }
 
-    /// `wallClock`, but at most `warningBound` ahead of the active controller's.
+    /// Returns `wallClock`, capped at `warningBound` ahead of the active controller's time.
     public func bounded(_ wallClock: UInt64, at now: Instant) -> UInt64 {
         // What the controller said of its clock may be absurd.
         let latest = Instant(nanoseconds: reference(wallClock, at: now)) + Self.warningBound

@@ -12,7 +12,8 @@ public protocol ConnectionSecurity: AnyObject {
     /// The TLS context for accepted connections, or nil while this side has no certificate.
     var accepting: TLSContext? { get }
     var takesPlainText: Bool { get }
-    /// Why the peer may not send this hello, or nil. `certificate` is its verified one, if any.
+    /// Returns why the peer may not send this hello, or nil if it may. `certificate` is its
+    /// verified one, if any.
     func refusal(of hello: Hello, _ certificate: Certificate?) -> DatabaseError?
     /// This side's certificate chain and key, for renewing established connections. Nil skips that.
     var own: (chain: [Certificate], key: PrivateKey)? { get }
@@ -22,12 +23,12 @@ extension ConnectionSecurity {
     public var own: (chain: [Certificate], key: PrivateKey)? { nil }
 }
 
-/// The peer of a framed connection.
+/// Who the peer of an RPC connection is, as far as it is authenticated.
 public enum RemotePeer: Hashable, Sendable {
     /// An unauthenticated peer where authentication is optional. Its hello is trusted.
     case nobody
     /// An authenticated peer, which may send what `FramePermissions` allows.
     case member(Identity)
-    /// Has no certificate, and may ask for one.
+    /// A peer that has no certificate, and may only ask for one.
     case joiner
 }

@@ -5,9 +5,9 @@ import EventLoop
 import KVBase
 import WireProtocol
 
-/// Dials an address and dials again when the connection breaks, after 20 ms doubling to 1 s: a
-/// connection that ends soon after it opened counts like one that was refused. Its delegate hears every
-/// opening and every close, refused attempts included.
+/// Keeps a connection to one peer, and redials when it breaks, after 20 ms doubling to 1 s. A
+/// connection that ends soon after it opened counts as refused. The delegate is notified of every
+/// opening and every close, including refused attempts.
 public final class RPCClient {
     /// The peer's possible addresses, which are tried in turn until a connection lasts.
     private let addresses: [SocketAddress]
@@ -39,7 +39,7 @@ public final class RPCClient {
         self.init(transport: transport, addresses: [address], hello: hello, delegate: delegate)
     }
 
-    /// Starts to dial. `hello` is asked again for each attempt. `delegate` is not retained.
+    /// Starts to dial. `hello` is called again for each attempt. `delegate` is not retained.
     public init(
         transport: RPCTransport, addresses: [SocketAddress], hello: @escaping () -> Hello,
         delegate: any RPCConnectionDelegate
@@ -52,7 +52,7 @@ public final class RPCClient {
         dial()
     }
 
-    /// Closes the connection and dials no more. The delegate still hears of the close.
+    /// Closes the connection and stops redialling. The delegate is still notified of the close.
     public func close() {
         isClosed = true
         timer?.cancel()

@@ -6,11 +6,12 @@ import KVBase
 import SecurityCore
 import WireProtocol
 
-/// What a framed connection tells its owner, always on the loop's thread.
+/// Receives the events of an RPC connection, always on the loop's thread.
 public protocol RPCConnectionDelegate: AnyObject {
     /// Both hellos were exchanged; `peer` is set.
     func connectionDidOpen(_ connection: RPCConnection)
-    /// A frame came. `body` is valid during the call only. Throwing says goodbye and closes.
+    /// A frame has arrived. `body` is valid only during the call. Throwing sends a `goodbye` frame
+    /// and closes the connection.
     func connection(
         _ connection: RPCConnection, didReceive kind: FrameKind, body: UnsafeRawBufferPointer
     ) throws(DatabaseError)
@@ -20,17 +21,17 @@ public protocol RPCConnectionDelegate: AnyObject {
 }
 
 public final class RPCConnection {
-    /// The other side's hello; nil until it came.
+    /// The peer's hello; nil until it has arrived.
     public private(set) var peer: Hello?
     /// The peer's identity, as far as it is authenticated.
     public private(set) var speaker = RemotePeer.nobody
     public weak var delegate: (any RPCConnectionDelegate)?
     public var remoteAddress: SocketAddress { tcp.remoteAddress }
-    /// This side's address; nil when the connection does not stand.
+    /// This side's address; nil while the connection is not established.
     public var localAddress: SocketAddress? { tcp.localAddress }
-    /// Costs a system call.
+    /// The kernel's counters for the connection, at the cost of a system call.
     public var statistics: TCPStatistics? { tcp.statistics }
-    /// Free for the owner: which session this connection belongs to.
+    /// A value for the owner's use, such as the session that this connection belongs to.
     public var tag: UInt64 = 0
     /// How far the peer last reported its clock ahead of the active controller's, in nanoseconds.
     public private(set) var peerClockOffset: Int64?
@@ -39,9 +40,10 @@ public final class RPCConnection {
 
     /// Frames of at least this size are sent without another copy.
     private static let sharedBytesMin = 256 << 10
-    /// The memory of a turn's frames serves the next turn, up to this many bytes.
+    /// The most bytes of the output buffer that are kept for reuse in the next turn of the loop.
     private static let reusedBytesMax = 16 << 10
-    /// A node that is cut off for this long has lost its leaderships, so closing loses nothing.
+    /// How long sent data may stay unacknowledged. A node that is cut off for this long has lost
+    /// its leaderships, so closing loses nothing.
     private static let silenceMax = Nanoseconds.seconds(5)
     /// Limits on the frames of an unauthenticated peer. The largest is a certificate request with 64 host names.
     private static let unauthenticatedFrameBytesMax = 32 << 10
@@ -55,7 +57,7 @@ public final class RPCConnection {
         case none
         /// This side has requested TLS, and holds back its frames.
         case asked(TLSContext)
-        /// The next byte of the other side is TLS.
+        /// Both sides have agreed, so the peer's next byte is TLS.
         case agreed
     }
 
@@ -66,7 +68,7 @@ public final class RPCConnection {
     private var output = ByteWriter()
     private var isDirty = false
     private var isClosed = false
-    /// Bytes of a frame that has not come whole.
+    /// The received bytes of a frame that is not complete yet.
     private var input: Bytes = []
     /// The roles that `FramePermissions` checks frames against, or nil if they are not checked.
     private var way: (from: Hello.Role, to: Hello.Role)?
@@ -80,9 +82,10 @@ public final class RPCConnection {
     /// A context with which TLS to this peer failed recently.
     private let avoided: TLSContext?
     private var closeReason: DatabaseError?
-    /// Runs until the hello of an accepted connection comes, and then for the lifetime of a joiner.
+    /// The timeout for an accepted connection's hello, and then for the lifetime of a peer that
+    /// only asks for a certificate.
     private var helloTimer: LoopTimer?
-    /// True until the hello is accepted, and always for a joiner.
+    /// True until the hello is accepted, and always for a peer that only asks for a certificate.
     private var isUnauthenticated = true
     private var unauthenticatedFrames = 0
 
@@ -128,7 +131,7 @@ public final class RPCConnection {
         sendHello()
     }
 
-    /// Bytes not yet taken by the kernel.
+    /// The unsent bytes that the kernel has not accepted yet.
     public var pendingBytes: Int { output.count + tcp.pendingWriteBytes }
 
     /// Whether so much is unsent that the owner should stop producing optional traffic.
@@ -136,10 +139,11 @@ public final class RPCConnection {
 
     public var isOpen: Bool { isGreeted && !isClosed }
 
-    /// Tested for each frame. Comparing `peer` with nil would copy it.
+    /// Whether the peer's hello has arrived. Each frame tests it, and comparing `peer` with nil
+    /// would copy that.
     private var isGreeted: Bool { if case .some = peer { true } else { false } }
 
-    /// Appends one frame; it leaves at the end of the turn. Dropped after `close`.
+    /// Appends one frame, which is sent at the end of the loop's turn. It is dropped after `close`.
     public func send(_ kind: FrameKind, _ body: (inout ByteWriter) -> Void) {
         guard !isClosed else { return }
         Frame.append(kind, to: &output, body)
@@ -213,7 +217,7 @@ public final class RPCConnection {
         markDirty()
     }
 
-    /// Why this side refuses the peer that sent `greeting`, or nil.
+    /// Returns why this side refuses the peer that sent `greeting`, or nil.
     private func refusal(of greeting: Hello) -> DatabaseError? {
         if hello.cluster != 0, greeting.cluster != 0, hello.cluster != greeting.cluster {
             return DatabaseError(
@@ -446,7 +450,7 @@ extension RPCConnection: TCPConnectionDelegate {
         input.append(contentsOf: rest)
     }
 
-    /// Hands out every whole frame; returns how many bytes those were.
+    /// Delivers every complete frame in `bytes`, and returns the number of bytes consumed.
     private func consume(_ bytes: UnsafeRawBufferPointer) throws(DatabaseError) -> Int {
         var offset = 0
         while !isClosed,

@@ -8,8 +8,8 @@ import WireProtocol
 public final class RPCServer {
     private let listener: TCPListener
 
-    /// Listens at `address`. `hello` is asked again for each connection, since a node may learn its
-    /// identity late. `accept` names the connection's delegate, which the caller keeps alive.
+    /// Listens at `address`. `hello` is called again for each connection, since a node may learn
+    /// its identity late. `accept` returns the connection's delegate, which the caller keeps alive.
     public init(
         transport: RPCTransport, address: SocketAddress, hello: @escaping () -> Hello,
         accept: @escaping (RPCConnection) -> any RPCConnectionDelegate

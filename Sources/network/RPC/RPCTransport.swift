@@ -8,11 +8,11 @@ import SecurityCore
 /// the turn-end hooks that still send.
 public final class RPCTransport {
     public let loop: EventLoop
-    /// An accepted connection whose hello has not come by then is closed.
+    /// The time within which an accepted connection must send its hello, or be closed.
     public var helloTimeout = Nanoseconds.seconds(10)
     /// The lifetime of a connection that only asks for a certificate. It covers the longest password delay.
     let joinerTimeout = Nanoseconds.seconds(30)
-    /// Limit on accepted connections that have not said hello, or only ask for a certificate.
+    /// The most accepted connections that have not sent a hello, or only ask for a certificate.
     private let unauthenticatedMax = 4_096
     /// The number of frames with a wrong checksum, whose connections were closed.
     public internal(set) var checksumFailures: UInt64 = 0
@@ -46,13 +46,14 @@ public final class RPCTransport {
         unauthenticated.remove(connection)
     }
 
-    /// As `forget`, when no further turn will flush it.
+    /// Like `forget`, for a connection that no later turn of the loop will flush.
     func abandon(_ connection: RPCConnection) {
         forget(connection)
         dirty.removeAll { $0 === connection }
     }
 
-    /// Unauthenticated connections displace each other before they use up the descriptors that members need.
+    /// Registers an accepted connection. Unauthenticated connections evict each other before they
+    /// use up the descriptors that members need.
     func didAccept(_ connection: RPCConnection, descriptorsMax: Int) {
         if unauthenticated.count >= min(unauthenticatedMax, descriptorsMax / 2) {
             unauthenticated.evict()?.abort(

@@ -2,13 +2,15 @@
 
 import KVBase
 
-/// Whether the sending controller is active. If it is, nodes register and routers request the map.
+/// A controller's announcement of whether it is active. If it is, nodes register and routers
+/// request the map.
 public struct ControllerRole: Hashable, Sendable {
     public var isActive: Bool
-    /// The active controller as far as the sender knows, or empty.
+    /// The name of the active controller as far as the sender knows, or empty.
     public var activeController: String
     public var address: String
-    /// Sent only by the active controller, and only to peers that know format versions.
+    /// The cluster's format version. Only the active controller sends it, and only to peers that
+    /// know format versions.
     public var formatVersions: FormatVersions?
     /// Whether routers should send `clientHeat`. It follows `formatVersions`, and is false if absent.
     public var takesClientHeat = false
@@ -74,7 +76,7 @@ public struct ControllerRole: Hashable, Sendable {
 /// The first frame on a connection from controller to controller.
 public struct ControllerIntroduction: Hashable, Sendable {
     /// One controller as the sender knows it.
-    public struct Place: Hashable, Sendable {
+    public struct Place: Hashable, Sendable, ByteCodable {
         public var replica: ReplicaID
         public var name: String
         public var address: String
@@ -109,7 +111,7 @@ public struct ControllerIntroduction: Hashable, Sendable {
         sender.encode(into: &writer)
         target.encode(into: &writer)
         writer.write(mayAdopt)
-        writer.write(list: known) { writer, place in place.encode(into: &writer) }
+        writer.write(list: known)
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -117,20 +119,18 @@ public struct ControllerIntroduction: Hashable, Sendable {
         sender = try Place(from: &reader)
         target = try Place(from: &reader)
         mayAdopt = try reader.readBool()
-        known = try reader.readList(elementBytesMin: 12) { (reader) throws(DatabaseError) in
-            try Place(from: &reader)
-        }
+        known = try reader.readList(elementBytesMin: 12)
     }
 }
 
 extension ControllerIntroduction.Place {
-    func encode(into writer: inout ByteWriter) {
+    public func encode(into writer: inout ByteWriter) {
         writer.write(replica)
         writer.write(name)
         writer.write(address)
     }
 
-    init(from reader: inout ByteReader) throws(DatabaseError) {
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
         replica = try reader.read()
         name = try reader.readString()
         address = try reader.readString()
@@ -179,7 +179,7 @@ public struct MetadataChunk: Hashable, Sendable {
     }
 }
 
-/// The receiver has everything of a snapshot below `next`.
+/// Acknowledges that the receiver has all bytes of a metadata snapshot below the offset `next`.
 public struct MetadataChunkAck: Hashable, Sendable {
     public var receiver: ReplicaID
     public var snapshot: UInt64

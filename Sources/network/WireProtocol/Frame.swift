@@ -1,4 +1,4 @@
-// Frames: how daemons cut a TCP stream into messages.
+// The frames into which daemons divide a TCP stream.
 
 import Checksum
 import KVBase
@@ -16,21 +16,23 @@ public enum FrameKind: UInt8, Sendable {
     /// Node to node: one piece of a snapshot, and its acknowledgement.
     case snapshotChunk = 5
     case snapshotAck = 6
-    /// Node to controller and back.
+    /// Node to controller and back: registration, heartbeats, commands and their outcomes.
     case register = 7
     case registered = 8
     case nodeHeartbeat = 9
     case nodeCommands = 10
     case commandOutcomes = 11
-    /// Map subscriber to controller, and back.
+    /// Node or router to controller: subscribes to the cluster map. The controller then sends each
+    /// `MapUpdate`.
     case watchMap = 12
     case mapUpdate = 13
     /// Any client to controller: a JSON request, and its response, possibly after `adminPiece`s.
     case adminRequest = 14
     case adminResponse = 15
-    /// Node or router to controller: a node that refused or reset a connection.
+    /// Node or router to controller: names a node that refused or reset a connection.
     case unreachable = 16
-    /// Either way: the sender is about to close, and why (code 1, message).
+    /// In either direction: the sender is about to close the connection, with an error code (1
+    /// byte) and a message.
     case goodbye = 17
     /// Router to controller: create or drop a table, and the response.
     case tableRequest = 18
@@ -65,9 +67,9 @@ public enum FrameKind: UInt8, Sendable {
     /// an `adminResponse`.
     case adminPiece = 47
     /// Router to node: asks for the outcome of writes sent to a former leader (`WriteInquiry`). The
-    /// response is group 4, the leader's term 8, and a sequence of (serial 4, `Response`, count 1).
-    /// A nonzero count adds the previous record: its sequencer 16 and the `look` result, in which
-    /// that many bytes precede the `get` result.
+    /// response is group 4, the leader's term 8, and a sequence of (serial 4, `Response`, count 1),
+    /// with sizes in bytes. A nonzero count adds the previous record: its sequencer 16 and the
+    /// result of `OperationCode.look`, in which that many bytes precede the `get` result.
     case writeInquiry = 48
     case writeFates = 49
     /// Controller to daemon: the cluster's current `SecurityState`.
@@ -79,7 +81,7 @@ public enum FrameKind: UInt8, Sendable {
     /// Client to server: asks to switch this plaintext connection to TLS from the next byte on. The
     /// client sends nothing more until the response says whether it does.
     case secure = 53
-    /// Either way, by TLS: the sender has a new certificate (`CertificateUpdate`).
+    /// In either direction, over TLS: the sender has a new certificate (`CertificateUpdate`).
     case renewed = 54
     /// Node to node: how far groups' changes are in the data backup (`BackupProgress`).
     case backupProgress = 55
@@ -103,7 +105,8 @@ public enum FrameKind: UInt8, Sendable {
     case telemetry = 64
     /// Node to node, from format version 7: client latency at a leader, or background work at a follower (`StrainReport`).
     case strain = 65
-    /// Router to the active controller, from format version 7: what transactions need in one group (`LinkReport`).
+    /// Router to the active controller, from format version 7: the shards that transactions need in
+    /// one group (`LinkReport`).
     case transactionLinks = 66
     /// Node to router, from format version 7: the CPU time of unanswered requests, a sequence of `RequestCost`.
     case requestCosts = 67
@@ -113,7 +116,7 @@ public enum FrameKind: UInt8, Sendable {
 }
 
 /// A frame is a header of 12 bytes (body length 4, CRC32C of the rest of header and body 4, kind 1,
-/// protocol version 1, levels 2) and a body of at most `Limits.frameBytesMax`.
+/// protocol version 1, format versions 2) and a body of at most `Limits.frameBytesMax`.
 public enum Frame {
     public static let headerByteCount = 12
     public static let version: UInt8 = 1
@@ -190,7 +193,8 @@ public enum Frame {
         return (kind, formatVersions, body, total)
     }
 
-    /// Bytes the frame at the start of `buffer` needs in all, once its header is there.
+    /// Returns the total size of the frame at the start of `buffer`; nil until its header is
+    /// complete.
     public static func expectedByteCount(_ buffer: UnsafeRawBufferPointer) -> Int? {
         guard buffer.count >= headerByteCount else { return nil }
         return headerByteCount
@@ -217,20 +221,22 @@ public struct Hello: Hashable, Sendable {
     /// The node that the sender wants to reach, or `.none` for any. Any other node closes the
     /// connection, since it may have taken over the address.
     public var expects: NodeID
-    /// For logs: `node-1`, `router-1`.
+    /// The sender's name for logs, such as `node-1` or `router-1`.
     public var name: String
-    /// Routers: where clients reach it and where its admin server is. Controllers: its admin server, and `http` or
+    /// A router's client address and admin address, or a controller's admin address and `http` or
     /// `https`.
     public var addresses: [String]
     /// The sender's program version, for display. Empty for the first release.
     public var version: String
     /// The format versions that the sender supports, starting at its cluster's finalized version.
     public var formatVersions: FormatVersionRange
-    /// A node or router sends `telemetry` frames; a controller accepts them.
+    /// Whether the sender, as a node or router, sends `telemetry` frames, or as a controller
+    /// accepts them.
     public var supportsTelemetry: Bool
 
     private static let addressesMax = 2
-    /// Names of optional features follow the version in the list of strings. Unknown ones are ignored.
+    /// The name of an optional feature. Such names follow the version in the list of strings, and
+    /// unknown ones are ignored.
     private static let telemetryFeature = "telemetry"
 
     public init(
@@ -265,7 +271,7 @@ public struct Hello: Hashable, Sendable {
         Frame.end(start, in: &writer)
     }
 
-    /// Reads the body of a frame whose header says `formatVersions`.
+    /// Decodes the body of a hello frame, whose header has `formatVersions`.
     public init(from reader: inout ByteReader, formatVersions: FormatVersionRange?)
         throws(DatabaseError)
     {

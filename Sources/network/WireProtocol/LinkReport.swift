@@ -16,7 +16,7 @@ public struct LinkReport: Hashable, Sendable {
         for link in links { link.encode(into: &writer) }
     }
 
-    /// Reads to the end.
+    /// Decodes links up to the end of `reader`.
     public init(from reader: inout ByteReader) throws(DatabaseError) {
         var links: [TransactionLink] = []
         while !reader.isAtEnd {

@@ -18,9 +18,9 @@ public struct PeerMessage: Hashable, Sendable {
         self.message = message
     }
 
-    /// `formatVersion` is the receiver's highest format version. Below 4 it gets no stamps, and so cannot
-    /// bound its staleness. Below 5 it gets no brief heartbeats, and so promises longer than
-    /// needed.
+    /// Encodes the message for a receiver whose highest format version is `formatVersion`. Below 4
+    /// it gets no stamps, and so cannot bound its staleness. Below 5 it gets no brief heartbeats,
+    /// and so promises longer than needed.
     public func encode(into writer: inout ByteWriter, for formatVersion: FormatVersion) {
         writer.writeRaw(
             bytesOf: (

@@ -8,10 +8,10 @@ public struct RequestCost: Equatable, Sendable {
     private static let executionFlag: UInt32 = 1 << 31
 
     public let token: UInt32
-    /// The encoding caps it at 2.1 s.
+    /// The CPU time, which the encoding caps at 2.1 s.
     public let time: Nanoseconds
-    /// The node timed this request alone. Otherwise `time` is a share of a frame or log entry, which may be sampled, and
-    /// is meaningful only in sums.
+    /// Whether the node timed this request alone. Otherwise `time` is a share of a frame or log
+    /// entry, which may be sampled, and is meaningful only in sums.
     public let isExecution: Bool
 
     public init(token: UInt32, time: Nanoseconds, isExecution: Bool) {

@@ -1,8 +1,7 @@
-// The client on whose behalf a router creates or drops a table, for the audit log.
-
 import KVBase
 
-/// Optionally follows the request in a `tableRequest` frame, if the controller supports format version 6.
+/// The client on whose behalf a router creates or drops a table, for the audit log. It optionally
+/// follows the request in a `tableRequest` frame, if the controller supports format version 6.
 public struct RequestOrigin: Hashable, Sendable {
     public var user: String
     public var address: String

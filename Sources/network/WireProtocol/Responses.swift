@@ -28,7 +28,7 @@ public struct ResponseFlags: OptionSet, Hashable, Sendable {
 /// A view of one response in a frame. It must not outlive the frame's bytes.
 public struct Response {
     public var token: UInt32
-    /// Nil: the operation succeeded.
+    /// The error code; nil if the operation succeeded.
     public var error: ErrorCode?
     public var flags: ResponseFlags
     /// The version of the record that was read or written, or found by a failed condition.
@@ -55,7 +55,7 @@ public struct Response {
 }
 
 extension ByteWriter {
-    /// Appends one response of the layout above.
+    /// Appends one response to the body of a `responses` frame.
     public mutating func writeResponse(
         token: UInt32, error: ErrorCode? = nil, flags: ResponseFlags = [],
         sequencer: Sequencer = .zero, payload: UnsafeRawBufferPointer
@@ -69,7 +69,7 @@ extension ByteWriter {
         writeRaw(payload)
     }
 
-    /// Appends an error response with a sentence.
+    /// Appends an error response with its message.
     public mutating func writeResponse(token: UInt32, _ error: DatabaseError) {
         let message = Bytes(error.message.utf8)
         message.withUnsafeBytes { writeResponse(token: token, error: error.code, payload: $0) }
@@ -79,7 +79,7 @@ extension ByteWriter {
 /// The payload of a `.notLeader` response: who leads, as far as the replica knows.
 public struct LeaderHint: Hashable, Sendable {
     public var term: Term
-    /// `.none` when unknown.
+    /// The leader's node; `.none` if it is unknown.
     public var node: NodeID
 
     public init(term: Term, node: NodeID) {

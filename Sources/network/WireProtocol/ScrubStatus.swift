@@ -1,4 +1,4 @@
-// Checks of data at rest as operators' tools ask a node for them.
+// The messages with which operator tools start and query disk scrubs, which verify stored data.
 
 import KVBase
 
@@ -16,15 +16,15 @@ public struct ScrubRequest: Hashable, Sendable {
     }
 }
 
-/// The check of one data directory, as its node sees it.
+/// The state of the scrub of one data directory.
 public struct ScrubStatus: Hashable, Sendable {
     public enum State: UInt8, Sendable {
-        /// None was begun since the node was started.
+        /// No scrub has begun since the node started.
         case idle = 1
         case running = 2
         /// The latest scrub finished and found no damage.
         case passed = 3
-        /// It found damage: the disk has failed.
+        /// The scrub found damage, so the disk has failed.
         case damaged = 4
         /// The scrub was interrupted or could not read, and will be retried.
         case incomplete = 5
@@ -35,9 +35,9 @@ public struct ScrubStatus: Hashable, Sendable {
     /// The bytes that the latest scrub has read, and its estimated total.
     public var doneBytes: UInt64
     public var totalBytes: UInt64
-    /// When a check last passed, in seconds since 1970; 0: never.
+    /// When a scrub last passed, in seconds since 1970; 0 if none has.
     public var lastSuccess: UInt64
-    /// What is wrong; empty when nothing is.
+    /// A description of the problem that the scrub found, or empty.
     public var finding: String
 
     public init(

@@ -10,14 +10,7 @@ enum KeyCursor {
     /// cursor of an empty key non-empty.
     static func text(of key: Bytes) -> Bytes {
         if key.count > hexKeyBytesMax { return [UInt8(ascii: "b")] + key }
-        let digits = Bytes("0123456789abcdef".utf8)
-        var text: Bytes = [UInt8(ascii: "k")]
-        text.reserveCapacity(2 * key.count + 1)
-        for byte in key {
-            text.append(digits[Int(byte >> 4)])
-            text.append(digits[Int(byte & 15)])
-        }
-        return text
+        return HexText.ascii(key, prefix: [UInt8(ascii: "k")])
     }
 
     /// Returns nil if `text` is not a cursor.

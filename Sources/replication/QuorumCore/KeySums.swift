@@ -158,13 +158,7 @@ public struct KeySums: Sendable {
 
     /// Returns the index of the last leaf that begins at or before the key.
     private func leaf(of key: Bytes) -> Int {
-        var low = 0
-        var high = leaves.count
-        while high - low > 1 {
-            let middle = (low + high) / 2
-            if compareBytes(leaves[middle].start, key) <= 0 { low = middle } else { high = middle }
-        }
-        return low
+        leaves.dropFirst().partitioningIndex { compareBytes($0.start, key) > 0 } - 1
     }
 
     private func end(of leaf: Int) -> Bytes? {

@@ -168,11 +168,11 @@ extension QuorumRequest.Content {
                 writer.write(UInt8(4))
                 writer.write(key)
                 writer.write(value)
-                writer.write(list: context) { $0.write($1) }
+                writer.write(list: context)
             case .forget(let marks):
                 writer.write(UInt8(5))
                 writer.write(key)
-                writer.write(list: marks) { $0.write($1) }
+                writer.write(list: marks)
             }
         case .step(let step):
             switch step {
@@ -232,9 +232,13 @@ extension QuorumRequest.Content {
         case 4:
             self = .key(
                 try reader.readBytes(),
-                .put(try reader.readOptionalBytes(), context: try reader.readSequencers()))
+                .put(
+                    try reader.readOptionalBytes(),
+                    context: try reader.readList(elementBytesMin: Sequencer.byteCount)))
         case 5:
-            self = .key(try reader.readBytes(), .forget(marks: try reader.readSequencers()))
+            self = .key(
+                try reader.readBytes(),
+                .forget(marks: try reader.readList(elementBytesMin: Sequencer.byteCount)))
         case 6: self = .step(.tell)
         case 7: self = .step(.open(above: try reader.readSequencer()))
         case 8: self = .step(.seal(try reader.readSequencer()))
@@ -269,8 +273,7 @@ extension QuorumReply {
         switch content {
         case .key(.holding(let holding, let sealed, let isBare)):
             writer.write(UInt8(1))
-            writer.write(holding.record != nil)
-            holding.record?.encode(into: &writer)
+            writer.write(optional: holding.record)
             writer.write(holding.floor)
             writer.write(sealed)
             writer.write(isBare)
@@ -295,7 +298,7 @@ extension QuorumReply {
             writer.write(UInt8(7))
             writer.write(list: keys) { writer, kept in
                 writer.write(kept.key)
-                writer.write(list: kept.marks) { $0.write($1) }
+                writer.write(list: kept.marks)
             }
             writer.write(end)
         case .page(let page):
@@ -321,7 +324,7 @@ extension QuorumReply {
         strain = try reader.readUInt8()
         switch try reader.readUInt8() {
         case 1:
-            let record = try reader.readBool() ? try QuorumRecord(from: &reader) : nil
+            let record = try reader.readOptional(QuorumRecord.self)
             let holding = Holding(record: record, floor: try reader.readSequencer())
             content = .key(
                 .holding(
@@ -343,7 +346,9 @@ extension QuorumReply {
         case 7:
             content = .kept(
                 try reader.readList(elementBytesMin: 8) { (reader) throws(DatabaseError) in
-                    HintedKey(key: try reader.readBytes(), marks: try reader.readSequencers())
+                    HintedKey(
+                        key: try reader.readBytes(),
+                        marks: try reader.readList(elementBytesMin: Sequencer.byteCount))
                 }, end: try reader.readOptionalBytes())
         case 8:
             guard let error = try reader.readError() else {
@@ -378,12 +383,6 @@ extension ByteReader {
     fileprivate mutating func readEntries() throws(DatabaseError) -> [RecordPage.Entry] {
         try readList(elementBytesMin: 13) { (reader) throws(DatabaseError) in
             RecordPage.Entry(key: try reader.readBytes(), record: try QuorumRecord(from: &reader))
-        }
-    }
-
-    fileprivate mutating func readSequencers() throws(DatabaseError) -> [Sequencer] {
-        try readList(elementBytesMin: Sequencer.byteCount) { (reader) throws(DatabaseError) in
-            try reader.readSequencer()
         }
     }
 }

@@ -218,21 +218,18 @@ public struct QuorumPlacement: Hashable, Sendable {
 extension QuorumPlacement {
     public func encode(into writer: inout ByteWriter) {
         writer.write(epoch)
-        writer.write(list: sets) { writer, set in writer.write(list: set) { $0.write($1) } }
+        writer.write(list: sets) { writer, set in writer.write(list: set) }
         writer.write(joiningOwner != nil)
-        writer.write(list: hintReplicas) { $0.write($1) }
+        writer.write(list: hintReplicas)
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
-        func replicas(_ reader: inout ByteReader) throws(DatabaseError) -> [ReplicaID] {
-            try reader.readList(elementBytesMin: 4) { (reader) throws(DatabaseError) in
-                try reader.read()
-            }
-        }
         let epoch: Epoch = try reader.read()
-        let sets = try reader.readList(elementBytesMin: 4, replicas)
+        let sets = try reader.readList(elementBytesMin: 4) { (reader) throws(DatabaseError) in
+            try reader.readList(of: ReplicaID.self, elementBytesMin: 4)
+        }
         let isFilling = try reader.readBool()
-        let hintReplicas = try replicas(&reader)
+        let hintReplicas = try reader.readList(of: ReplicaID.self, elementBytesMin: 4)
         guard 1...2 ~= sets.count, !sets[0].isEmpty, !isFilling || sets.count == 2,
             sets.allSatisfy({ 0...1 ~= $0.count - sets[0].count && Set($0).count == $0.count }),
             sets.count == 1 || sets[1].count(where: { !sets[0].contains($0) }) == 1,

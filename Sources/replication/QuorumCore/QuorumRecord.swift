@@ -21,7 +21,7 @@ public struct QuorumValue: Hashable, Sendable {
 /// Invariants: `marks` has exactly one entry with `CONFLICTS LAST`, and otherwise one for each
 /// issuer, in their order. Every write up to the mark of its issuer is among `values` or was
 /// replaced. Values are in order of their sequencers. Equal marks mean equal records.
-public struct QuorumRecord: Hashable, Sendable {
+public struct QuorumRecord: Hashable, Sendable, ByteCodable {
     /// The limits on the number and total size of a key's conflicting values. Beyond them a put
     /// must replace a value. Merging after a network partition may still exceed them.
     public static let valuesMax = 16
@@ -94,7 +94,7 @@ public struct QuorumRecord: Hashable, Sendable {
 extension QuorumRecord {
     public func encode(into writer: inout ByteWriter) {
         writer.write(conflicts.rawValue)
-        writer.write(list: marks) { $0.write($1) }
+        writer.write(list: marks)
         writer.write(list: values) { writer, value in
             writer.write(value.sequencer)
             writer.write(value.bytes)
@@ -103,9 +103,7 @@ extension QuorumRecord {
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
         conflicts = try reader.readEnum()
-        marks = try reader.readList(elementBytesMin: Sequencer.byteCount) {
-            (reader) throws(DatabaseError) in try reader.readSequencer()
-        }
+        marks = try reader.readList(elementBytesMin: Sequencer.byteCount)
         values = try reader.readList(elementBytesMin: Sequencer.byteCount + 4) {
             (reader) throws(DatabaseError) in
             QuorumValue(sequencer: try reader.readSequencer(), bytes: try reader.readBytes())

@@ -123,6 +123,13 @@ struct BatchHeader: Hashable {
         records = load(40)
     }
 
+    /// Whether the body of the batch that begins with this header at `offset` is complete and undamaged.
+    func hasIntactBody(in bytes: UnsafeRawBufferPointer, at offset: Int) -> Bool {
+        let body = bytes[(offset + LogFormat.batchHeaderBytes)...].prefix(Int(bodyBytes))
+        return body.count == Int(bodyBytes)
+            && crc32c(UnsafeRawBufferPointer(rebasing: body)) == bodyChecksum
+    }
+
     /// Whether an intact header of a newer format is at `offset`. All formats keep the log's id at
     /// the same offset, which distinguishes a header from old client data in a reused file.
     static func isForeign(_ bytes: UnsafeRawBufferPointer, at offset: Int, logID: UInt64) -> Bool {

@@ -5,7 +5,6 @@
 // batch with a valid one of a higher number after it was durable once: that is damage. A probe
 // follows each sync, so that this also holds for the last batch.
 
-import Checksum
 import Glibc
 import KVBase
 import ReplicationCore
@@ -156,13 +155,7 @@ struct LogRecovery {
     ) -> BatchHeader? {
         guard let header = BatchHeader(bytes, at: offset), header.logID == logID,
             header.segment == segment, header.number == nextBatch,
-            header.flags & BatchHeader.isProbe == 0
-        else { return nil }
-        let start = offset + LogFormat.batchHeaderBytes
-        let length = Int(header.bodyBytes)
-        guard length <= bytes.count - start,
-            crc32c(UnsafeRawBufferPointer(rebasing: bytes[start..<start + length]))
-                == header.bodyChecksum
+            header.flags & BatchHeader.isProbe == 0, header.hasIntactBody(in: bytes, at: offset)
         else { return nil }
         return header
     }

@@ -4,7 +4,6 @@
 // durable never changes while it is needed, so it is read without a lock: whole segments, and the one that is
 // being written as far as its last durable batch.
 
-import Checksum
 import Glibc
 import KVBase
 
@@ -98,39 +97,20 @@ public struct LogScrub: Sendable {
         var offset = LogFormat.alignment
         while let batch = BatchHeader(bytes, at: offset), batch.number == expected,
             batch.logID == logID, batch.segment == number,
-            batch.flags & BatchHeader.isProbe == 0
+            batch.flags & BatchHeader.isProbe == 0, batch.hasIntactBody(in: bytes, at: offset)
         {
-            let start = offset + LogFormat.batchHeaderBytes
-            let length = Int(batch.bodyBytes)
-            guard length <= bytes.count - start,
-                crc32c(UnsafeRawBufferPointer(rebasing: bytes[start..<start + length]))
-                    == batch.bodyChecksum
-            else { break }
             expected += 1
-            offset = LogFormat.align(start + length)
+            offset = LogFormat.align(offset + LogFormat.batchHeaderBytes + Int(batch.bodyBytes))
         }
-        guard let next = try end == nil ? firstBatch(of: number + 1) : nil else {
+        // Damage to the next segment's header is reported when that segment is checked.
+        let successor = end == nil ? try? directory.header(of: number + 1) : nil
+        guard let next = successor?.firstBatch else {
             // A segment without a successor that is known ends where the writer says.
             guard let end, offset < end else { return }
             throw Self.damage("\(path): offset \(offset): batch \(expected) is damaged")
         }
         guard expected == next else {
             throw Self.damage("\(path): offset \(offset): batch \(expected) is damaged")
-        }
-    }
-
-    /// Returns the number of the segment's first batch, or nil if the segment is gone.
-    private func firstBatch(of number: UInt64) throws(DatabaseError) -> UInt64? {
-        let path = directory.path(of: number)
-        let file = open(path, O_RDONLY | O_CLOEXEC)
-        guard file >= 0 else { return nil }
-        defer { Glibc.close(file) }
-        var bytes = Bytes(repeating: 0, count: LogFormat.alignment)
-        let count = pread(file, &bytes, bytes.count, 0)
-        guard count == bytes.count else { return nil }
-        // Damage to this header is reported when its own segment is checked.
-        return try? bytes.withRawBytes { (bytes) throws(DatabaseError) in
-            try SegmentHeader(bytes, path: path).firstBatch
         }
     }
 

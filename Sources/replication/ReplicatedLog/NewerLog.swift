@@ -1,6 +1,5 @@
 // Detects a log from a later release before anything opens it.
 
-import Glibc
 import KVBase
 
 extension ReplicatedLog {
@@ -10,23 +9,12 @@ extension ReplicatedLog {
     public static func refuseNewer(in path: String) throws(DatabaseError) {
         let directory = SegmentDirectory(path: path, operations: .system)
         guard let numbers = try? directory.numbers() else { return }
-        for number in numbers { try refuseNewer(directory.path(of: number)) }
-    }
-
-    private static func refuseNewer(_ segment: String) throws(DatabaseError) {
-        let file = Glibc.open(segment, O_RDONLY | O_CLOEXEC)
-        guard file >= 0 else { return }
-        defer { Glibc.close(file) }
-        var sector = Bytes(repeating: 0, count: LogFormat.alignment)
-        let count = sector.withUnsafeMutableBytes { pread(file, $0.baseAddress, $0.count, 0) }
-        guard count == LogFormat.alignment else { return }
-        do throws(DatabaseError) {
-            _ = try sector.withRawBytes { (bytes) throws(DatabaseError) in
-                try SegmentHeader(bytes, path: segment)
+        for number in numbers {
+            do throws(DatabaseError) {
+                _ = try directory.header(of: number)
+            } catch {
+                if error.fault == .newer { throw error }
             }
-        } catch {
-            guard error.fault == .newer else { return }
-            throw error
         }
     }
 }

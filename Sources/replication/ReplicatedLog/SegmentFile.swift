@@ -23,6 +23,22 @@ struct SegmentDirectory: Sendable {
         return numbers
     }
 
+    /// Reads the header of a segment. Returns nil if the file cannot be read, and throws if the header
+    /// is damaged or of a newer format.
+    func header(of segment: UInt64) throws(DatabaseError) -> SegmentHeader? {
+        let path = path(of: segment)
+        let file = open(path, O_RDONLY | O_CLOEXEC)
+        guard file >= 0 else { return nil }
+        defer { Glibc.close(file) }
+        var sector = Bytes(repeating: 0, count: LogFormat.alignment)
+        guard pread(file, &sector, LogFormat.alignment, 0) == LogFormat.alignment else {
+            return nil
+        }
+        return try sector.withRawBytes { (bytes) throws(DatabaseError) in
+            try SegmentHeader(bytes, path: path)
+        }
+    }
+
     /// The numbers of all segments, in ascending order.
     func numbers() throws(DatabaseError) -> [UInt64] { try scan().numbers }
 

@@ -130,3 +130,14 @@ public enum Restart: Hashable, Sendable {
         }
     }
 }
+
+extension LogPosition: ByteCodable {
+    public func encode(into writer: inout ByteWriter) {
+        writer.write(index)
+        writer.write(term)
+    }
+
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
+        self.init(index: try reader.read(), term: try reader.read())
+    }
+}

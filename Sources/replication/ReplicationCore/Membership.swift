@@ -18,7 +18,7 @@ public struct Member: Hashable, Sendable {
 ///
 /// Invariants: each list is sorted by replica id without repetition; a learner is in neither voter
 /// list; a node appears with at most one replica in the whole group.
-public struct Membership: Hashable, Sendable {
+public struct Membership: Hashable, Sendable, ByteCodable {
     public var voters: [Member]
     public var outgoing: [Member]
     public var learners: [Member]

@@ -50,19 +50,3 @@ import KVBase
         records = [(index, membership)]
     }
 }
-
-extension Membership {
-    /// Reads the payload of an entry of kind `.membership`.
-    public static func decode(_ payload: Bytes) throws(DatabaseError) -> Membership {
-        try ByteReader.decode(payload) { (reader) throws(DatabaseError) in
-            try Membership(from: &reader)
-        }
-    }
-
-    /// The payload of an entry of kind `.membership`.
-    public func encoded() -> Bytes {
-        var writer = ByteWriter()
-        encode(into: &writer)
-        return writer.take()
-    }
-}

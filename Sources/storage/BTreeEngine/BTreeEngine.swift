@@ -24,7 +24,7 @@ public final class BTreeEngine: OverlaidEngine, @unchecked Sendable {
     }
 }
 
-/// The tree as the engine's owner reads it.
+/// The LMDB tree as the on-disk store below the engine's overlay.
 final class TreeStore: BaseStore, @unchecked Sendable {
     let tree: Tree
     var path: String { tree.path }
@@ -98,7 +98,8 @@ final class TreeStore: BaseStore, @unchecked Sendable {
         try tree.write(writes)
     }
 
-    /// The tree deletes a range record by record.
+    /// Returns the first part of `ranges` if they are too large to delete at once, since LMDB
+    /// deletes record by record.
     func firstPart(toClear ranges: [KeyRange]) throws(DatabaseError) -> [KeyRange]? {
         guard !ranges.isEmpty else { return nil }
         let reader = try tree.beginRead()
@@ -124,26 +125,29 @@ final class TreeStore: BaseStore, @unchecked Sendable {
         try tree.write(slice, changedBytesMax: options.transactionBytesMax)
     }
 
-    /// LMDB keeps the memory of all pages that its largest transaction changed.
+    /// Whether `writes` fill a transaction. Its size is limited, because LMDB keeps the memory of
+    /// all pages that its largest transaction changed.
     func isFull(_ writes: RecentSize, behind earlier: [RecentSize]) -> Bool {
         tree.changedBytes(by: writes, behind: earlier) >= transactionBytes(behind: earlier.count)
     }
 
-    /// LMDB writes and syncs a transaction in one go, so only a small one is a small step. The size doubles with each
-    /// memtable that waits, because every read has to search them all.
+    /// The size limit of a transaction. LMDB writes and syncs one in one go, so it must be small
+    /// while writes are rate-limited. The size doubles with each memtable that waits, because every
+    /// read has to search them all.
     private func transactionBytes(behind waiting: Int) -> Int {
         guard let step = options.pacer?.stepBytes else { return options.transactionBytesMax }
         return min((4 * step) << min(waiting, 8), options.transactionBytesMax)
     }
 
-    /// A write never waits.
+    /// Always false, because a write to the tree never waits for disk space.
     var lacksSpace: Bool { false }
     var obstacle: WriteStallReason? { nil }
     func didCheckpoint(bytes: Int) {}
     func endWaiting() {}
 
-    /// The pages of deleted keys are free for others once the deletion is written. Holes fragment the file, so the file
-    /// system gets the pages back only when it is nearly full, or they are more than half of what it has free.
+    /// Returns the tree's free pages to the file system. Holes fragment the file, so this happens
+    /// only if the file system is nearly full, or they exceed half of its free space. Otherwise
+    /// LMDB reuses them.
     func reclaim(_ ranges: [KeyRange]) throws(DatabaseError) {
         guard let size = FileSystemSize(at: path),
             size.freeBytes < size.totalBytes / 100 * options.releaseBelowFreePercent

@@ -8,8 +8,9 @@
 
 import KVBase
 
-/// The value of a bucket: for each record, in order of the rest of its key, length of the rest (4
-/// bytes), length of the value (4 bytes), rest, value. Integers are little-endian.
+/// Packs the records whose keys share their first 511 bytes, LMDB's key limit, into one LMDB value.
+/// For each record, in key order, it holds: length of the rest of the key (4 bytes), length of the
+/// value (4 bytes), rest, value. Integers are little-endian.
 enum Bucket {
     static let nameBytes = 511
 
@@ -23,7 +24,8 @@ enum Bucket {
         UnsafeRawBufferPointer(rebasing: key[nameBytes...])
     }
 
-    /// Reads a bucket forward. A length that does not fit ends it with `isDamaged`.
+    /// Iterates over the records of a bucket. A length that does not fit ends it and sets
+    /// `isDamaged`.
     struct Reader {
         private let bytes: UnsafeRawBufferPointer
         private var offset = 0
@@ -56,7 +58,7 @@ enum Bucket {
         }
     }
 
-    /// False when `content` is of a bucket and its lengths do not fit.
+    /// Whether `content` is well-formed. Only a bucket can fail, if its lengths do not fit.
     static func isWhole(
         _ content: UnsafeRawBufferPointer, of name: UnsafeRawBufferPointer
     ) -> Bool {

@@ -8,7 +8,8 @@ import KVBase
 enum ChecksummedValue {
     static let checksumBytes = 4
 
-    /// The content of `stored`, nil when it is not what was written under `name`.
+    /// Returns the content of `stored`, or nil if its checksum does not match under the LMDB key
+    /// `name`.
     static func open(
         _ stored: UnsafeRawBufferPointer, of name: UnsafeRawBufferPointer
     ) -> UnsafeRawBufferPointer? {
@@ -19,7 +20,7 @@ enum ChecksummedValue {
         return UInt32(littleEndian: written) == checksum(content, of: name) ? content : nil
     }
 
-    /// Writes the value to `place`, which is `checksumBytes` longer than `content`.
+    /// Writes `content` and its checksum to `destination`, which is `checksumBytes` longer.
     static func write(
         _ content: UnsafeRawBufferPointer, of name: UnsafeRawBufferPointer,
         to place: UnsafeMutableRawBufferPointer

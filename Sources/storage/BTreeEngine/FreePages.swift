@@ -6,7 +6,8 @@ import KVBase
 import StorageAPI
 
 struct FreePages {
-    /// Shorter runs are not worth a system call and an extent.
+    /// The fewest adjacent free pages for which a hole is punched. Shorter runs are not worth a
+    /// system call and an extent.
     private static let runPagesMin = 8
     /// About this many pages are released per hold of the write lock, which blocks checkpoints.
     private static let slicePages = 1 << 18
@@ -14,7 +15,8 @@ struct FreePages {
 
     init(of tree: Tree) { self.tree = tree }
 
-    /// Waits up to 5 s for readers that still see the pages, then throws a transient error.
+    /// Punches holes for the free pages. It waits up to 5 s for readers that still see them, and
+    /// then throws a transient error.
     func release() throws(DatabaseError) {
         var info = MDB_envinfo()
         try tree.check(mdb_env_info(tree.environment, &info), "inspect")
@@ -33,7 +35,8 @@ struct FreePages {
         }
     }
 
-    /// Returns the transaction to go on with.
+    /// Releases a batch of the pages that `transactions` freed, and returns the transaction to
+    /// continue with.
     private func releaseSlice(freedBy transactions: ClosedRange<Int>) throws(DatabaseError) -> Int?
     {
         // Holds LMDB's write lock: no page is reused meanwhile, and new readers see the last commit, which is durable.
@@ -45,10 +48,11 @@ struct FreePages {
         return next
     }
 
-    /// The transaction that the oldest reader sees; 0 if that cannot be told.
+    /// The id of the transaction that the oldest reader sees; 0 if it is unknown.
     private var oldestReader: Int { Int(clamping: rangekeeper_oldest_reader(tree.environment)) }
 
-    /// A page that a transaction has freed is part of neither its state nor a later one.
+    /// Returns a batch of the pages that `transactions` freed, and the transaction to continue
+    /// with. A freed page is part of neither that transaction's state nor a later one.
     private func slice(freedBy transactions: ClosedRange<Int>) throws(DatabaseError) -> (
         pages: [Int], next: Int?
     ) {
@@ -75,7 +79,8 @@ struct FreePages {
         }
     }
 
-    /// On a file system without holes the pages stay, for LMDB to reuse.
+    /// Punches holes for these runs of pages. On a file system without holes they stay, for LMDB to
+    /// reuse.
     private func punch(_ runs: [Range<Int>]) {
         var (status, file) = (MDB_stat(), Int32(-1))
         guard mdb_env_stat(tree.environment, &status) == 0,

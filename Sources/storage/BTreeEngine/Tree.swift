@@ -36,7 +36,7 @@ final class Tree: @unchecked Sendable {
 
     func close() { mdb_env_close(environment) }
 
-    /// A read transaction that any thread may use, one at a time.
+    /// Begins a read transaction, which any thread may use, one at a time.
     func beginRead() throws(DatabaseError) -> OpaquePointer {
         var transaction: OpaquePointer?
         try check(mdb_txn_begin(environment, nil, UInt32(MDB_RDONLY), &transaction), "read")
@@ -44,7 +44,7 @@ final class Tree: @unchecked Sendable {
         return transaction
     }
 
-    /// Lends the value of `key` as `transaction` sees it.
+    /// Calls `body` with the value of `key` as `transaction` sees it, or with nil.
     func get<R>(
         _ key: UnsafeRawBufferPointer, _ transaction: OpaquePointer,
         _ body: (UnsafeRawBufferPointer?) -> R
@@ -68,7 +68,8 @@ final class Tree: @unchecked Sendable {
         return body(nil)
     }
 
-    /// The content of what is stored under `name`, checked.
+    /// Returns the content of the value stored under `name`, and throws if its checksum does not
+    /// match.
     func content(
         _ stored: UnsafeRawBufferPointer, of name: UnsafeRawBufferPointer
     ) throws(DatabaseError) -> UnsafeRawBufferPointer {
@@ -86,12 +87,13 @@ final class Tree: @unchecked Sendable {
         return min(writes.keys * Int(status.ms_psize), present) + Self.newBytes(of: writes)
     }
 
-    /// Pages for records that are not in the tree: half full, and a few bytes of LMDB for each record.
+    /// Estimates the page bytes for records that are not in the tree yet: pages are half full, and
+    /// LMDB adds a few bytes to each record.
     private static func newBytes(of writes: RecentSize) -> Int {
         2 * (writes.byteCount + 16 * writes.keys)
     }
 
-    /// Bytes of the pages in use, and of the file.
+    /// The total size of the pages in use.
     var usedBytes: UInt64 {
         var status = MDB_stat()
         guard mdb_env_stat(environment, &status) == 0 else { return 0 }
@@ -163,7 +165,8 @@ final class Tree: @unchecked Sendable {
         return error
     }
 
-    /// Exceeds what a node frees on a full disk, which it may have done since the failed write.
+    /// The free space below which an I/O error counts as a full disk. It exceeds what a node frees
+    /// on a full disk, which it may have done since the failed write.
     private static let nearlyFullBytes: UInt64 = 128 << 20
 
     private static func open(

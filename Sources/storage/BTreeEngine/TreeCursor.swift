@@ -4,12 +4,13 @@ import CLMDB
 import KVBase
 import StorageOverlay
 
-/// Walks forward as one transaction sees the tree. The lent bytes are valid until the next move.
+/// Iterates forward over the tree as one transaction sees it. Keys and values are valid until the
+/// next move.
 final class TreeCursor: BaseCursor {
     private let tree: Tree
     private let cursor: OpaquePointer
     private var bucket: Bucket.Reader?
-    /// The whole key of a record in a bucket: its name, then the rest.
+    /// The buffer for the whole key of a record in a bucket: the bucket's name, then the rest.
     private var longKey = UnsafeMutableRawBufferPointer(start: nil, count: 0)
     private var longKeyCount = 0
     private var shortKey = UnsafeRawBufferPointer(start: nil, count: 0)
@@ -32,7 +33,7 @@ final class TreeCursor: BaseCursor {
         longKey.deallocate()
     }
 
-    /// Precondition: `isValid`.
+    /// The current key. Precondition: `isValid`.
     var key: UnsafeRawBufferPointer {
         bucket == nil
             ? shortKey

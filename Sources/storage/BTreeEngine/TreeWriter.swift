@@ -8,7 +8,7 @@ import StorageOverlay
 import Synchronization
 
 extension Tree {
-    /// Takes all of `writes` atomically and durably. On an error the tree is as before.
+    /// Writes all of `writes` atomically and durably. After an error the tree is unchanged.
     func write(_ writes: FrozenWrites) throws(DatabaseError) {
         keptBytes.max(changedBytes(by: writes.size), ordering: .relaxed)
         try commit { (transaction) throws(DatabaseError) in
@@ -19,10 +19,12 @@ extension Tree {
         }
     }
 
-    /// LMDB writes all pages of a transaction at its commit, and syncs of the log queue behind them.
+    /// The size limit of a transaction that writes a slice. LMDB writes all its pages at the
+    /// commit, and syncs of the log queue behind them.
     private static let sliceTransactionBytes = 4 << 20
 
-    /// Takes a slice durably, in transactions that change about `changedBytesMax` of pages at most.
+    /// Writes a slice durably, in transactions that change at most about `changedBytesMax` of
+    /// pages.
     func write(_ slice: Slice, changedBytesMax: Int) throws(DatabaseError) {
         let records = SliceCursor(slice)
         // Scattered records change a page each.
@@ -44,7 +46,8 @@ extension Tree {
         }
     }
 
-    /// `body` returns the bytes that count towards the pacer's minimum rate.
+    /// Runs `body` in a write transaction and commits it. `body` returns the bytes that count
+    /// towards the rate limiter's minimum rate.
     private func commit(
         _ body: (_ transaction: OpaquePointer) throws(DatabaseError) -> Int
     ) throws(DatabaseError) {
@@ -178,7 +181,7 @@ extension Tree {
         return code
     }
 
-    /// What a bucket holds outside `range`; nil when it is damaged.
+    /// Returns the records of a bucket that lie outside `range`; nil if it is damaged.
     private func remains(
         of name: UnsafeRawBufferPointer, _ stored: UnsafeRawBufferPointer, without range: KeyRange
     ) -> Bytes? {

@@ -5,7 +5,7 @@ import CRocksDBExtras
 import KVBase
 import StorageOverlay
 
-/// Belongs to one thread.
+/// An iterator over a RocksDB database or snapshot. It belongs to one thread.
 final class LSMCursor: BaseCursor {
     private let store: LSMStore
     private let options: OpaquePointer
@@ -75,7 +75,7 @@ final class LSMCursor: BaseCursor {
     }
 }
 
-/// Keeps the versions of records that were current when it was made.
+/// A RocksDB snapshot, which keeps the versions of records that were current when it was made.
 final class LSMState: BaseState, @unchecked Sendable {
     private let store: LSMStore
     private let snapshot: OpaquePointer

@@ -20,14 +20,16 @@ public final class LSMEngine: OverlaidEngine, @unchecked Sendable {
             readers: readers)
     }
 
-    /// The block reads of the `readers` threads.
+    /// The block reads of the threads that read ahead.
     public var countsOfReaders: LSMReadCounts { store.countsOfOthers.withLock { $0 } }
 
-    /// Recent writes, in percent of what is enough for a table file. Cheap, unlike `statistics`.
+    /// The size of the unflushed writes, in percent of what is enough for a table file. It is
+    /// cheap, unlike `statistics`.
     public var tableFillPercent: Int { 100 * unflushedBytes / store.options.tableBytesDue }
 
-    /// Defers compactions for a while. A slice in the key range of a running compaction goes to level 0, where every fourth
-    /// one would start the next compaction. For any thread.
+    /// Defers compactions for a while, because slices are about to be ingested. A slice in the key
+    /// range of a running compaction goes to level 0, where every fourth one would start the next
+    /// compaction. Any thread may call it.
     public func expectSlices() {
         let until = Instant.monotonic + store.options.deferral.sliceInterval
         store.slicesExpectedUntil.withLock { $0 = until }

@@ -5,13 +5,13 @@ import CRocksDBExtras
 import KVBase
 import StorageAPI
 
-/// The memory of decompressed blocks, indexes and filters. Engines that share one are bounded
-/// together.
+/// RocksDB's cache of decompressed blocks, indexes and filters. Engines that share one have a
+/// common memory limit.
 public final class LSMCache: @unchecked Sendable {
     let handle: OpaquePointer
 
-    /// Nothing larger than a part of the cache is kept, and blocks grow with their records: those of the
-    /// longest keys, and their indexes, have several MiB.
+    /// The smallest shard of the cache. Nothing larger than a shard is cached, and the blocks and
+    /// indexes of the longest keys have several MiB.
     private static let partBytesMin = 32 << 20
 
     public init(bytes: Int) {
@@ -27,24 +27,25 @@ public final class LSMCache: @unchecked Sendable {
     deinit { rocksdb_cache_destroy(handle) }
 }
 
-/// A compaction rewrites all that its files overlap, so waiting for more files writes less. They
-/// take space and slow down reads meanwhile, so it waits only while all these conditions hold.
+/// The conditions under which compactions are deferred. A compaction rewrites all that its files
+/// overlap, so waiting for more files writes less. They take space and slow down reads meanwhile,
+/// so it waits only while all these conditions hold.
 struct CompactionDeferral: Sendable {
-    /// The last checkpoint must have written this much, so that there is much to gain.
+    /// The least that the last checkpoint must have written, so that there is much to gain.
     var checkpointBytesMin = 16 << 20
-    /// A smaller store is cheap to rewrite.
+    /// The least size of the store. A smaller one is cheap to rewrite.
     var storeBytesMin: UInt64 = 512 << 20
-    /// This much must be free, for the waiting files and for the larger compaction.
+    /// The least free space, for the waiting files and for the larger compaction.
     var freeBytesMin: UInt64 = 4 << 30
-    /// For so long after `expectSlices`, the first two conditions do not apply.
+    /// How long after `expectSlices` the conditions on checkpoint and store size do not apply.
     var sliceInterval = Nanoseconds.seconds(15)
 }
 
 /// The rate limiters of an engine's background writes.
 public struct LSMPacers: Sendable {
-    /// For checkpoints and slices.
+    /// Limits the writing of table files for checkpoints and slices.
     let tableFiles: WritePacer
-    /// Also for the deletion of table files.
+    /// Limits compactions and the deletion of table files.
     let compactions: WritePacer
 
     public init(tableFiles: WritePacer, compactions: WritePacer) {
@@ -53,35 +54,37 @@ public struct LSMPacers: Sendable {
     }
 }
 
-/// The defaults keep an engine's own memory near 100 MiB, plus the caches.
+/// The settings of an LSM engine. The defaults keep its own memory near 100 MiB, plus the caches.
 public struct LSMOptions: Sendable {
-    /// Refuse to start without the files of an earlier run.
+    /// Whether to refuse to start without the files of an earlier run.
     public var expectExisting = false
-    /// Beyond this much memory of unflushed writes, `apply` writes a table file and waits.
+    /// The memory limit for unflushed writes, beyond which `apply` writes a table file and waits.
     public var overlayBytesMax = 96 << 20
-    /// Writes that take more memory are divided among several table files.
+    /// The most memory of writes that go into one table file.
     public var tableBytesMax = 48 << 20
-    /// From here on a checkpoint is asked for: early enough for it to make one file.
+    /// The size of unflushed writes at which a checkpoint is requested, early enough for it to make
+    /// one file.
     var tableBytesDue: Int { tableBytesMax - tableBytesMax / 6 }
     var deferral = CompactionDeferral()
-    /// Shared with other engines; nil makes one of `cacheBytes`.
+    /// A block cache that is shared with other engines. Nil creates one of `cacheBytes`.
     public var cache: LSMCache?
     public var cacheBytes = 64 << 20
     /// The size of this engine's cache of small records. RocksDB's own row cache would return
     /// records that a range deletion has removed.
     public var recordCacheBytes = 0
-    /// Table files kept open at once.
+    /// The most table files that are kept open at once.
     public var openFilesMax = 512
-    /// Flushes and compactions at once. The threads are shared by all engines of the process.
+    /// The most concurrent flushes and compactions. The threads are shared by all engines of the
+    /// process.
     public var backgroundJobs = 2
     public var bloomBitsPerKey = 10.0
-    /// Files of level 0 at which writes are slowed down, and at which they stop.
+    /// The numbers of level 0 files at which writes are slowed down, and at which they stop.
     public var levelZeroSlowdownFiles = 40
     public var levelZeroStopFiles = 60
-    /// Without them everything is written at full speed.
+    /// The rate limiters of background writes. Nil writes at full speed.
     public var pacers: LSMPacers?
-    /// A thread samples RocksDB's figures, so that `statistics` and `isHeldUp` never wait for RocksDB. Those figures
-    /// are then as old as the previous call.
+    /// Whether a thread samples RocksDB's figures, so that `statistics` and `isStalled` never wait
+    /// for RocksDB. Those figures are then as old as the previous call.
     public var samplesStatistics = false
 
     public init() {}

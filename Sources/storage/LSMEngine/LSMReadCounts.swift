@@ -4,20 +4,21 @@ import CRocksDB
 
 /// Blocks (of data, indexes and filters) that the reads of one thread asked for.
 public struct LSMReadCounts: Hashable, Sendable {
-    /// Found in the cache.
+    /// The blocks that were found in the cache.
     public var hits: UInt64 = 0
-    /// Read from a file.
+    /// The blocks that were read from a file.
     public var misses: UInt64 = 0
 
     public init() {}
 
-    /// Begins to count the reads of the calling thread: additions to its own memory, no clocks.
+    /// Enables counting for the calling thread's reads. That only increments thread-local counters,
+    /// and reads no clock.
     public static func countOnThisThread() {
         // rocksdb::PerfLevel::kEnableCount
         rocksdb_set_perf_level(2)
     }
 
-    /// What the calling thread counted so far.
+    /// Returns the calling thread's counts so far.
     public static func ofThisThread() -> LSMReadCounts {
         let context: OpaquePointer = rocksdb_perfcontext_create()
         defer { rocksdb_perfcontext_destroy(context) }
@@ -28,7 +29,8 @@ public struct LSMReadCounts: Hashable, Sendable {
     }
 }
 
-/// The deleted records that scans of the calling thread have passed over since this was made.
+/// Counts the tombstones that scans of the calling thread have skipped since this object was
+/// created.
 final class LSMDeletionCount {
     private let context: OpaquePointer = rocksdb_perfcontext_create()
     private var before: UInt64 = 0

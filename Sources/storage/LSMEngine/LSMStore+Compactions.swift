@@ -1,4 +1,4 @@
-// How much is gathered for a compaction.
+// Defers compactions while files arrive quickly, so that each compaction merges more of them.
 
 import CRocksDB
 import Glibc
@@ -38,7 +38,8 @@ extension LSMStore {
         defersCompactions.store(defers || mayBeUndone, ordering: .relaxed)
     }
 
-    /// Indexes and filters of the files that wait cannot be evicted, and those of long keys are large.
+    /// Whether pinned blocks fill half the cache. Indexes and filters of the files that wait for
+    /// compaction cannot be evicted, and those of long keys are large.
     private var isCacheCrowded: Bool {
         property("rocksdb.block-cache-pinned-usage") > property("rocksdb.block-cache-capacity") / 2
     }

@@ -33,7 +33,7 @@ extension LSMStore {
         }.sorted()
     }
 
-    /// False when `rateLimiter` ended it.
+    /// Verifies the table file `name`. Returns false if `rateLimiter` ended the scrub.
     private func check(_ name: String, _ rateLimiter: any ScrubRateLimiter) throws(DatabaseError)
         -> Bool
     {

@@ -13,7 +13,8 @@ extension LSMStore {
     /// RocksDB's `kForceOptimized`: files of the last level are rewritten too, but not twice.
     private static let lastLevelOnce: UInt8 = 3
 
-    /// Drops files that hold nothing else. Those of level 0 stay, and those that are being compacted.
+    /// Drops the table files that lie entirely within the range, except those in level 0 or under
+    /// compaction.
     func discard(
         from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer
     ) throws(DatabaseError) {
@@ -26,10 +27,12 @@ extension LSMStore {
         }
     }
 
-    /// Has `ingest` add the file with `writes`, then drops the files that its range deletions cover completely. Unlike a
-    /// compaction that needs no room, and no time in proportion to the data.
+    /// Calls `ingest` to add the file with `writes`, and then drops the files that its range
+    /// deletions cover completely. Unlike a compaction, that needs no free space, and no time in
+    /// proportion to the data.
     ///
-    /// All other files are older than the new one as long as no compaction rewrites it, hence the lock.
+    /// All other files are older than the new one as long as no compaction rewrites it, hence the
+    /// lock.
     func discardFiles(
         in ranges: [KeyRange], deletedBy writes: FrozenWrites,
         after ingest: () throws(DatabaseError) -> Void
@@ -66,8 +69,8 @@ extension LSMStore {
         }
     }
 
-    /// Drops what was deleted. That writes each file again that reaches into a range, so ranges
-    /// that may share a file are compacted together.
+    /// Compacts the ranges to free the space of deleted records. That rewrites each file that
+    /// reaches into a range, so ranges that may share a file are compacted together.
     func compact(_ ranges: [KeyRange]) {
         let options: OpaquePointer = rocksdb_compactoptions_create()
         defer { rocksdb_compactoptions_destroy(options) }
@@ -81,8 +84,9 @@ extension LSMStore {
         }
     }
 
-    /// RocksDB removes the files that a compaction has replaced when that ends, or the last iterator over them. Where a
-    /// look-up is the last to hold them, they stay until the next compaction, which a node at rest does not make.
+    /// Makes RocksDB delete the files that compactions have replaced. It does so itself when a
+    /// compaction or the last iterator over them ends. If a lookup is the last to hold them, they
+    /// stay until the next compaction, which an idle node does not run.
     private func removeReplacedFiles() throws(DatabaseError) {
         wait(.seconds(1)) { property("rocksdb.num-live-versions") <= 1 }
         // The one way to have it look for them. Never by force: after an error of its manifest it must keep all files.
@@ -102,8 +106,8 @@ extension LSMStore {
         while !isMet(), ContinuousClock.now < end { usleep(Self.pauseMicroseconds) }
     }
 
-    /// Ranges that cover all of these, in order. Those that meet become one, and so do those whose gap `isNarrow`.
-    /// Precondition: all have ends.
+    /// Returns sorted ranges that cover all of `ranges`, merging those that touch or whose gap
+    /// `isNarrow`. Precondition: all have ends.
     static func join(_ ranges: [KeyRange], across isNarrow: (KeyRange) -> Bool) -> [KeyRange] {
         var joined: [KeyRange] = []
         for range in ranges.sorted(by: { compareBytes($0.start, $1.start) < 0 })
@@ -122,7 +126,8 @@ extension LSMStore {
         ranges.map { $0.isEmpty ? 0 : diskBytes(of: $0) }
     }
 
-    /// An estimate, from the indexes of files; 0 when there is none.
+    /// Estimates the range's size on disk from the indexes of table files; 0 if there is no
+    /// estimate.
     private func diskBytes(of range: KeyRange) -> UInt64 {
         range.withBounds { from, to in
             var (start, startCount) = (from.characters, from.count)
@@ -138,7 +143,7 @@ extension LSMStore {
 }
 
 extension FrozenWrites {
-    /// Precondition: the range has an end.
+    /// Whether these writes put a value outside `range`, which must have an end.
     fileprivate func hasValue(outside range: KeyRange) -> Bool {
         [[], range.end!].contains { start in
             start.withUnsafeBytes { start in

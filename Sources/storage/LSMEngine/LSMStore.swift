@@ -13,14 +13,15 @@ import Synchronization
 
 /// One RocksDB database, which is thread-safe.
 final class LSMStore: BaseStore, @unchecked Sendable {
-    /// A table file that RocksDB has not taken yet. Its own files have other names, and it leaves this one alone.
+    /// The name of a table file that RocksDB has not ingested yet. Its own files have other names,
+    /// and it leaves this one alone.
     static let unfinishedName = "incoming"
 
     let path: String
     let database: OpaquePointer
     let options: LSMOptions
     private let cache: LSMCache
-    /// RocksDB's settings, which table files are written with.
+    /// RocksDB's options, with which table files are also written.
     private let settings: OpaquePointer
     /// The handle on which writers of table files wait while the disk is full.
     let patience: OpaquePointer
@@ -30,7 +31,8 @@ final class LSMStore: BaseStore, @unchecked Sendable {
     private let isEnding = Atomic<Bool>(false)
     /// The RocksDB sequence number of the last table file that deleted a range.
     let lastRangeDeletion = Atomic<UInt64>(0)
-    /// Both change only under the engine's checkpoint lock.
+    /// Whether compactions are deferred. This flag and the next change only under the engine's
+    /// checkpoint lock.
     let defersCompactions = Atomic<Bool>(false)
     let defersForSlices = Atomic<Bool>(false)
     let slicesExpectedUntil = Mutex(Instant.origin)
@@ -141,13 +143,16 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         try discardFiles(in: deleted, deletedBy: writes, after: ingest)
     }
 
-    /// A split of a file is not worth its syncs for a smaller slice.
+    /// The smallest slice for which a table file is split. For less, the split is not worth its
+    /// syncs.
     private static let splitSliceBytesMin = 256 << 10
-    /// A file is split for a slice of a tenth of its size: about what a compaction rewrites for each byte that it moves.
+    /// A table file is split only for a slice of at least its size divided by this, which is about
+    /// what a compaction rewrites for each byte that it moves.
     private static let splitCostFactor = 10
     private static let splitFreeBytesMin = 512 << 20
 
-    /// Opens a gap in the last level for a slice into an empty range, and so for the slices that follow it.
+    /// Splits the last level's file around a slice that goes into an empty range, so that it and
+    /// the following slices can be ingested there.
     func prepare(for slice: Slice) {
         let bytes = slice.byteCount
         awaitCompaction(before: bytes, filesMax: options.levelZeroSlowdownFiles * 4 / 5)
@@ -163,7 +168,8 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         }
     }
 
-    /// Holds while a snapshot from before the last checkpoint is open. Its reader may not expect slices in its ranges.
+    /// Whether a snapshot from before the last checkpoint is open. Its reader may not expect slices
+    /// in its ranges.
     private var hasOldSnapshot: Bool {
         hasSnapshot(before: rocksdb_get_latest_sequence_number(database))
     }
@@ -223,7 +229,8 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         key.withUnsafeBytes { _ = try? LSMCursor(self, options, to: nil, passing: 1).seek($0) }
     }
 
-    /// A file that overlaps stored keys is always hidden from open snapshots.
+    /// Ingests a finished table file into RocksDB. One that overlaps stored keys is always hidden
+    /// from open snapshots.
     private func take(_ file: String, hidesFromSnapshots: Bool) throws(DatabaseError) {
         // The first file gets place 1 in RocksDB's order, as any beside a snapshot. Else it would get place 0, and
         // compactions drop records of that place beside a snapshot of it, which they take for none.
@@ -244,7 +251,8 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         }
     }
 
-    /// All records of the file share one sequence number, so its range deletions spare them.
+    /// Writes records and range deletions to a table file. They all share one sequence number, so
+    /// its range deletions spare its own records.
     private func writeTable(
         _ records: some ChangeCursor, _ deleted: [KeyRange], _ file: String
     ) throws(DatabaseError) {
@@ -278,7 +286,8 @@ final class LSMStore: BaseStore, @unchecked Sendable {
     // MARK: Waiting
 
     static let pauseMicroseconds: useconds_t = 10_000
-    /// 16 MiB a second.
+    /// The bytes written per pause of a write that waits for compactions, which makes 16 MiB a
+    /// second.
     private static let bytesPerPause = 160 << 10
 
     /// Makes the writes of `body` wait for disk space and descriptors. Any change to the manifest
@@ -328,7 +337,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
 
     var statistics: EngineStatistics { sampler?.latest { self.measure() } ?? measure() }
 
-    /// The files have changed, which the next `statistics` should show.
+    /// Requests fresh statistics, because the table files have changed.
     func resample() { sampler?.request { self.measure() } }
 
     private func measure() -> EngineStatistics {
@@ -368,7 +377,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         return options
     }
 
-    /// Runs a call that reports by an error string, and throws that.
+    /// Runs a RocksDB call, and throws if it sets its error string.
     static func checked<R>(
         _ what: String, _ path: String,
         _ call: (inout UnsafeMutablePointer<CChar>?) -> R
@@ -388,7 +397,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
 }
 
 extension KeyRange {
-    /// Precondition: it has an end.
+    /// Calls `body` with the range's start and end. Precondition: it has an end.
     func withBounds<R>(
         _ body: (_ from: UnsafeRawBufferPointer, _ to: UnsafeRawBufferPointer) -> R
     ) -> R {
@@ -397,6 +406,6 @@ extension KeyRange {
 }
 
 extension UnsafeRawBufferPointer {
-    /// The bytes as the C interface takes them.
+    /// The bytes as a C string pointer, as RocksDB's C interface takes them.
     var characters: UnsafePointer<CChar>? { baseAddress?.assumingMemoryBound(to: CChar.self) }
 }

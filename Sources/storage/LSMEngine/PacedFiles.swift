@@ -4,10 +4,12 @@ import CRocksDBExtras
 import KVBase
 import StorageAPI
 
-/// Answers the calls of `rangekeeper_pacing`, on any thread.
+/// Rate-limits RocksDB's writes and deletions of table files, through callbacks that run on any
+/// thread.
 final class PacedFiles: Sendable {
     private let pacers: LSMPacers
-    /// The last thread to release a file deletes it, and that may be the event loop.
+    /// Deletes files in the background. The last thread to release a file deletes it, and that may
+    /// be the event loop.
     private let deleter: PacedDeleter
 
     init(_ pacers: LSMPacers, descriptorsMax: Int) throws(DatabaseError) {
@@ -16,7 +18,7 @@ final class PacedFiles: Sendable {
             pacers.compactions, threadName: "lsm-delete", descriptorsMax: descriptorsMax)
     }
 
-    /// The caller keeps this object until the database is closed.
+    /// Installs the callbacks. The caller keeps this object until the database is closed.
     func attach(to patience: OpaquePointer) {
         let calls = rangekeeper_pacing(
             context: Unmanaged.passUnretained(self).toOpaque(),
@@ -41,7 +43,8 @@ final class PacedFiles: Sendable {
     /// Frees the remaining files at once. To be called after the database is closed.
     func close() { deleter.close() }
 
-    /// Other files, such as the manifest, are small, and writers wait for them.
+    /// Returns the rate limiter for a table file, or nil for other files such as the manifest,
+    /// which are small and which writers wait for.
     private func pacer(of path: String, isCompaction: Bool) -> WritePacer? {
         guard path.hasSuffix(".sst") || path.hasSuffix("/" + LSMStore.unfinishedName) else {
             return nil

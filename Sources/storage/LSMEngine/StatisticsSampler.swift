@@ -5,7 +5,7 @@ import StorageAPI
 import Synchronization
 import Threads
 
-/// Takes samples on its own thread, when they are asked for. For any thread.
+/// Samples RocksDB's statistics on a thread of its own, on request. Any thread may use it.
 final class StatisticsSampler: Sendable {
     typealias Measure = @Sendable () -> EngineStatistics
 
@@ -47,6 +47,6 @@ final class StatisticsSampler: Sendable {
         state.withLock { $0 = State(sample: sample, expiry: expiry) }
     }
 
-    /// No sample is taken after it has returned.
+    /// Ends the thread. No sample is taken after this returns.
     func close() { worker.close() }
 }

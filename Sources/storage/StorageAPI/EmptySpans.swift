@@ -7,10 +7,11 @@ import KVBase
 ///
 /// Invariants: the ranges are in order, not empty, and neither overlap nor touch; their ends are not nil.
 public struct EmptySpans: Sendable {
-    /// A range with fewer tombstones is not recorded, unless it extends a known one.
+    /// The fewest tombstones for which a range is recorded, unless it extends a known one.
     public static let deletedMin = 64
     private static let spansMax = 1_024
-    /// No range begins or ends at a longer key, so that all of them take some megabytes at most.
+    /// The longest key at which a range may begin or end, so that all ranges take a few megabytes
+    /// at most.
     private static let keyBytesMax = 4 << 10
 
     private var spans: [KeyRange] = []
@@ -31,8 +32,8 @@ public struct EmptySpans: Sendable {
             max(range.start.count, end.count) <= Self.keyBytesMax
         else { return }
         // Those that it overlaps or touches.
-        let first = spans.firstPlace { compareBytes($0.end!, range.start) >= 0 }
-        let last = spans.firstPlace { compareBytes($0.start, end) > 0 }
+        let first = spans.partitioningIndex { compareBytes($0.end!, range.start) >= 0 }
+        let last = spans.partitioningIndex { compareBytes($0.start, end) > 0 }
         guard first < last || deleted >= Self.deletedMin else { return }
         var joined = range
         if first < last {
@@ -68,23 +69,9 @@ public struct EmptySpans: Sendable {
     public mutating func forget(_ range: KeyRange) { spans.removeAll { $0.overlaps(range) } }
 
     private func position(of key: UnsafeRawBufferPointer) -> Int? {
-        let next = spans.firstPlace { $0.start.withUnsafeBytes { compareBytes($0, key) } > 0 }
-        return next > 0 && spans[next - 1].contains(key) ? next - 1 : nil
-    }
-}
-
-extension Array {
-    /// Returns the index of the first element for which `isBehind` holds.
-    ///
-    /// Precondition: `isBehind` is false up to some index, and true from there on.
-    @inlinable
-    public func firstPlace(where isBehind: (Element) -> Bool) -> Int {
-        var low = 0
-        var high = count
-        while low < high {
-            let middle = (low + high) / 2
-            if isBehind(self[middle]) { high = middle } else { low = middle + 1 }
+        let next = spans.partitioningIndex {
+            $0.start.withUnsafeBytes { compareBytes($0, key) } > 0
         }
-        return low
+        return next > 0 && spans[next - 1].contains(key) ? next - 1 : nil
     }
 }

@@ -6,7 +6,7 @@ import KVBase
 public enum EngineOperation {
     case put(key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer)
     case delete(key: UnsafeRawBufferPointer)
-    /// Every key with `from <= key < to`.
+    /// Deletes every key with `from <= key < to`.
     case deleteRange(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer)
 }
 
@@ -28,11 +28,11 @@ public struct EngineBatch: Sendable {
 
     public init() {}
 
-    /// Bytes of the encoded operations.
+    /// The size of the encoded operations.
     public var byteCount: Int { bytes.count - start }
     public var isEmpty: Bool { count == 0 }
 
-    /// Precondition, here and below: the key is not empty.
+    /// Adds a put. Keys must not be empty, in this or any other operation.
     public mutating func put(key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer) {
         precondition(!key.isEmpty)
         appendHead(.put, key.count, value.count)
@@ -40,7 +40,7 @@ public struct EngineBatch: Sendable {
         bytes.append(contentsOf: value)
     }
 
-    /// The value is `header` followed by `value`.
+    /// Adds a put whose value is `header` followed by `value`.
     public mutating func put(
         key: UnsafeRawBufferPointer, header: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer
     ) {
@@ -101,7 +101,8 @@ public struct EngineBatch: Sendable {
     /// The size of all retained batches.
     public var keptByteCount: Int { start }
 
-    /// Empties the batch and hands out those that are kept. The next ones get a buffer of their own.
+    /// Empties the batch, and returns the earlier batches that `retainOperations` kept. Later ones
+    /// get a new buffer.
     public mutating func takeKept() -> KeptBatches {
         removeAll()
         let kept = KeptBatches(bytes: bytes)

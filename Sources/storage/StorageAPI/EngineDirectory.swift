@@ -4,8 +4,8 @@ import Glibc
 import KVBase
 
 public enum EngineDirectory {
-    /// Creates `path` durably unless it is there; its parent must exist. With `expectExisting` the
-    /// file `marker` must be in it: an engine that held data never starts empty.
+    /// Creates `path` durably unless it exists; its parent must exist. With `expectExisting`, the
+    /// file `marker` must be in it, so that an engine that held data never starts empty.
     public static func prepare(
         _ path: String, marker: String, expectExisting: Bool
     ) throws(DatabaseError) {

@@ -4,10 +4,10 @@ import Glibc
 
 public struct FileSystemSize: Sendable {
     public let totalBytes: UInt64
-    /// Without what is reserved for root.
+    /// The free space, without what is reserved for root.
     public let freeBytes: UInt64
 
-    /// Nil where the file system does not tell.
+    /// Reads the size of the file system at `path`; nil if it reports none.
     public init?(at path: String) {
         var status = statvfs()
         guard statvfs(path, &status) == 0, status.f_frsize > 0 else { return nil }
@@ -17,7 +17,7 @@ public struct FileSystemSize: Sendable {
         freeBytes = min(UInt64(status.f_bavail), .max / blockBytes) * blockBytes
     }
 
-    /// Whether less than that is known to be free.
+    /// Whether the file system at `path` is known to have less than `bytes` free.
     public static func lacks(_ bytes: some BinaryInteger, at path: String) -> Bool {
         FileSystemSize(at: path).map { $0.freeBytes < bytes } ?? false
     }

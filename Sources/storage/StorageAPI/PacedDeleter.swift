@@ -8,7 +8,8 @@ import Threads
 /// Freeing 64 MiB at once can occupy a device for 50 ms or more, above all if the file system discards the blocks. This
 /// type removes a file's name at once, and frees its blocks in steps on a thread of its own.
 public final class PacedDeleter: Sendable {
-    /// Freeing blocks costs the device less than writing them.
+    /// How much larger a deletion step is than a write step, since freeing blocks costs the device
+    /// less than writing them.
     private static let stepFactor = 4
     /// `F_SETSIG` and `F_SETLEASE`, which Swift's Glibc module hides.
     private static let (setSignal, setLease): (Int32, Int32) = (10, 1_024)
@@ -16,7 +17,7 @@ public final class PacedDeleter: Sendable {
     private let pacer: WritePacer
     private let thread: WorkerThread
     private let pendingMax: Int
-    /// Unlinked files that wait for the thread. Each holds a descriptor.
+    /// The number of unlinked files that wait for the thread. Each holds a descriptor.
     private let pending = Atomic<Int>(0)
     private let isClosing = Atomic<Bool>(false)
 
@@ -27,8 +28,9 @@ public final class PacedDeleter: Sendable {
         thread = try WorkerThread(name: threadName)
     }
 
-    /// Returns false if it has done nothing, so that the caller must delete the file. After a crash, the file system
-    /// frees the remaining blocks.
+    /// Unlinks a file, and frees its blocks gradually. Returns false if it has done nothing, so
+    /// that the caller must delete the file. After a crash, the file system frees the remaining
+    /// blocks.
     public func delete(_ path: String) -> Bool {
         guard pacer.stepBytes != nil, pending.load(ordering: .relaxed) < pendingMax else {
             return false
@@ -55,8 +57,9 @@ public final class PacedDeleter: Sendable {
         thread.finish()
     }
 
-    /// The kernel grants a write lease only on a file that is not open elsewhere. Breaking the
-    /// lease sends a signal, so one is chosen that is ignored by default.
+    /// Whether no other link or descriptor refers to the file. The kernel grants a write lease only
+    /// on a file that is not open elsewhere. Breaking the lease sends a signal, so one is chosen
+    /// that is ignored by default.
     private static func isLastReference(_ file: Int32) -> Bool {
         var status = stat()
         guard fstat(file, &status) == 0, status.st_nlink == 0, fcntl(file, setSignal, SIGURG) == 0,
@@ -66,7 +69,7 @@ public final class PacedDeleter: Sendable {
         return true
     }
 
-    /// May stop early: closing the file frees the rest.
+    /// Shrinks the file step by step. It may stop early, since closing the file frees the rest.
     private func truncateInSteps(_ file: Int32) {
         var size = lseek(file, 0, SEEK_END)
         while !isClosing.load(ordering: .relaxed), let step = pacer.stepBytes {

@@ -3,29 +3,33 @@
 import Checksum
 import KVBase
 
-/// Layout of a record: key length and value length (4 bytes each, little-endian), key, value. A deletion has the value
-/// length 0xFFFFFFFF. A sealed block ends with the CRC32C of its records.
+/// Sorted records in one checksummed buffer, the unit of bulk transfers.
+///
+/// Layout of a record: key length and value length (4 bytes each, little-endian), key, value. A
+/// deletion has the value length 0xFFFFFFFF. A sealed block ends with the CRC32C of its records.
 public struct RecordBlock: Sendable {
     /// The target size of keys and values. A block may exceed it by its last record.
     public static let bytesTarget = 256 << 10
 
-    /// A block that outgrows this is likely to be filled.
+    /// The size beyond which a block is likely to be filled, so that its full capacity is reserved
+    /// at once.
     private static let smallBytesMax = 8 << 10
     private static let headerBytes = 8
     private static let checksumBytes = 4
     private static let deletion = UInt32.max
-    /// The client's limit, and what the storage layout may add to it.
+    /// The longest key: the client's limit, plus what the storage layout may add to it.
     private static let keyBytesMax = Limits.keyBytesMax + 64
 
     private(set) var bytes: Bytes = []
     private var lastOffset = 0
-    /// Each key is greater than the one before it.
+    /// Whether each key is greater than the one before it.
     private(set) var isAscending = true
     public private(set) var count = 0
 
     public init() {}
 
-    /// Throws `.malformed` unless checksum, lengths and key order are right.
+    /// Decodes a received block. Throws `.malformed` unless checksum, lengths and key order are
+    /// right.
     public init(sealed: consuming Bytes) throws(DatabaseError) {
         bytes = sealed
         (count, lastOffset) = try bytes.withRawBytes { (buffer) throws(DatabaseError) in
@@ -40,7 +44,8 @@ public struct RecordBlock: Sendable {
     public var firstKey: Bytes? { key(at: 0) }
     public var lastKey: Bytes? { key(at: lastOffset) }
 
-    /// Keys must ascend, or the block is refused by its reader. A key may be empty; a nil value deletes it.
+    /// Appends a record, or a deletion for a nil value. Keys may be empty, but must ascend, or the
+    /// block's reader refuses it.
     public mutating func append(key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer?) {
         if count > 0, isAscending {
             let offset = lastOffset
@@ -60,7 +65,7 @@ public struct RecordBlock: Sendable {
         count += 1
     }
 
-    /// The bytes are valid only inside `body`.
+    /// Calls `body` with each key and value, whose bytes are valid only during the call.
     public func forEach(_ body: (UnsafeRawBufferPointer, UnsafeRawBufferPointer?) -> Void) {
         bytes.withUnsafeBytes { buffer in
             var offset = 0
@@ -79,7 +84,7 @@ public struct RecordBlock: Sendable {
         return sealed
     }
 
-    /// Precondition: a whole record begins at `offset`.
+    /// Decodes the record at `offset`, where a complete one must begin.
     static func record(
         in buffer: UnsafeRawBufferPointer, at offset: Int
     ) -> (key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer?, end: Int) {

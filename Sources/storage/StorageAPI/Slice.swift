@@ -15,7 +15,7 @@ public struct Slice: Sendable {
     public let prefix: Bytes
     /// Ranges of storage keys that are deleted before the records are written. They must have ends.
     public let cleared: [KeyRange]
-    /// In key order; none is empty.
+    /// The records, in key order. No block is empty.
     public let blocks: [RecordBlock]
     /// The ordinals of the records that a merge has dropped, ascending.
     private(set) var dropped: [Int] = []
@@ -37,7 +37,8 @@ public struct Slice: Sendable {
         return KeyRange(start: prefix + first, end: prefix + last + [0])
     }
 
-    /// Throws `.malformed` for what a store would report as a failed write.
+    /// Throws `.malformed` if the slice is invalid, which a store would otherwise report as a
+    /// failed write.
     public func validate() throws(DatabaseError) {
         guard blocks.allSatisfy(\.isAscending),
             zip(blocks, blocks.dropFirst()).allSatisfy({
@@ -58,7 +59,8 @@ public struct Slice: Sendable {
         }
     }
 
-    /// The slice without the values that lose to those in `store`. Deletions and cleared ranges always win.
+    /// Returns the slice without the values that lose to those in `store`. Deletions and cleared
+    /// ranges always win.
     public func merged(
         with store: any EngineReader, replaces: Replaces
     ) throws(DatabaseError) -> Slice {

@@ -7,14 +7,15 @@ public protocol ChangeCursor: AnyObject {
     /// Whether the cursor is at a change, which all other members require.
     var isValid: Bool { get }
     var key: UnsafeRawBufferPointer { get }
-    /// Nil: the key is deleted.
+    /// The new value; nil if the key is deleted.
     var value: UnsafeRawBufferPointer? { get }
-    /// A range deletion that is written with these changes makes this one unnecessary.
+    /// Whether a range deletion that is written with these changes makes this one unnecessary.
     var isInDeletedRange: Bool { get }
     func next()
 }
 
-/// Skips the records that a merge has dropped.
+/// Iterates over the records of a slice under their storage keys, skipping those that a merge has
+/// dropped.
 public final class SliceCursor: ChangeCursor {
     @exclusivity(unchecked) public private(set) var isValid = true
     @exclusivity(unchecked) public private(set) var key = UnsafeRawBufferPointer(
@@ -27,7 +28,7 @@ public final class SliceCursor: ChangeCursor {
     private let prefixCount: Int
     /// The prefix, followed by the current key.
     private let keyBuffer: UnsafeMutableRawBufferPointer
-    /// A copy of the current block: an array lends its bytes only inside a closure.
+    /// A copy of the current block, since an array exposes its bytes only inside a closure.
     private let blockBuffer: UnsafeMutableRawBufferPointer
     @exclusivity(unchecked) private var unread = 0..<0
     @exclusivity(unchecked) private var blocks: ArraySlice<RecordBlock>

@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// Reading, alike for an engine and for a snapshot of one.
+/// The read operations that an engine and its snapshots have in common.
 public protocol EngineReader: AnyObject, Sendable {
     /// Calls `body` once with the value of `key`, nil when there is none. The bytes are valid only
     /// inside `body`, which must not change the engine.
@@ -10,8 +10,8 @@ public protocol EngineReader: AnyObject, Sendable {
         _ key: UnsafeRawBufferPointer, _ body: (UnsafeRawBufferPointer?) -> R
     ) throws(DatabaseError) -> R
 
-    /// Records with `from <= key < to` in order, while `body` returns true; `to == nil`: to the last
-    /// key. The bytes are valid only inside `body`, which must not change the engine.
+    /// Calls `body` for the records with `from <= key < to` in order, while it returns true. A nil
+    /// `to` is unbounded. The bytes are valid only inside `body`, which must not change the engine.
     func scan(
         from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer?,
         _ body: (_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Bool
@@ -26,7 +26,7 @@ public protocol EngineReader: AnyObject, Sendable {
     ) throws(DatabaseError) -> Bytes?
 }
 
-/// Runs in place of `StorageEngine.checkpoint`, under the same rules.
+/// A checkpoint that is run later, in place of `StorageEngine.checkpoint` and under the same rules.
 public typealias PreparedCheckpoint = @Sendable () throws(DatabaseError) -> Void
 
 /// A sorted store of raw keys, which are never empty, without a write-ahead log of its own: the replicated log is the only
@@ -41,13 +41,16 @@ public typealias PreparedCheckpoint = @Sendable () throws(DatabaseError) -> Void
 /// from `apply` or `checkpoint` is not to be written to again. After a transient fault,
 /// `checkpoint` may be called again, and nothing is lost.
 public protocol StorageEngine: EngineReader {
-    /// Atomically visible when it returns; durable only after a later `checkpoint`.
+    /// Applies a batch, which is atomically visible on return, but durable only after a later
+    /// `checkpoint`.
     func apply(_ batch: EngineBatch) throws(DatabaseError)
 
-    /// Whether look-ups are currently slow enough to make reading ahead pay. For the owner.
+    /// Whether lookups are currently slow enough that reading ahead pays. Only the owner thread may
+    /// ask.
     var wantsReadAhead: Bool { get }
 
-    /// The preferred number of keys per read-ahead, higher for quicker look-ups. For the owner.
+    /// The preferred number of keys per read-ahead, which is higher for quicker lookups. Only the
+    /// owner thread may ask.
     var readAheadCount: Int { get }
 
     /// Lets other threads look the keys up in parallel, which changes no result, and returns how
@@ -55,7 +58,8 @@ public protocol StorageEngine: EngineReader {
     /// futile.
     func readAhead(_ wanted: WantedKeys) -> Int
 
-    /// Returns nil if nothing can be read quickly. Any thread may call it while the owner waits.
+    /// Returns a reader for another thread, or nil if nothing can be read quickly. Any thread may
+    /// call it while the owner waits.
     func quickReader() -> (any QuickReader)?
 
     /// Makes everything that was applied before the call durable. Blocks for as long as the disk
@@ -66,25 +70,30 @@ public protocol StorageEngine: EngineReader {
     /// durable with another checkpoint, or if memory runs short.
     func prepareCheckpoint() -> PreparedCheckpoint
 
-    /// Writes a slice durably into the store, below the batches that no checkpoint has written yet. Without `replaces`
-    /// its records replace all stored ones. False: the permit was revoked before any record was written; ranges may be partly cleared.
+    /// Writes a slice durably into the store, below the batches that no checkpoint has written yet.
+    /// Without `replaces` its records replace all stored ones. Returns false if the permit was
+    /// revoked before any record was written; ranges may then be partly cleared.
     ///
-    /// Not atomic: a crash or an error may leave a prefix of the slice, and until `didIngest` a
-    /// read may find either version of a record. A lack of space is a transient fault; an invalid
-    /// slice is `.malformed`. Blocks, in turn with checkpoints; for any thread but the owner's.
+    /// It is not atomic: a crash or an error may leave a prefix of the slice, and until `didIngest`
+    /// a read may find either version of a record. A lack of space is a transient fault; an invalid
+    /// slice is `.malformed`. It blocks, taking turns with checkpoints, and any thread but the
+    /// owner's may call it.
     func ingest(
         _ slice: Slice, permit: IngestPermit, replaces: Slice.Replaces?
     ) throws(DatabaseError) -> Bool
 
-    /// Drops what is cached of the slice's ranges. For the owner, after each `ingest`, also a cancelled or failed one.
+    /// Drops what is cached of the slice's ranges. The owner thread calls it after each `ingest`,
+    /// even a cancelled or failed one.
     func didIngest(_ slice: Slice)
 
-    /// About how many bytes of files each range takes: compressed, with obsolete versions, and without the batches that no
-    /// checkpoint has written. The ranges have ends. Nil if the engine cannot tell. Reads no records; for any thread.
+    /// Estimates the size of each range on disk: compressed, with obsolete versions, and without
+    /// the batches that no checkpoint has written. The ranges must have ends. Nil if the engine
+    /// cannot tell. It reads no records, and any thread may call it.
     func estimatedBytes(in ranges: [KeyRange]) -> [UInt64]?
 
-    /// A consistent view of now, readable by any thread until released. Slices that are ingested into empty ranges may
-    /// appear in it, but only until a checkpoint has written a later batch.
+    /// Returns a consistent view of the current records, which any thread may read until it is
+    /// released. Slices that are ingested into empty ranges may appear in it, but only until a
+    /// checkpoint has written a later batch.
     func snapshot() throws(DatabaseError) -> any EngineSnapshot
 
     /// Gives back the disk space of keys whose deletion a checkpoint has written, as far as the
@@ -98,10 +107,10 @@ public protocol StorageEngine: EngineReader {
     /// transient error, which invalidates what they passed to their closure.
     func discard(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer) throws(DatabaseError)
 
-    /// Reads what is on disk and checks it against its checksums, as far as the engine has any. False
-    /// when `rateLimiter` ended it. Throws an error with the fault `.damaged` that names the file where something
-    /// is wrong, and others when files cannot be read. On any one thread, beside everything else but
-    /// `close`.
+    /// Verifies the files on disk against their checksums, as far as the engine has any. Returns
+    /// false if `rateLimiter` ended it. Throws an error with the fault `.damaged` that names a
+    /// corrupt file, and others if files cannot be read. Any one thread may run it, concurrently
+    /// with everything but `close`.
     func scrub(_ rateLimiter: any ScrubRateLimiter) throws(DatabaseError) -> Bool
 
     /// Whether so much is unflushed that another batch might block. Ask before each batch that can
@@ -126,13 +135,13 @@ public protocol EngineSnapshot: EngineReader {
 
 /// Why an engine holds writes back.
 public enum WriteStallReason: UInt8, CaseIterable, Sendable {
-    /// Too many files at the level that buffers are flushed to.
+    /// Level 0 of the LSM tree has too many files.
     case level0
-    /// Buffers are full, and not flushed fast enough.
+    /// The memtables are full, and are not flushed fast enough.
     case memtables
     /// Too many bytes wait for compaction.
     case pendingCompaction
-    /// The engine does not tell.
+    /// The engine does not report the reason.
     case other
 
     public var name: String { self == .pendingCompaction ? "pending_compaction" : "\(self)" }
@@ -152,13 +161,13 @@ public struct WriteStallTimes: Hashable, Sendable {
 
 /// Sizes and health of an engine, as far as it knows them.
 public struct EngineStatistics: Hashable, Sendable {
-    /// Estimated bytes of live records on disk and in memory.
+    /// The estimated size of the live records on disk and in memory.
     public var liveBytes: UInt64 = 0
-    /// Bytes of its files.
+    /// The total size of the engine's files.
     public var diskBytes: UInt64 = 0
-    /// How much more it can store, if it is near a limit other than the file system's.
+    /// How much more the engine can store, if it is near a limit other than the file system's.
     public var spaceBytes = UInt64.max
-    /// What a scrub reads.
+    /// The number of bytes that a scrub reads.
     public var scrubBytes: UInt64 = 0
     /// Memory held for buffers, caches and indexes.
     public var memoryBytes: UInt64 = 0
@@ -166,27 +175,27 @@ public struct EngineStatistics: Hashable, Sendable {
     public var unflushedBytes: UInt64 = 0
     /// The unflushed bytes in percent of the stall limit. For several engines, the highest.
     public var memtablePercent = 0
-    /// Operations in the batches applied since the engine was opened.
+    /// The number of operations applied since the engine was opened.
     public var appliedChanges: UInt64 = 0
-    /// Identifies the view that has been open for longest. It is not part of a sum of engines.
+    /// The id of the snapshot that has been open for longest. It is not part of a sum of engines.
     public var oldestView: UInt64?
     /// Whether unflushed writes have begun to slow down reads.
     public var isCheckpointDue = false
-    /// Bytes that wait for compaction; 0 where there is none.
+    /// The bytes that wait for compaction; 0 for an engine that does not compact.
     public var compactionPendingBytes: UInt64 = 0
-    /// Table files in level 0.
+    /// The number of table files in level 0.
     public var levelZeroFiles = 0
     /// How often a table file was opened for reading since the engine was opened.
     public var fileOpens: UInt64 = 0
-    /// Writes are being slowed down because the disk does not keep up.
+    /// Whether writes are being slowed down because the disk does not keep up.
     public var isSlowed = false
     /// Whether writes are stopped because the disk does not keep up.
     public var isStopped = false
-    /// How long writes were held back for that, ever since the engine was opened.
+    /// How long writes have been stalled since the engine was opened.
     public var stallTimes = WriteStallTimes()
-    /// Compactions under way.
+    /// The number of running compactions.
     public var compactionsRunning: UInt64 = 0
-    /// Reads that its cache of records has answered, ever since the engine was opened.
+    /// The number of reads that the record cache has answered since the engine was opened.
     public var cachedReads: UInt64 = 0
 
     public init() {}
@@ -227,7 +236,7 @@ extension StorageEngine {
     public func quickReader() -> (any QuickReader)? { nil }
     public func estimatedBytes(in ranges: [KeyRange]) -> [UInt64]? { nil }
 
-    /// By default, an engine frees nothing this way.
+    /// Does nothing, for engines that cannot free space without rewriting files.
     public func discard(
         from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer
     ) throws(DatabaseError) {}

@@ -1,4 +1,4 @@
-// From an errno to what it means.
+// Classifies system errors as storage faults.
 
 import Glibc
 import KVBase

@@ -2,7 +2,8 @@
 
 import KVBase
 
-/// Keys in the order in which they will be read, in parts: the keys of one part are read in one go.
+/// The keys that the engine's owner is about to read, in order, for read-ahead. They are grouped in
+/// parts, each of which is read in one go.
 public struct WantedKeys: Sendable {
     /// All keys concatenated, and the end offset of each.
     @usableFromInline var bytes: Bytes = []
@@ -12,13 +13,14 @@ public struct WantedKeys: Sendable {
 
     public init() {}
 
-    /// Adds a key to the part under way.
+    /// Adds a key to the current part.
     public mutating func add(_ key: UnsafeRawBufferPointer) {
         bytes.append(contentsOf: key)
         ends.append(bytes.count)
     }
 
-    /// Ends the part under way. `isKept` hears how many keys and bytes it has.
+    /// Ends the current part, and keeps it only if `isKept`, which gets its numbers of keys and
+    /// bytes, returns true.
     @discardableResult
     public mutating func endPart(
         if isKept: (_ keys: Int, _ bytes: Int) -> Bool = { _, _ in true }
@@ -33,7 +35,7 @@ public struct WantedKeys: Sendable {
         return true
     }
 
-    /// Precondition: `index < count`.
+    /// Calls `body` with the key at `index`, which must be below `count`.
     @inlinable
     public func withKey<R>(at index: Int, _ body: (UnsafeRawBufferPointer) -> R) -> R {
         bytes.withUnsafeBytes {

@@ -3,16 +3,18 @@
 import Glibc
 import Synchronization
 
-/// Rate-limits background writes. A paced writer syncs after every `stepBytes`, and then rests in
-/// proportion to the time that the sync took. The event loop sets the pace, and any number of
-/// threads follow it. A new pacer paces nothing.
+/// Rate-limits background writes. A writer syncs after every `stepBytes`, and then pauses in
+/// proportion to the time that the sync took. The event loop sets the limit, and any number of
+/// threads obey it. Initially there is none.
 ///
-/// It really sleeps, by the real clock, so a simulation must never set a pace.
+/// It really sleeps, by the real clock, so a simulation must never set a limit.
 public final class WritePacer: Sendable {
-    /// Steps grow and rests shrink on a slow device, so that syncs and rests alone never hold a writer below this rate.
+    /// The minimum write rate. Steps grow and pauses shrink on a slow device, so that syncs and
+    /// pauses alone never hold a writer below it.
     private static let bytesPerSecondMin = Double(48 << 20)
     private static let grownStepBytesMax = 4 << 20
-    /// A resting writer notices a new pace after the sum of these times at the latest.
+    /// The longest pauses for a sync and for CPU time. A paused writer notices a new limit after
+    /// their sum at the latest.
     private static let restMax = Duration.milliseconds(20)
     private static let cpuRestMax = Duration.milliseconds(50)
 
@@ -34,14 +36,15 @@ public final class WritePacer: Sendable {
 
     public init() {}
 
-    /// The pace expires unless it is set again, because the event loop may itself be waiting for a paced writer.
+    /// Sets the limit. It expires after `lifetime` unless it is set again, because the event loop
+    /// may itself be waiting for a limited writer.
     public func set(stepBytes: Int, restPercent: Int, lifetime: Duration = .milliseconds(250)) {
         precondition(stepBytes > 0 && restPercent >= 0)
         let pace = Pace(stepBytes: stepBytes, restPercent: restPercent, expiry: .now + lifetime)
         state.withLock { $0.pace = pace }
     }
 
-    /// Writers run at full speed until the next `set`.
+    /// Removes the limit, so that writers run at full speed until the next `set`.
     public func clear() { state.withLock { $0.pace = nil } }
 
     /// How much to write before the next sync; nil at full speed.
@@ -53,11 +56,11 @@ public final class WritePacer: Sendable {
         }
     }
 
-    /// How many steps have been paced.
+    /// The number of syncs that have been rate-limited.
     public var syncCount: Int { state.withLock { $0.syncCount } }
 
-    /// Blocks the calling writer, which has just synced `bytes` in `duration`. A background writer
-    /// also passes the CPU time of the step, and rests in proportion to that, regardless of the
+    /// Pauses the calling writer, which has just synced `bytes` in `duration`. A background writer
+    /// also passes the CPU time of the step, and pauses in proportion to that, regardless of the
     /// minimum rate.
     public func rest(
         afterSyncing bytes: Int, in duration: Duration, computing cpuTime: Duration = .zero
@@ -66,7 +69,7 @@ public final class WritePacer: Sendable {
         if rest > .zero { usleep(useconds_t(rest / .microseconds(1))) }
     }
 
-    /// Returns the rest that is due.
+    /// Records a sync, and returns the pause that must follow it.
     func recordSync(of bytes: Int, in duration: Duration, computing cpuTime: Duration = .zero)
         -> Duration
     {

@@ -4,47 +4,49 @@
 import KVBase
 import StorageAPI
 
-/// Reading, alike for a store and for a state of one.
+/// The read operations that an on-disk store and its snapshots (`BaseState`) have in common.
 public protocol BaseReader: AnyObject, Sendable {
-    /// Lends the value of `key`, nil when there is none.
+    /// Calls `body` with the value of `key`, or with nil if there is none.
     func get<R>(
         _ key: UnsafeRawBufferPointer, _ body: (UnsafeRawBufferPointer?) -> R
     ) throws(DatabaseError) -> R
 
-    /// Lends an unpositioned cursor. It need not go beyond `to`, and may give up after skipping
-    /// about `deletedMax` tombstones.
+    /// Calls `body` with an unpositioned cursor. It need not go beyond `to`, and may give up after
+    /// skipping about `deletedMax` tombstones.
     func withCursor(
         to: UnsafeRawBufferPointer?, passing deletedMax: Int,
         _ body: (any BaseCursor) throws(DatabaseError) -> Void
     ) throws(DatabaseError)
 }
 
-/// Walks forward. What it lends is valid until the next move.
+/// Iterates forward over an on-disk store. Keys and values are valid until the next move.
 public protocol BaseCursor: AnyObject {
     var isValid: Bool { get }
-    /// Precondition, for the value and `next` too: `isValid`.
+    /// The current key. Like `value` and `next`, it requires `isValid`.
     var key: UnsafeRawBufferPointer { get }
     var value: UnsafeRawBufferPointer { get }
     /// Moves to the first record whose key is not below `from`.
     func seek(_ from: UnsafeRawBufferPointer) throws(DatabaseError)
     func next() throws(DatabaseError)
-    /// How many deleted records it has passed over.
+    /// The number of tombstones that the cursor has skipped.
     var deletedCount: Int { get }
-    /// The last key that it looked at before it gave up; then it is not valid.
+    /// The last key examined if the cursor gave up because of tombstones, after which it is not
+    /// valid.
     var stop: Bytes? { get }
 }
 
 public protocol BaseState: BaseReader {
-    /// Ends the state; no call may follow.
+    /// Releases the snapshot; no call may follow.
     func release()
 }
 
 /// The on-disk store below the overlay. The owner reads, and one other thread writes.
 public protocol BaseStore: BaseReader {
-    /// A state for any thread, one at a time.
+    /// Returns a snapshot of the store, which any thread may read, one at a time.
     func state() throws(DatabaseError) -> any BaseState
 
-    /// Lends the present records to a thread that is not the owner's, for a moment.
+    /// Calls `body` with a short-lived reader of the current records, on a thread that is not the
+    /// owner's.
     func withOtherReader(_ body: (any BaseReader) -> Void) throws(DatabaseError)
 
     /// Makes the changes durable atomically. They may be written again after a transient fault. The
@@ -57,7 +59,8 @@ public protocol BaseStore: BaseReader {
     /// The first part of `ranges`, if deleting them all at once would keep checkpoints waiting; otherwise nil.
     func firstPart(toClear ranges: [KeyRange]) throws(DatabaseError) -> [KeyRange]?
 
-    /// Makes a valid slice durable; after an error, a prefix of it. Does not wait for room.
+    /// Makes a valid slice durable; after an error, a prefix of it. It does not wait for disk
+    /// space.
     func write(_ slice: Slice) throws(DatabaseError)
 
     /// Called on the checkpoint's thread after it has written `bytes` of keys and values, possibly
@@ -70,7 +73,7 @@ public protocol BaseStore: BaseReader {
     /// Whether a write is waiting for disk space or descriptors.
     var lacksSpace: Bool { get }
 
-    /// Why it takes no writes at present, or only slowly; nil: it does.
+    /// Why the store currently accepts writes slowly or not at all; nil if it accepts them.
     var obstacle: WriteStallReason? { get }
 
     /// This and the following methods behave like those of `StorageEngine`.

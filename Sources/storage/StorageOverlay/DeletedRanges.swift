@@ -8,7 +8,8 @@ import StorageAPI
 public struct DeletedRanges: Sendable {
     struct Part: Sendable {
         var range: KeyRange
-        /// Older changes of keys in the range do not count.
+        /// The deletion's position in the order of changes. Older changes of keys in the range do
+        /// not count.
         var order: UInt32
     }
 
@@ -21,15 +22,15 @@ public struct DeletedRanges: Sendable {
 
     func part(around key: UnsafeRawBufferPointer) -> Part? {
         guard !parts.isEmpty else { return nil }
-        let next = parts.firstPlace { compareBytes($0.range.start, key) > 0 }
+        let next = parts.partitioningIndex { compareBytes($0.range.start, key) > 0 }
         return next > 0 && parts[next - 1].range.contains(key) ? parts[next - 1] : nil
     }
 
-    /// `range` has an end, and is newer than all others.
+    /// Adds a deletion that is newer than all others. `range` must have an end.
     mutating func insert(_ range: KeyRange, order: UInt32) {
         guard let end = range.end, !range.isEmpty else { return }
-        let first = parts.firstPlace { compareBytes($0.range.end!, range.start) > 0 }
-        let last = parts.firstPlace { compareBytes($0.range.start, end) >= 0 }
+        let first = parts.partitioningIndex { compareBytes($0.range.end!, range.start) > 0 }
+        let last = parts.partitioningIndex { compareBytes($0.range.start, end) >= 0 }
         var replacement = [Part(range: range, order: order)]
         if first < last {
             var (head, tail) = (parts[first], parts[last - 1])

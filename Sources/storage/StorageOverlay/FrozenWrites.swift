@@ -13,15 +13,15 @@ public struct FrozenWrites: Sendable {
     public var isEmpty: Bool { runs.isEmpty && deleted.isEmpty }
 }
 
-/// Walks forward over the newest change of each key in some layers of recent writes. What it lends is valid as
-/// long as it is held.
+/// Iterates forward over the newest change of each key in some layers of recent writes. Keys and
+/// values are valid as long as the cursor lives.
 public final class RecentCursor: ChangeCursor {
-    /// The rest of a run.
+    /// The unread records of one sorted run.
     private struct Head {
         var key: UnsafeRawBufferPointer
         var next: UnsafePointer<RecentRecord>
         var end: UnsafePointer<RecentRecord>
-        /// 0 is the newest.
+        /// The index of the run's layer, where 0 is the newest.
         var layer: Int
 
         static func isBefore(_ a: Head, _ b: Head) -> Bool {
@@ -38,12 +38,12 @@ public final class RecentCursor: ChangeCursor {
     private let heads: UnsafeMutablePointer<Head>
     @exclusivity(unchecked) private var count = 0
 
-    /// Precondition, here and below: `isValid`.
+    /// The current key. Like the following members, it requires `isValid`.
     @exclusivity(unchecked) public private(set) var key = UnsafeRawBufferPointer(
         start: nil, count: 0)
-    /// Nil: the key was deleted.
+    /// The current value; nil if the key was deleted.
     @exclusivity(unchecked) public private(set) var value: UnsafeRawBufferPointer?
-    /// A deleted range holds the key, and is newer.
+    /// Whether a newer range deletion covers the current key.
     @exclusivity(unchecked) public private(set) var isInDeletedRange = false
     public var isValid: Bool { count > 0 }
 
@@ -67,14 +67,14 @@ public final class RecentCursor: ChangeCursor {
 
     deinit { heads.deallocate() }
 
-    /// Older changes of the same key are passed over.
+    /// Moves to the next key, skipping older changes of the current one.
     public func next() {
         let former = key
         repeat { advanceFirst() } while count > 0 && compareBytes(heads[0].key, former) == 0
         lookAtFirst()
     }
 
-    /// What was deleted around a key of the store below.
+    /// Returns a recently deleted range that contains `key`, a key of the store below.
     public func deletedRange(around key: UnsafeRawBufferPointer) -> KeyRange? {
         guard deletesRanges else { return nil }
         for layer in layers {

@@ -4,11 +4,11 @@ import KVBase
 
 /// Scans recent writes above a store. The store may already contain them, which changes no result.
 struct LayeredScan {
-    /// The newest first.
+    /// The layers of recent writes, newest first.
     let layers: [FrozenWrites]
     let deletedMax: Int
 
-    /// The first record, and how many deleted ones were in front of it.
+    /// The key of the first record found, and the number of tombstones before it.
     private(set) var first: Bytes?
     private(set) var deletedInFront = 0
     /// The last key that was looked at before the scan gave up.

@@ -3,8 +3,9 @@
 import KVBase
 import Synchronization
 
-/// A store may drop the files of a discarded range although a view needs them. A range is recorded before its files are
-/// dropped, and a view checks after it has read, so no read that missed a record succeeds.
+/// Tracks the ranges that were discarded under each open snapshot. A store may drop the files of a
+/// discarded range although a snapshot needs them. A range is recorded before its files are
+/// dropped, and a snapshot checks after it has read, so no read that missed a record succeeds.
 final class OpenViews: Sendable {
     private let lastID = Atomic<UInt64>(0)
     private let discarded = Mutex<[UInt64: [KeyRange]]>([:])
@@ -25,7 +26,8 @@ final class OpenViews: Sendable {
         }
     }
 
-    /// The fault is a transient one, because the disk is healthy.
+    /// Throws if the snapshot has read a discarded range. The fault is a transient one, because the
+    /// disk is healthy.
     func check(_ view: UInt64, wasRead: (KeyRange) -> Bool) throws(DatabaseError) {
         let ranges = discarded.withLock { $0[view] ?? [] }
         guard ranges.contains(where: wasRead) else { return }

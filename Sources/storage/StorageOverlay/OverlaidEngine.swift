@@ -11,11 +11,12 @@ import StorageAPI
 import Synchronization
 import Threads
 
-/// How much may be in memory.
+/// The memory limits of an engine's overlay of recent writes.
 public struct OverlayBounds: Sendable {
     /// The limit on unflushed writes. Beyond it, `apply` flushes some to the store and waits.
     public var bytesMax: Int
-    /// Beyond this, callers that can wait must do so. The rest is for those that cannot.
+    /// The size of unflushed writes at which callers that can wait must do so. The rest is for
+    /// those that cannot.
     var heldUpBytes: Int { bytesMax - bytesMax / 6 }
     /// The additional memory for records that were read from the store.
     public var cacheBytes: Int
@@ -26,10 +27,10 @@ public struct OverlayBounds: Sendable {
     }
 }
 
-/// An engine with recent writes in memory above a store on disk. `apply`, `get`, `scan`,
-/// `readAhead` and `snapshot` belong to the owner, who alone uses `emptySpans`, `cache`, `ahead`
-/// and `view`, but for `QuickReader`s; `checkpoint` may run on another thread beside them,
-/// `reclaim` and `discard` on a third, `ingest` on a fourth.
+/// A storage engine that keeps recent writes in memory above a store on disk. Only the owner thread
+/// calls `apply`, `get`, `scan`, `readAhead` and `snapshot`, and apart from `QuickReader`s only it
+/// uses `emptySpans`, `cache`, `ahead` and `view`. `checkpoint` may run concurrently on a second
+/// thread, `reclaim` and `discard` on a third, and `ingest` on a fourth.
 open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     private struct Layers {
         var recent = RecentLayers()
@@ -38,7 +39,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
         /// The first permanent failure of a checkpoint.
         var failure: DatabaseError?
         var stalls = StallClock()
-        /// How many closed layers the store has taken since the engine was opened.
+        /// The number of closed layers that have been flushed since the engine was opened.
         var writtenCount = 0
         var appliedChanges: UInt64 = 0
 
@@ -52,7 +53,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     private let views = OpenViews()
     private let bounds: OverlayBounds
     private let layers = Mutex(Layers())
-    /// Held for a whole checkpoint or ingestion: there is one at a time.
+    /// The lock that a checkpoint or ingestion holds throughout, so that only one runs at a time.
     private let checkpointing = Mutex(())
     private var emptySpans = EmptySpans()
     private let cache: RecordCache?
@@ -61,7 +62,8 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     @exclusivity(unchecked) private var view: RecentLayers?
     private let isClosed = Atomic<Bool>(false)
 
-    /// `readers` help the owner to read ahead. Without them, there is no read-ahead.
+    /// Creates an engine above `base`. `readers` are the threads for read-ahead, without which
+    /// there is none.
     public init(above base: any BaseStore, _ bounds: OverlayBounds, readers: Helpers? = nil) {
         ahead = readers.map { ReadAhead($0, in: base) }
         self.base = base
@@ -226,7 +228,8 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
         return false
     }
 
-    /// Under `checkpointing`: the store must not change between the merge and the write.
+    /// Merges and writes a slice. The caller holds `checkpointing`, since the store must not change
+    /// in between.
     private func write(_ slice: Slice, replaces: Slice.Replaces?) throws(DatabaseError) {
         if let failure = layers.withLock({ $0.failure }) { throw failure }
         var slice = slice
@@ -265,7 +268,8 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
         return try body(view!)
     }
 
-    /// Sets `view`, which holds the memory of what is found. False when it is inside of another read.
+    /// Sets `view`, which keeps the memory of found records alive. Returns false if it is called
+    /// inside another read.
     private func beginRead() -> Bool {
         guard case nil = view else { return false }
         view = layers.withLock { $0.recent }
@@ -372,7 +376,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
         try base.scrub(rateLimiter)
     }
 
-    /// The memory of writes that the store lacks.
+    /// The memory used by writes that have not been flushed to the store.
     public final var unflushedBytes: Int { layers.withLock { $0.memoryBytes } }
 
     public final var statistics: EngineStatistics {

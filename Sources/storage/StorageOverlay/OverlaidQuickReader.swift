@@ -6,8 +6,8 @@ import StorageAPI
 import Threads
 
 final class OverlaidQuickReader: QuickReader {
-    /// The store is used while look-ups average at most this, plus `slack`. Slower ones go to the
-    /// owner, which thereby learns to read ahead.
+    /// The on-disk store is read while its lookups average at most this, plus `slack`. Slower ones
+    /// go to the owner, which thereby learns to read ahead.
     static let lookUpMax = Nanoseconds.microseconds(5)
     static let slack = Nanoseconds.microseconds(50)
 
@@ -17,7 +17,7 @@ final class OverlaidQuickReader: QuickReader {
     @exclusivity(unchecked) private var credit = slack
     @exclusivity(unchecked) private var hits: UInt64 = 0
 
-    /// `store`: a state from after `recent` was taken.
+    /// `store` must be a snapshot that was taken after `recent`.
     init(_ recent: RecentLayers, _ cache: RecordCache?, _ store: (any BaseState)?) {
         (self.recent, self.cache, self.store) = (recent, cache, store)
     }

@@ -4,8 +4,9 @@ import KVBase
 import StorageAPI
 import Threads
 
-/// Looks keys up ahead for the engine's owner. Its results always match the engine: a round gets
-/// only keys without recent writes, and drops those that a later batch writes.
+/// Has helper threads look keys up just before the engine's owner reads them. Its results always
+/// match the engine: a round gets only keys without recent writes, and drops those that a later
+/// batch writes.
 final class ReadAhead {
     /// While a helper reads a key, the owner looks up at most this many others, to bound its turn.
     private static let laterKeysMax = 4
@@ -14,7 +15,7 @@ final class ReadAhead {
     private let helpers: Helpers
     private let base: any BaseStore
     @exclusivity(unchecked) private var last: (round: ReadRound, threads: Int)?
-    /// The longest look-up since it began.
+    /// The longest lookup of the current round.
     private var longest = Nanoseconds.zero
 
     init(_ helpers: Helpers, in base: any BaseStore) {
@@ -40,7 +41,8 @@ final class ReadAhead {
         return round.count
     }
 
-    /// Prefetches memory for all keys before it examines any.
+    /// Returns the wanted keys that are neither in `recent` nor cached. It prefetches memory for
+    /// all keys before it examines any.
     private static func keys(
         of wanted: WantedKeys, unlessIn recent: RecentLayers, _ cache: RecordCache?
     ) -> [ReadRound.Key] {
@@ -62,7 +64,7 @@ final class ReadAhead {
         }
     }
 
-    /// Hands out what was found of a key, once. Nil: the owner has to look it up.
+    /// Returns the result of a key's read-ahead, once. Nil means that the owner must look it up.
     func take(_ key: HashedKey) -> SharedLookUp.Finding? {
         guard let round = last?.round, let lookUp = round.lookUp(of: key) else { return nil }
         var laterKeys = 0
@@ -93,13 +95,14 @@ final class ReadAhead {
         }
     }
 
-    /// No helper reads the store afterwards. Waits for those at other engines too.
+    /// Ends read-ahead, after which no helper reads the store. It waits for helpers that work for
+    /// other engines too.
     func close() {
         endRound()
         helpers.withdrawAll()
     }
 
-    /// Drops what was found.
+    /// Ends the current round, and drops its results.
     func endRound() {
         guard let (round, threads) = last.take() else { return }
         round.end()

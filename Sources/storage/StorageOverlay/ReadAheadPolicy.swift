@@ -4,15 +4,15 @@ import KVBase
 
 /// Decides when to read ahead, from recent look-up latency rather than knowledge of the disk.
 struct ReadAheadPolicy {
-    /// A look-up that takes longer has waited behind too many others.
+    /// A lookup that takes longer than this has waited behind too many others.
     static let lookUpMax = Nanoseconds.milliseconds(20)
-    /// Quicker look-ups cost less than handing them to another thread.
+    /// Lookups that are quicker than this cost less than handing them to another thread.
     static let lookUpMin = Nanoseconds.microseconds(3)
     /// The approximate CPU time of a look-up that reads a file. Any further time is waiting.
     static let lookUpWork = Nanoseconds.microseconds(20)
     /// The least work for which a thread is woken.
     static let shareMin = Nanoseconds.microseconds(200)
-    /// The look-up time that a round should contain: a share for each of 20 threads.
+    /// The total lookup time that a round should contain: a share for each of 20 threads.
     static let roundWork = shareMin * 20
     /// The look-up time that justifies gathering keys, so that a few slow ones do not tax the rest.
     static let gatheringPrice = Nanoseconds.microseconds(200)
@@ -23,17 +23,18 @@ struct ReadAheadPolicy {
     private let processors: Int
     private var average = Nanoseconds.zero
     private var credit = Nanoseconds.zero
-    /// The most threads that the disk is known to keep up with, and one more.
+    /// The most threads to use: one more than the disk is known to keep up with.
     private var threadsMax = 2
 
     init(processors: Int) { self.processors = processors }
 
     var isWanted: Bool { average >= Self.lookUpMin && credit >= Self.gatheringPrice }
 
-    /// Otherwise the owner repeats a look-up that a helper has not ended: that one may have lost its processor.
+    /// Whether the owner waits for a helper's running lookup. If lookups are quick it repeats it
+    /// instead, since the helper may have lost its processor.
     var waitsForHelpers: Bool { average >= Self.shareMin }
 
-    /// How many keys make a good round.
+    /// The preferred number of keys in a round.
     var keyCount: Int { Int(Self.roundWork.count / max(average, Self.lookUpMin).count) }
 
     mutating func didLookUp(taking time: Nanoseconds) {
@@ -49,7 +50,8 @@ struct ReadAheadPolicy {
         return min(threadsMax, useful, keys, keys * Int(average.count) / Int(Self.shareMin.count))
     }
 
-    /// A disk that does one thing at a time gains nothing by more threads, and the owner waits behind all that have begun.
+    /// Adjusts the number of threads after a round. A disk that does one thing at a time gains
+    /// nothing from more threads, and the owner waits behind all lookups that have begun.
     mutating func didShare(among threads: Int, longestLookUp: Nanoseconds) {
         threadsMax =
             longestLookUp > Self.lookUpMax ? max(2, threads / 2) : max(threadsMax, threads + 1)

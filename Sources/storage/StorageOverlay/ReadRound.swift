@@ -7,19 +7,20 @@ import Threads
 
 /// One batch of parallel look-ups, which any thread may use.
 final class ReadRound: Sendable {
-    /// One of the wanted keys, and its `HashedKey.hash`.
+    /// The index of a wanted key, and its `HashedKey.hash`.
     typealias Key = (place: Int, hash: Int)
 
     /// No further look-up begins once the values found reach this size.
     static let bytesMax = 4 << 20
 
-    /// In the order in which they will be read.
+    /// The lookups, in the order in which their keys will be read.
     private let lookUps: [SharedLookUp]
     private let byHash: [Int: SharedLookUp]
     private let next = Atomic<Int>(0)
     private let byteCount: Atomic<Int>
 
-    /// Counts each key once, and adopts the look-ups that `former` began before its turn ended.
+    /// Creates one lookup per distinct key, and adopts those that the `former` round had already
+    /// begun.
     init(_ keys: [Key], of wanted: WantedKeys, after former: ReadRound?) {
         var byHash = [Int: SharedLookUp](minimumCapacity: keys.count)
         var heldBytes = 0
@@ -49,14 +50,15 @@ final class ReadRound: Sendable {
         next.load(ordering: .relaxed) < count && byteCount.load(ordering: .relaxed) < Self.bytesMax
     }
 
-    /// No further look-up begins.
+    /// Ends the round, so that no further lookup begins.
     func end() { next.store(count, ordering: .relaxed) }
 
     func lookUp(of key: HashedKey) -> SharedLookUp? {
         byHash[key.hash].flatMap { compareBytes($0.key, key.bytes) == 0 ? $0 : nil }
     }
 
-    /// Returns false if no key is left or the look-up fails. The key's reader then meets the error.
+    /// Runs the next lookup. Returns false if no key is left or the lookup fails, in which case the
+    /// key's reader meets the error later.
     func lookUpNext(in reader: any BaseReader) -> Bool {
         guard let lookUp = beginNext() else { return false }
         let began = Instant.monotonic

@@ -1,4 +1,4 @@
-// All writes that a store lacks.
+// The layers of writes that have not been flushed to the store.
 
 /// The layers of recent writes that a read sees. It is immutable, so a read needs one reference.
 ///
@@ -8,7 +8,7 @@ final class RecentLayers: @unchecked Sendable {
 
     /// The layer that receives the next batch.
     let active: RecentWrites
-    /// The newest first.
+    /// The layers that take no more writes and wait for a flush, newest first.
     let closed: Closed
 
     init(active: RecentWrites = RecentWrites(), closed: Closed = []) {
@@ -23,7 +23,7 @@ final class RecentLayers: @unchecked Sendable {
         return RecentLayers(closed: [(active, active.size)] + closed)
     }
 
-    /// Returns the layers without the oldest, which the store has taken.
+    /// Returns the layers without the oldest, which has been flushed to the store.
     func droppingOldest() -> RecentLayers {
         RecentLayers(active: active, closed: closed.dropLast())
     }
@@ -42,7 +42,8 @@ final class RecentLayers: @unchecked Sendable {
         return response
     }
 
-    /// Excludes `apply` and other calls of itself, as that of `RecentWrites` does.
+    /// Returns immutable views of the layers. It must not run concurrently with `apply` or with
+    /// itself.
     func freeze() -> [FrozenWrites] {
         ([active] + closed.map(\.writes)).filter { !$0.isEmpty }.map { $0.freeze() }
     }

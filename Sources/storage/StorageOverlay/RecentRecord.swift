@@ -11,14 +11,14 @@ struct RecentRecord: @unchecked Sendable {
 
     let address: UnsafeRawPointer
 
-    /// Changes of one overlay are numbered in the order that they came in.
+    /// The change's sequence number: changes of one overlay are numbered as they arrive.
     var order: UInt32 { address.load(as: UInt32.self) }
 
     var key: UnsafeRawBufferPointer {
         UnsafeRawBufferPointer(start: address + Self.headBytes, count: keyCount)
     }
 
-    /// Nil: the key was deleted.
+    /// The new value; nil if the key was deleted.
     var value: UnsafeRawBufferPointer? {
         let count = address.load(fromByteOffset: 8, as: UInt32.self)
         guard count != Self.isDeletion else { return nil }
@@ -63,7 +63,7 @@ struct RecordMemory {
     private static let segmentBytes = 256 << 10
 
     private(set) var segments: [Segment] = []
-    /// Bytes handed out.
+    /// The number of bytes allocated so far.
     private(set) var byteCount = 0
     private var next: UnsafeMutableRawPointer?
     private var left = 0

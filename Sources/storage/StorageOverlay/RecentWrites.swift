@@ -6,9 +6,9 @@ import StorageAPI
 
 /// The result of looking a key up in recent writes.
 enum RecentResponse {
-    /// Valid as long as the writes are held.
+    /// The key's value, which is valid as long as the writes are alive.
     case value(UnsafeRawBufferPointer)
-    /// Deleted here: what is older does not count.
+    /// The key was deleted in this layer, so older layers do not count.
     case deleted
     /// The key has no change here, so older layers decide.
     case unknown
@@ -16,7 +16,7 @@ enum RecentResponse {
 
 /// The size of the writes that a store must take, without those that later changes replaced.
 public struct RecentSize: Hashable, Sendable {
-    /// Keys with a value or a deletion.
+    /// The number of keys with a value or a deletion.
     public var keys = 0
     /// The size of these keys and their values.
     public var byteCount = 0
@@ -40,19 +40,19 @@ struct HashedKey {
         self.init(bytes, hash: hasher.finalize())
     }
 
-    /// `hash`: as it was for the same bytes.
+    /// Uses a `hash` that was computed earlier for the same bytes.
     init(_ bytes: UnsafeRawBufferPointer, hash: Int) { (self.bytes, self.hash) = (bytes, hash) }
 }
 
 /// A memtable. Changes are appended to an arena, and a hash table maps each key to its newest one.
 /// They are sorted in runs as they arrive, so neither a scan nor a flush has to sort them all.
 ///
-/// The owner alone calls `apply` and `find`; `freeze` does not disturb `find`, but excludes `apply` and other
-/// calls of `freeze`.
+/// Only the owner calls `apply` and `find`. `freeze` may run concurrently with `find`, but not with
+/// `apply` or with itself.
 public final class RecentWrites: @unchecked Sendable {
     private struct Slot {
         var hash: Int
-        /// Nil: the slot is free.
+        /// The key's newest record; nil if the slot is free.
         var record: RecentRecord?
     }
 
@@ -66,11 +66,12 @@ public final class RecentWrites: @unchecked Sendable {
     private var order: UInt32 = 0
     @exclusivity(unchecked) private var memory = RecordMemory()
     @exclusivity(unchecked) private var deleted = DeletedRanges()
-    /// The oldest first.
+    /// The sorted runs, oldest first.
     private var runs: [SortedRun] = []
-    /// In the order that they came in.
+    /// The records that are in no run yet, in order of arrival.
     @exclusivity(unchecked) private var unsorted: [RecentRecord] = []
-    /// In memory, and in no slot yet. Empty between batches.
+    /// The records of the current batch that are not in the hash table yet. It is empty between
+    /// batches.
     @exclusivity(unchecked) private var added: [(record: RecentRecord, hash: Int)] = []
 
     public init() { slots = Self.makeSlots(Self.slotsMin) }
@@ -175,7 +176,7 @@ public final class RecentWrites: @unchecked Sendable {
         runs.append(run)
     }
 
-    /// The key's slot, or the free one that it would get.
+    /// Returns the index of the key's slot, or of the free one that it would get.
     private func position(of key: UnsafeRawBufferPointer, _ hash: Int) -> Int {
         let mask = slots.count - 1
         var index = hash & mask

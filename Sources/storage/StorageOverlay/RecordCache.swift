@@ -21,12 +21,12 @@ final class RecordCache {
     /// The size limit of a cached record. A larger one is as costly to copy as to look up.
     static let recordBytesMax = 4 << 10
     private static let bytesMin = 64 << 10
-    /// The lengths of key and value.
+    /// The size of a record's header, which has the lengths of its key and value.
     private static let headBytes = 4
-    /// A bucket fills two CPU cache lines, which are fetched together. With one, more keys would be
-    /// evicted while the ring still has space.
+    /// The slots per bucket, which fill two CPU cache lines that are fetched together. With one
+    /// line, more keys would be evicted while the ring still has space.
     private static let bucketSlots = 8
-    /// The index has an eighth of the memory.
+    /// The cache size per bucket, such that the index takes an eighth of the memory.
     private static let bytesPerBucket = 8 * bucketSlots * MemoryLayout<Slot>.stride
 
     /// The most deleted ranges, and bytes of them, that are tracked. Beyond that the cache is
@@ -37,18 +37,21 @@ final class RecordCache {
     private let memory: UnsafeMutableRawBufferPointer
     private let slots: UnsafeMutableBufferPointer<Slot>
     private let ring: UnsafeMutableRawBufferPointer
-    /// Where the next record is written. It starts after one lap, so that a zeroed slot is invalid.
+    /// The position at which the next record is written. It starts after one lap, so that a zeroed
+    /// slot is invalid.
     @exclusivity(unchecked) private var head: Int
-    /// Records before it are overwritten, or forgotten.
+    /// The position of the oldest valid record; earlier ones are overwritten or invalidated.
     @exclusivity(unchecked) private var tail: Int
-    /// Records are in no order here, so those of a deleted range stay until they are asked for or overwritten.
+    /// The recently deleted ranges. Cached records are unordered, so those of a deleted range stay
+    /// until they are looked up or overwritten.
     private var deleted = DeletedRanges()
-    /// Where `head` stood at each deletion, by its order.
+    /// The value of `head` at each range deletion, indexed by its `order`.
     @exclusivity(unchecked) private var deletedAt: [Int] = []
     private let hits = Atomic<UInt64>(0)
     private let usedBytes = Atomic<Int>(0)
 
-    /// Memory is taken as it is used. Nil when it is too little to be of use, or the system has not that much.
+    /// Creates a cache whose memory is committed as it is used. Fails if `bytes` is too small to be
+    /// useful, or cannot be mapped.
     init?(bytes: Int) {
         guard bytes >= Self.bytesMin else { return nil }
         let flags = MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE
@@ -72,7 +75,7 @@ final class RecordCache {
 
     // MARK: Reading
 
-    /// Valid until the next `keep` or `follow`.
+    /// Returns the cached value of `key`, which is valid until the cache next changes.
     func value(of key: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
         guard let value = peek(key) else { return nil }
         hits.store(hits.load(ordering: .relaxed) + 1, ordering: .relaxed)
@@ -128,7 +131,7 @@ final class RecordCache {
 
     // MARK: Changing
 
-    /// Takes what the engine has for a key. Precondition: `value(of:)` is nil.
+    /// Caches the value that the engine has for a key. Precondition: the key is not cached.
     func keep(_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) {
         guard key.count + value.count <= Self.recordBytesMax else { return }
         let byteCount = Self.headBytes + key.count + value.count
@@ -162,7 +165,7 @@ final class RecordCache {
         }
     }
 
-    /// The records of the range were deleted or replaced.
+    /// Invalidates the cached records of a range that was deleted or replaced.
     func forget(_ range: KeyRange) {
         if deletedAt.last ?? 0 <= tail { (deleted, deletedAt) = (DeletedRanges(), []) }
         deleted.insert(range, order: UInt32(deletedAt.count))
@@ -172,8 +175,8 @@ final class RecordCache {
         (tail, deleted, deletedAt) = (head, DeletedRanges(), [])
     }
 
-    /// A written key stays cached. Otherwise one that is read and written, such as a page of a collection, would have to
-    /// be looked up after each checkpoint.
+    /// Updates a key if it is cached. Evicting it instead would make one that is read and written,
+    /// such as a page of a collection, miss after each checkpoint.
     private func replace(_ key: UnsafeRawBufferPointer, by value: UnsafeRawBufferPointer?) {
         guard let (index, former) = find(key) else { return }
         if let value, value.count == former.count {

@@ -6,7 +6,7 @@ import Threads
 
 final class SharedLookUp: Sendable {
     struct Finding {
-        /// Nil: there is no record.
+        /// The value; nil if there is no record.
         var value: Bytes?
         /// The time that the look-up took.
         var time: Nanoseconds
@@ -17,7 +17,7 @@ final class SharedLookUp: Sendable {
         /// The look-up is running. The semaphore is set once the owner waits for it.
         case underWay(Semaphore?)
         case found(Finding)
-        /// It was taken, or is left to the owner.
+        /// The result was consumed, or the lookup is left to the owner.
         case over
     }
 
@@ -58,7 +58,7 @@ final class SharedLookUp: Sendable {
         awaited?.signal()
     }
 
-    /// The owner waits until the look-up is not running. No thread begins it afterwards.
+    /// Blocks the owner until the lookup is not running. No thread begins it afterwards.
     func wait() {
         let ended = Semaphore()
         let isUnderWay = stage.withLock { stage in

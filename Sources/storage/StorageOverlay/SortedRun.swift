@@ -63,13 +63,14 @@ final class SortedRun: @unchecked Sendable {
     }
 }
 
-/// Sorts by eight bytes of the keys at a time, which it keeps beside the records: most comparisons then look at
-/// no record.
+/// Sorts records by eight bytes of their keys at a time, which it keeps beside them, so that most
+/// comparisons read no record.
 private struct RecordSorter {
     private struct Entry {
         /// The key's bytes at the current depth, padded with zeros.
         var word: UInt64 = 0
-        /// How many of the key's bytes are left from there on, 9 for more than the word has.
+        /// The number of key bytes from the current depth on, or 9 if there are more than `word`
+        /// holds.
         var left: UInt64 = 0
         var record: RecentRecord
 
@@ -99,7 +100,7 @@ private struct RecordSorter {
         }
     }
 
-    /// Keys that agree in more words are compared whole.
+    /// The most 8-byte words compared this way. Keys that agree in more are compared whole.
     private static let wordsMax = 16
 
     private let target: UnsafeMutablePointer<RecentRecord>
@@ -109,7 +110,7 @@ private struct RecordSorter {
         self.target = target.baseAddress!
     }
 
-    /// Returns how many keys there are.
+    /// Sorts `records` into the target, and returns the number of distinct keys.
     mutating func sort(_ records: [RecentRecord]) -> Int {
         var entries = records.map { Entry(record: $0) }
         entries.withUnsafeMutableBufferPointer { sort($0, word: 0) }

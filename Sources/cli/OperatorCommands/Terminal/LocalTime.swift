@@ -2,6 +2,7 @@
 
 import FoundationEssentials
 import Glibc
+import KVBase
 import Quantities
 
 /// A moment in the time zone of this machine.
@@ -14,8 +15,7 @@ struct LocalTime {
     init(milliseconds: Int) {
         let fields = Self.fields(time_t(milliseconds / 1_000))
         func padded(_ number: Int32, _ count: Int = 2) -> String {
-            let digits = String(number)
-            return String(repeating: "0", count: max(0, count - digits.count)) + digits
+            zeroPadded(number, digits: count)
         }
         let offset = Int32(abs(fields.tm_gmtoff) / 60)
         day =

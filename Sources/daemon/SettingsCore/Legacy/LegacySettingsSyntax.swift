@@ -3,7 +3,7 @@
 /// The legacy value syntax: only `;` starts a trailing comment, quotes are literal, and an indented
 /// line continues the previous value. Existing node names and data paths may depend on it.
 public struct LegacySettingsSyntax {
-    /// By `section.key`, in order.
+    /// The values by `section.key`, each list in the order of the file.
     public private(set) var values: [String: [String]] = [:]
     private var section = ""
     private var key = ""

@@ -157,11 +157,10 @@ public struct Baseline: Equatable, Sendable {
     }
 
     private static func milliseconds(_ bucket: Int) -> String {
-        let tenths = Traffic.bound(ofBucket: bucket).count / 100_000
-        return "\(tenths / 10).\(tenths % 10) ms"
+        fixedPoint(Traffic.bound(ofBucket: bucket).count / 100_000, digits: 1) + " ms"
     }
 
     private static func percent(_ perMillion: UInt64) -> String {
-        "\(perMillion / 10_000).\(perMillion / 1_000 % 10)\(perMillion / 100 % 10) %"
+        fixedPoint(perMillion / 100, digits: 2) + " %"
     }
 }

@@ -1,4 +1,4 @@
-// Which of a name's addresses answers.
+// Connects to the first address of a host name that responds.
 
 import CUV
 import Glibc
@@ -7,7 +7,7 @@ import KVBase
 /// Tries addresses in turn: the next one at once after a refusal, or in parallel after a short
 /// silence. The first socket that connects is kept, and the others are closed.
 final class AddressSearch {
-    /// How long one address is waited for alone.
+    /// How long to wait for one address before the next is tried in parallel.
     private static let patience = Nanoseconds.milliseconds(250)
 
     private let driver: UVLoop
@@ -17,8 +17,8 @@ final class AddressSearch {
     private var failure = UV_EAI_NONAME.rawValue
     private var completion: ((_ status: Int32, _ descriptor: Int32) -> Void)?
 
-    /// `completion` follows once, from the loop, unless `end` is called before: with a connected socket,
-    /// which is then the caller's, or with the status of the last address.
+    /// Starts connecting. Unless `end` is called first, the loop calls `completion` once: with a
+    /// connected socket, which the caller then owns, or with the status of the last address.
     init(
         driver: UVLoop, _ addresses: [sockaddr_storage],
         _ completion: @escaping (_ status: Int32, _ descriptor: Int32) -> Void
@@ -88,7 +88,8 @@ private final class ConnectAttempt: LoopHandle {
         activate()
     }
 
-    /// The status is that of the start; `completion` follows only when it is 0.
+    /// Starts to connect, and returns libuv's status. `completion` is called later only if that is
+    /// 0.
     func start(_ address: sockaddr_storage) -> Int32 {
         let request = UnsafeMutablePointer<uv_connect_t>.allocate(capacity: 1)
         let status = SocketAddress.withSockaddr(address) { address in
@@ -103,7 +104,8 @@ private final class ConnectAttempt: LoopHandle {
         return status
     }
 
-    /// Another descriptor of the same socket, which stays open; below zero when there is none left.
+    /// Duplicates the socket's descriptor, so that it outlives this attempt. Returns a negative
+    /// number on failure.
     func copyDescriptor() -> Int32 {
         var descriptor: Int32 = -1
         guard uv_fileno(uvHandle, &descriptor) == 0 else { return -1 }

@@ -3,7 +3,8 @@
 import CUV
 import KVBase
 
-/// Something that an event loop watches. Confined to the loop's thread.
+/// The base class of libuv handles, such as sockets and timers. It is confined to the loop's
+/// thread.
 ///
 /// The libuv structure is allocated here and freed in its close callback, never before; from
 /// `activate` until that callback libuv's `data` holds a strong reference to the object, so that a
@@ -11,12 +12,12 @@ import KVBase
 class LoopHandle {
     final let driver: UVLoop
     final let loop: EventLoop
-    /// The libuv structure. Dangling once `isClosed`.
+    /// The libuv structure. The pointer dangles once `isClosed` is true.
     final let raw: UnsafeMutableRawPointer
     final private(set) var isClosing = false
     final private(set) var isClosed = false
 
-    /// Precondition: the loop has not ended.
+    /// Allocates a libuv structure of `byteCount` bytes. Precondition: the loop has not ended.
     init(driver: UVLoop, byteCount: Int) {
         precondition(!driver.isClosed, "internal error: the event loop has already stopped")
         self.driver = driver
@@ -33,7 +34,7 @@ class LoopHandle {
         uvHandle.pointee.data = Unmanaged.passRetained(self).toOpaque()
     }
 
-    /// Gives the memory back of a handle whose libuv initialisation failed.
+    /// Frees the memory of a handle whose libuv initialisation failed.
     final func abandon() {
         isClosing = true
         isClosed = true
@@ -53,13 +54,14 @@ class LoopHandle {
         }
     }
 
-    /// Called once, when libuv has let go of the handle.
+    /// Called once, when libuv has finished closing the handle.
     func handleDidClose() {}
 
     /// Called for each handle still open when the loop ends.
     func tearDown() { closeHandle() }
 
-    /// The object behind a handle that libuv passes to a callback. From here on its loop counts as busy.
+    /// Returns the object behind a handle that libuv passes to a callback, and marks its loop as
+    /// busy.
     static func owner<Owner: LoopHandle>(
         _ data: UnsafeMutableRawPointer, as: Owner.Type = Owner.self
     ) -> Owner {
@@ -70,7 +72,7 @@ class LoopHandle {
 }
 
 extension DatabaseError {
-    /// The error of a libuv call: `unavailable`, what was tried, and libuv's own words.
+    /// Creates an `unavailable` error for the failed libuv call `what`, with libuv's message.
     init(uv status: Int32, _ what: String) {
         self.init(.unavailable, "\(what): \(String(cString: uv_strerror(status)))")
     }

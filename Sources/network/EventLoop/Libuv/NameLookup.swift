@@ -5,14 +5,15 @@ import Glibc
 import KVBase
 import Synchronization
 
-/// Which of the addresses of a name is tried first, in the whole process.
+/// The process-wide order in which the addresses of a host name are tried.
 public enum AddressOrder {
     private static let isIPv4First = Atomic(false)
 
-    /// Peers identify a daemon by its source address, so one that listens only on IPv4 must use it.
+    /// Prefers IPv4 addresses. Peers identify a daemon by its source address, so one that listens
+    /// only on IPv4 must connect over it.
     public static func putIPv4First() { isIPv4First.store(true, ordering: .relaxed) }
 
-    /// `addresses` is in the order that the system returned.
+    /// Returns the `addresses` of a lookup in the order in which to try them.
     static func sorted(_ addresses: [sockaddr_storage]) -> [sockaddr_storage] {
         guard isIPv4First.load(ordering: .relaxed) else { return addresses }
         return addresses.filter { $0.ss_family == AF_INET }

@@ -37,8 +37,8 @@ final class UVListener: LoopHandle, ListeningSocket {
         }
     }
 
-    /// How many connections wait at a listening socket at most: the kernel tells it in a field that other
-    /// sockets use for something else.
+    /// Returns the backlog of a listening socket, which the kernel reports in a `tcp_info` field
+    /// that other sockets use for something else.
     private static func queueLength(of descriptor: Int32) -> Int {
         var info = tcp_info()
         var length = socklen_t(MemoryLayout<tcp_info>.size)

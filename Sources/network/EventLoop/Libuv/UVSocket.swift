@@ -7,11 +7,11 @@ import KVBase
 /// A libuv TCP socket with `TCP_NODELAY` and keep-alive.
 final class UVSocket: LoopHandle, TCPSocket {
     @exclusivity(unchecked) var events: TCPConnection.SocketEvents?
-    /// As given to `connect`, for error messages.
+    /// The address that was given to `connect`, for error messages.
     private var target = ""
-    /// Finds the address of a name that answers.
+    /// The running search for an address of the host name that accepts the connection.
     private var search: AddressSearch?
-    /// The batch that libuv is reading from.
+    /// The batch that is being written, which must stay alive while libuv reads from it.
     private var writing: [ArraySlice<UInt8>] = []
 
     init(driver: UVLoop) {

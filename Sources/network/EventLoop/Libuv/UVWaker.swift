@@ -2,16 +2,16 @@
 
 import CUV
 
-/// The part of a mailbox's libuv handle that every thread may use.
+/// Wakes a mailbox's loop from any thread.
 ///
 /// `@unchecked`: `uv_async_send` is the one call of libuv that is safe on any thread, as long as
-/// the handle has not been closed; a mailbox sees to that by a lock.
+/// the handle has not been closed, which a mailbox ensures with a lock.
 struct WakeHandle: @unchecked Sendable {
     fileprivate let pointer: UnsafeMutablePointer<uv_async_t>
     func callAsFunction() { uv_async_send(pointer) }
 }
 
-/// The libuv half of a mailbox.
+/// The libuv async handle that runs a mailbox's receiver on the loop.
 final class UVWaker: LoopHandle {
     private var detach: (() -> Void)?
     private var receive: (() -> Void)?

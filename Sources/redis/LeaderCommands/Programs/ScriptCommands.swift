@@ -50,10 +50,7 @@ public enum ScriptCommands {
         argument.count == 40 ? argument.map { 65...70 ~= $0 ? $0 + 32 : $0 } : nil
     }
 
-    public static func text(ofDigest digest: Bytes) -> Bytes {
-        let digits = Bytes("0123456789abcdef".utf8)
-        return digest.flatMap { [digits[Int($0 >> 4)], digits[Int($0 & 15)]] }
-    }
+    public static func text(ofDigest digest: Bytes) -> Bytes { HexText.ascii(digest) }
 
     private static func evaluation(
         _ name: String, _ first: String, _ permissions: TablePermissions, summary: String

@@ -62,22 +62,14 @@ private struct InfoSection: Sendable {
     ]
 
     private static func decimal(_ time: Nanoseconds) -> String {
-        fixed(time.count / 1_000, digits: 6)
+        fixedPoint(time.count / 1_000, digits: 6)
     }
-}
-
-/// Formats a fixed-point number with `digits` decimal places.
-private func fixed(_ value: UInt64, digits: Int) -> String {
-    var text = String(value)
-    text = String(repeating: "0", count: max(0, digits + 1 - text.count)) + text
-    text.insert(".", at: text.index(text.endIndex, offsetBy: -digits))
-    return text
 }
 
 /// In the format of Redis: `512B`, `1.50M`.
 private func humanSize(_ byteCount: Int) -> String {
     for (shift, unit) in [(40, "T"), (30, "G"), (20, "M"), (10, "K")] where byteCount >> shift > 0 {
-        return fixed(UInt64((byteCount * 100 + 1 << (shift - 1)) >> shift), digits: 2) + unit
+        return fixedPoint(UInt64((byteCount * 100 + 1 << (shift - 1)) >> shift), digits: 2) + unit
     }
     return "\(byteCount)B"
 }
@@ -231,7 +223,7 @@ extension Router {
         let lines = commands + kinds.filter { CommandTable.find($0.name) == nil }
         return lines.map { name, totals in
             let took = totals.time.count / 1_000
-            let average = fixed(took * 100 / max(1, totals.calls), digits: 2)
+            let average = fixedPoint(took * 100 / max(1, totals.calls), digits: 2)
             return (
                 "cmdstat_\(name)",
                 "calls=\(totals.calls),usec=\(took),usec_per_call=\(average),"
