@@ -57,7 +57,7 @@ public struct Archive: Hashable, Sendable, ByteCodable {
         return names
     }
 
-    var strangers: [String] {
+    var unknownObjects: [String] {
         unusable.isEmpty ? [] : unusable.subtracting(names).sorted()
     }
 

@@ -36,7 +36,7 @@ extension Archive {
     /// Returns a group whose backed-up log ends before the entry that its uploader reported in
     /// `stored`. Nil if there is none, or if an unreadable object may hold the rest.
     public func groupBehind(_ stored: [GroupID: LogIndex]) -> GroupID? {
-        guard strangers.isEmpty else { return nil }
+        guard unknownObjects.isEmpty else { return nil }
         var ends: [GroupID: LogIndex] = [:]
         for run in sets.flatMap(\.runs) {
             ends[run.group] = max(ends[run.group] ?? .none, run.through)

@@ -160,13 +160,13 @@ struct BreakEvidence {
         var hasLaterChanges = false
         for replica in ownership.placement.members {
             let stream = TableID(streamOf: replica)
-            let stops = coverage.survey(stream, keys, at: .highest).gaps
+            let stops = coverage.evaluate(stream, keys, at: .highest).gaps
             // A new replica may not have stored anything yet.
             let own = stops.compactMap(breakAt).filter {
                 $0.reason != .noPage || hasChanges(of: stream, in: keys, after: .zero)
             }
             breaks += own
-            if own.isEmpty, copies.filled.contains(replica) { intact.append(replica) }
+            if own.isEmpty, copies.completeOwners.contains(replica) { intact.append(replica) }
             let last = lastMarks[GroupID(streamOf: replica)] ?? .zero
             if last > point || !own.isEmpty && !listing.unreadable.isEmpty {
                 goingFurther.append(replica)
@@ -183,7 +183,7 @@ struct BreakEvidence {
     /// reaching `recoveryPoint`.
     func objectsAtFault(in keys: KeyRange, at recoveryPoint: Sequencer) -> [String] {
         coverage.ownerships.streams(of: keys.start)
-            .flatMap { coverage.survey($0.stream, keys, at: recoveryPoint).gaps }
+            .flatMap { coverage.evaluate($0.stream, keys, at: recoveryPoint).gaps }
             .flatMap { attributed($0, until: recoveryPoint).objects }
     }
 }

@@ -80,19 +80,19 @@ public struct ChangeList: Sendable {
         _ body: (Change) throws(Failure) -> Void
     ) throws(Failure) {
         try withChanges { (buffer) throws(Failure) in
-            var places: [Place] = []
-            places.reserveCapacity(count)
+            var sortKeys: [SortKey] = []
+            sortKeys.reserveCapacity(count)
             var offset = 0
             while offset < buffer.count {
                 let (change, next) = Self.change(in: buffer, at: offset)
-                places.append(Place(change, at: offset))
+                sortKeys.append(SortKey(change, at: offset))
                 offset = next
             }
-            places.sort { Self.precedes($0, $1, in: buffer) }
-            for (number, place) in places.enumerated() {
-                let change = Self.change(in: buffer, at: place.offset).0
-                if number + 1 < places.count, places[number + 1].start == place.start {
-                    let next = Self.change(in: buffer, at: places[number + 1].offset).0
+            sortKeys.sort { Self.precedes($0, $1, in: buffer) }
+            for (number, sortKey) in sortKeys.enumerated() {
+                let change = Self.change(in: buffer, at: sortKey.offset).0
+                if number + 1 < sortKeys.count, sortKeys[number + 1].start == sortKey.start {
+                    let next = Self.change(in: buffer, at: sortKeys[number + 1].offset).0
                     if next.sequencer == change.sequencer, compareBytes(next.key, change.key) == 0 {
                         continue
                     }
@@ -105,7 +105,7 @@ public struct ChangeList: Sendable {
     // MARK: Order
 
     /// A sort key that distinguishes most changes by table and key prefix, without the buffer.
-    private struct Place {
+    private struct SortKey {
         struct Start: Hashable {
             var table: UInt32
             /// The first 8 bytes of the key, padded with zeros.
@@ -126,7 +126,7 @@ public struct ChangeList: Sendable {
     }
 
     private static func precedes(
-        _ a: Place, _ b: Place, in buffer: UnsafeRawBufferPointer
+        _ a: SortKey, _ b: SortKey, in buffer: UnsafeRawBufferPointer
     ) -> Bool {
         if a.start.table != b.start.table { return a.start.table < b.start.table }
         if a.start.key != b.start.key { return a.start.key < b.start.key }

@@ -70,7 +70,7 @@ public struct ChangeTap: Sendable {
     private static let spoolRetry = Nanoseconds.seconds(10)
     /// How long an assigned node that lacks earlier changes waits before it uploads, so that a node
     /// that has them can take over.
-    private static let lackPatience = Nanoseconds.seconds(5)
+    private static let takeoverDelay = Nanoseconds.seconds(5)
 
     public let bounds: Bounds
     private var groups = SortedRecords<GroupID, HeldChanges>()
@@ -81,7 +81,7 @@ public struct ChangeTap: Sendable {
     private var isSending = false
     /// Whether the next upload comes from the spool. Uploads alternate between memory and spool, so
     /// that spooled objects do not starve under load.
-    private var isSpoolsTurn = false
+    private var prefersSpool = false
     private var lastSent = Instant.origin
     private var sendNotBefore = Instant.origin
     private var failures: UInt64 = 0
@@ -102,7 +102,7 @@ public struct ChangeTap: Sendable {
     public mutating func begin(_ group: GroupID, at position: LogPosition) {
         var held = groups[group] ?? beginning(of: group, from: position)
         // The changes that the last process spooled may reach further than its engine.
-        if position.isBehind(held.end) { held.begin(at: position) }
+        if position.isAfter(held.end) { held.begin(at: position) }
         groups.set(held, for: group)
     }
 
@@ -120,7 +120,7 @@ public struct ChangeTap: Sendable {
     /// Forgets a removed replica. The changes that this node must upload for it are still uploaded.
     public mutating func forget(_ group: GroupID) {
         guard let held = groups[group] else { return }
-        if held.assignment != nil, held.isJoined, !held.pieces.isEmpty {
+        if held.assignment != nil, held.isContiguous, !held.pieces.isEmpty {
             groups.update(group) { $0.isGone = true }
         } else {
             groups.remove(group)
@@ -155,23 +155,25 @@ public struct ChangeTap: Sendable {
             groups.set(beginning(of: run.group, from: run.before), for: run.group)
         }
         groups.update(run.group) { held in
-            guard held.take(run, at: now, pieceBytes: Self.pieceBytes) == .taken else { return }
+            guard held.append(run, at: now, pieceBytes: Self.pieceBytes) == .appended else {
+                return
+            }
             held.add(write)
         }
     }
 
-    /// Adopts the objects that an earlier process spooled. `removeObsoleteObjects` returns those
+    /// Adopts the objects that an earlier process spooled. `takeNeedless` returns those
     /// that are already uploaded.
     public mutating func recover(_ objects: [SpooledObject], at now: Instant) {
         for object in objects { spool[object.number] = object }
         let runs = objects.flatMap { object in object.runs.map { (run: $0, object: object.number) }
         }
         // Sort by log position, since object numbers follow a clock.
-        for (run, object) in runs.sorted(by: { $1.run.before.isBehind($0.run.before) }) {
+        for (run, object) in runs.sorted(by: { $1.run.before.isAfter($0.run.before) }) {
             if groups[run.group] == nil {
                 groups.set(beginning(of: run.group, from: run.before), for: run.group)
             }
-            groups.update(run.group) { _ = $0.take(run, spooled: object, at: now) }
+            groups.update(run.group) { _ = $0.append(run, spooled: object, at: now) }
         }
     }
 
@@ -185,22 +187,23 @@ public struct ChangeTap: Sendable {
     /// Returns the next upload. Call `didSend` for it before asking for another.
     public mutating func nextToSend(at now: Instant) -> Shipment? {
         guard !isSending, now >= sendNotBefore else { return nil }
-        for held in groups.elements where held.lacks || held.lacksSince != nil {
-            groups.update(held.group) { $0.recordLack(at: now) }
+        for held in groups.elements where held.lacksChanges || held.missingChangesSince != nil {
+            groups.update(held.group) { $0.recordMissingChanges(at: now) }
         }
         let due = groups.elements.filter { !$0.pieces.isEmpty && Self.mayStore($0, at: now) }
-        let waiting = isSpoolsTurn ? oldestSpooled(of: due) : nil
+        let waiting = prefersSpool ? oldestSpooled(of: due) : nil
         guard let shipment = waiting ?? newest(of: due, at: now) ?? oldestSpooled(of: due) else {
             return nil
         }
-        isSpoolsTurn = shipment.spooled == nil
+        prefersSpool = shipment.spooled == nil
         isSending = true
         return shipment
     }
 
     private static func mayStore(_ held: HeldChanges, at now: Instant) -> Bool {
         guard held.assignment != nil else { return false }
-        return !held.lacks || held.lacksSince.map { now - $0 >= lackPatience } == true
+        return !held.lacksChanges
+            || held.missingChangesSince.map { now - $0 >= takeoverDelay } == true
     }
 
     /// Builds an upload from memory, for the groups that have nothing older on disk.
@@ -264,7 +267,7 @@ public struct ChangeTap: Sendable {
             groups.update(part.run.group) { held in
                 // An object on disk also carries runs of groups that are not due. If one that lies behind a hole counted
                 // as stored, the nodes that have the missing changes would drop them.
-                guard Self.mayStore(held, at: now) || part.run.goesOn(from: held.stored) else {
+                guard Self.mayStore(held, at: now) || part.run.continues(from: held.stored) else {
                     return
                 }
                 held.didStore(part.run.end, by: part.run)
@@ -286,12 +289,12 @@ public struct ChangeTap: Sendable {
         for held in groups.elements {
             if held.isGone, held.pieces.isEmpty {
                 groups.remove(held.group)
-            } else if !held.isJoined {
+            } else if !held.isContiguous {
                 // No recovery point is lost: these are held only until the backup can begin.
-                groups.update(held.group) { $0.letGo(before: old) }
+                groups.update(held.group) { $0.drop(before: old) }
             }
         }
-        let room =
+        let freeBytes =
             now >= spoolNotBefore ? bounds.spoolBytes - min(bounds.spoolBytes, spooledBytes) : 0
         var chosen: [HeldChanges] = []
         var total = heldBytes
@@ -300,10 +303,10 @@ public struct ChangeTap: Sendable {
         for (held, bytes) in largest {
             // An object exceeds its size limit if a single piece does.
             let next = held.pieces.first { $0.spooled == nil }?.changes.byteCount ?? 0
-            let hasSpace = room >= UInt64(max(next, bounds.objectBytes))
+            let hasSpace = freeBytes >= UInt64(max(next, bounds.objectBytes))
             if bytes > bounds.groupBytes || total > bounds.nodeBytes && bytes > 0 {
                 total -= bytes
-                guard hasSpace, held.isJoined else {
+                guard hasSpace, held.isContiguous else {
                     groups.update(held.group) { $0.begin(at: held.end) }
                     continue
                 }
@@ -345,16 +348,16 @@ public struct ChangeTap: Sendable {
     public mutating func takeNeedless() -> [UInt64] {
         guard !spool.isEmpty else { return [] }
         let needed = Set(groups.elements.flatMap { $0.pieces.compactMap(\.spooled) })
-        let needless = spool.keys.filter { !needed.contains($0) }.sorted()
-        for number in needless { spool[number] = nil }
-        return needless
+        let obsolete = spool.keys.filter { !needed.contains($0) }.sorted()
+        for number in obsolete { spool[number] = nil }
+        return obsolete
     }
 
     /// Whether `stored` must be made durable now, because it has closed a gap in front of some group's changes. If all
     /// nodes forgot that in a crash, the controller could not tell which of them has the missing changes.
     public mutating func takeHasJoined() -> Bool {
-        let joined = groups.elements.filter(\.hasJoinedLately).map(\.group)
-        for group in joined { groups.update(group) { $0.hasJoinedLately = false } }
+        let joined = groups.elements.filter(\.becameContiguous).map(\.group)
+        for group in joined { groups.update(group) { $0.becameContiguous = false } }
         return !joined.isEmpty
     }
 
@@ -402,7 +405,7 @@ public struct ChangeTap: Sendable {
                         lag: held.pieces.first.map { now - $0.since } ?? .zero, gap: held.gap)
                 }
             },
-            lacking: groups.elements.filter { !$0.isJoined }.map(\.group),
+            lacking: groups.elements.filter { !$0.isContiguous }.map(\.group),
             problem: groups.elements.contains { $0.assignment != nil } ? problem : "",
             heldBytes: UInt64(heldBytes), spooledBytes: spooledBytes)
     }

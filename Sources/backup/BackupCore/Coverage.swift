@@ -100,7 +100,7 @@ public struct Coverage {
     public func plan(
         _ table: TableID, _ range: KeyRange = .all, at recoveryPoint: Sequencer?
     ) throws(CoverageGap) -> RestorePlan {
-        let (plan, gaps) = survey(table, range, at: recoveryPoint)
+        let (plan, gaps) = evaluate(table, range, at: recoveryPoint)
         if let gap = gaps.first { throw gap }
         guard let plan else {
             throw CoverageGap(table: table, range: range, reason: .noPage, known: nil, next: nil)
@@ -115,12 +115,12 @@ public struct Coverage {
         func search(
             _ step: ([CoverageGap]) -> Sequencer?
         ) -> Sequencer? {
-            var place = recoveryPoint
+            var point = recoveryPoint
             for _ in 0..<Self.triesMax {
-                let gaps = survey(table, range, at: place).gaps
-                if gaps.isEmpty { return place == recoveryPoint ? nil : place }
-                guard let next = step(gaps), next != place else { return nil }
-                place = next
+                let gaps = evaluate(table, range, at: point).gaps
+                if gaps.isEmpty { return point == recoveryPoint ? nil : point }
+                guard let next = step(gaps), next != point else { return nil }
+                point = next
             }
             return nil
         }
@@ -147,24 +147,24 @@ public struct Coverage {
         for (interval, bases) in basesByInterval(of: table, in: range) {
             let usable = bases.filter { $0.isUsable && $0.start.floor <= recoveryPoint }
             guard var last = usable.first else { return nil }
-            var trail = Trail()
+            var cache = WalkCache()
             func end(from base: Base) -> Walk {
                 logs.walk(
-                    interval.start, of: table, from: base.start, until: recoveryPoint, along: &trail
+                    interval.start, of: table, from: base.start, until: recoveryPoint, along: &cache
                 )
             }
-            var way = end(from: last)
+            var chain = end(from: last)
             for older in usable.dropFirst() {
-                guard awaitsLog, way.obstacle?.mayClose == true, way.known == last.start.floor
+                guard awaitsLog, chain.obstacle?.mayClose == true, chain.known == last.start.floor
                 else { break }
-                let olderWay = end(from: older)
-                guard olderWay.obstacle?.mayClose == true else { break }
-                (last, way) = (older, olderWay)
+                let olderChain = end(from: older)
+                guard olderChain.obstacle?.mayClose == true else { break }
+                (last, chain) = (older, olderChain)
             }
             // Find the oldest base whose chain reaches as far.
-            let first = usable.last { end(from: $0).known == way.known } ?? last
+            let first = usable.last { end(from: $0).known == chain.known } ?? last
             oldest = max(oldest, first.start.floor)
-            newest = min(newest, way.known)
+            newest = min(newest, chain.known)
         }
         return oldest <= newest && newest < .highest ? oldest...newest : nil
     }
@@ -176,7 +176,7 @@ public struct Coverage {
     // MARK: Helpers
 
     /// Returns the restore plan, or else every gap in the range.
-    func survey(
+    func evaluate(
         _ table: TableID, _ range: KeyRange, at recoveryPoint: Sequencer?
     ) -> (plan: RestorePlan?, gaps: [CoverageGap]) {
         let recoveryPoint = skipsGaps ? recoveryPoint ?? archive.newest : recoveryPoint

@@ -42,7 +42,7 @@ extension Coverage {
             points.set(event.sequencer.previous, in: event.range)
         }
         // The stored log may end within the timestamp, after the entry that is wanted.
-        for gap in survey(table.id, .all, at: end).gaps {
+        for gap in evaluate(table.id, .all, at: end).gaps {
             guard let known = gap.known, known >= sequencer else { continue }
             for shard in table.partitioning.virtualRanges
             where shard.overlaps(gap.range) && known < points.earliest(in: shard) {
@@ -62,7 +62,7 @@ extension Coverage {
         // Only keys that different groups owned at the same time prove that `_keys` was split. The ends of two
         // chains may also lie before and after a move.
         let simultaneous =
-            survey(table.id, whole, at: latest.recoveryPoints.lowerBound).plan ?? latest
+            evaluate(table.id, whole, at: latest.recoveryPoints.lowerBound).plan ?? latest
         var ranges: [KeyRange] = []
         var owner: GroupID?
         for piece in simultaneous.pieces {
@@ -85,7 +85,7 @@ extension Coverage {
         var point = ends.min() ?? latest.recoveryPoints.lowerBound
         guard ends.count > 1 else { return point }
         while true {
-            let gaps = survey(latest.table, shard, at: point).gaps
+            let gaps = evaluate(latest.table, shard, at: point).gaps
             guard let earliest = gaps.min(by: { $0.known ?? .zero < $1.known ?? .zero }) else {
                 return point
             }

@@ -175,7 +175,7 @@ extension Coverage {
         }
         let newest = tables.last { query.kind == .flush || $0.id != query.liveTable }
         for table in tables where table.quorum == nil {
-            let gaps = survey(table.id, .all, at: query.until).gaps
+            let gaps = evaluate(table.id, .all, at: query.until).gaps
             if let lag = lag(of: table.id, endingAt: gaps.filter(\.mayClose), query.committed) {
                 return lag
             }

@@ -25,7 +25,7 @@ struct Forks {
 
     /// For each fork, the first term of the later log and the highest watermark of the abandoned
     /// ones, in order of terms.
-    private var forks: [(stretch: Stretch, lostMark: Sequencer)] = []
+    private var forks: [(stretch: Stretch, lostWatermark: Sequencer)] = []
 
     /// All `runs` must belong to one group.
     init(_ runs: [GroupRun]) {
@@ -48,22 +48,22 @@ struct Forks {
         }
         var log: [Stretch] = []
         for stretch in stretches.values.sorted(by: { $0.term < $1.term }) {
-            var lostMark: Sequencer?
+            var lostWatermark: Sequencer?
             while let lost = log.last,
                 stretch.excludes(LogPosition(index: lost.last, term: lost.term))
             {
-                lostMark = max(lostMark ?? .zero, lost.mark)
+                lostWatermark = max(lostWatermark ?? .zero, lost.mark)
                 log.removeLast()
             }
-            if let lostMark { forks.append((stretch, lostMark)) }
+            if let lostWatermark { forks.append((stretch, lostWatermark)) }
             log.append(stretch)
         }
     }
 
     /// Returns the lowest watermark that a state needs in order to continue with entries of this
     /// term.
-    func lostMark(before term: Term) -> Sequencer {
-        forks.reduce(.zero) { $1.stretch.term <= term ? max($0, $1.lostMark) : $0 }
+    func lostWatermark(before term: Term) -> Sequencer {
+        forks.reduce(.zero) { $1.stretch.term <= term ? max($0, $1.lostWatermark) : $0 }
     }
 
     /// Whether the group discarded this entry in a quorum recovery.

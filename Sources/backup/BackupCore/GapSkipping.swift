@@ -24,8 +24,8 @@ extension Coverage {
             return nil
         }
         let strict = strict
-        let stops = strict.survey(table, shard, at: recoveryPoint).gaps
-        let end = strict.survey(table, shard, at: .highest).gaps.compactMap(\.known).max()
+        let stops = strict.evaluate(table, shard, at: recoveryPoint).gaps
+        let end = strict.evaluate(table, shard, at: .highest).gaps.compactMap(\.known).max()
         let gaps = stops.filter { !$0.isEnd || $0.known != end }.map(\.range)
         guard !gaps.isEmpty else { return ShardBreak(gaps: [], earlier: nil) }
         return ShardBreak(gaps: gaps, earlier: strict.lastPlan(of: table, shard, recoveryPoint))
@@ -37,7 +37,7 @@ extension Coverage {
         -> RestorePlan?
     {
         nearest(to: recoveryPoint, table, range).before.flatMap {
-            survey(table, range, at: $0).plan
+            evaluate(table, range, at: $0).plan
         }
     }
 

@@ -47,7 +47,7 @@ public struct GroupRun: Hashable, Sendable, ByteCodable {
     }
 
     /// Whether the run contains log entries that follow `position`.
-    func goesOn(from position: LogPosition) -> Bool {
+    func continues(from position: LogPosition) -> Bool {
         before.index <= position.index && position.index < through
             && term(at: position.index) == position.term
     }
@@ -59,7 +59,7 @@ public struct GroupRun: Hashable, Sendable, ByteCodable {
         }
         // This run already contains all of the other one.
         if next.through <= through, term(at: next.through) == next.end.term { return self }
-        guard next.goesOn(from: end) else { return nil }
+        guard next.continues(from: end) else { return nil }
         var whole = self
         whole.terms += next.terms.filter { $0.index > through }
         whole.events += next.events.filter { $0.index > through }

@@ -40,10 +40,10 @@ struct HeldChanges: Sendable {
     /// node has earlier changes.
     var isFirstCapture = false
     /// Since when `lacksChanges` has been true, or nil.
-    private(set) var lacksSince: Instant?
+    private(set) var missingChangesSince: Instant?
     /// Whether an upload by any node has made `isContiguous` true, and its position is not durable
     /// here yet.
-    var hasJoinedLately = false
+    var becameContiguous = false
 
     init(_ group: GroupID, from base: LogPosition) {
         (self.group, self.base, end) = (group, base, base)
@@ -51,21 +51,23 @@ struct HeldChanges: Sendable {
 
     /// Whether the buffered changes follow the uploaded ones without a gap, so that dropping a
     /// piece would lose recovery points. A group that began here is complete from its first entry.
-    var isJoined: Bool { base.index <= stored.index }
+    var isContiguous: Bool { base.index <= stored.index }
 
     /// Whether this node must upload but lacks some changes. Another node may have them, and would
     /// drop them once later ones are uploaded. This also applies if no upload is known: a new
     /// replica learns of uploads from the controller, and a new controller only from an assigned
     /// node.
-    var lacks: Bool {
-        assignment != nil && !isJoined && !(isFirstCapture && stored == LogPosition())
+    var lacksChanges: Bool {
+        assignment != nil && !isContiguous && !(isFirstCapture && stored == LogPosition())
     }
 
-    mutating func recordLack(at now: Instant) { lacksSince = lacks ? lacksSince ?? now : nil }
+    mutating func recordMissingChanges(at now: Instant) {
+        missingChangesSince = lacksChanges ? missingChangesSince ?? now : nil
+    }
 
     /// The log index up to which changes are neither uploaded nor buffered. If no upload is known,
     /// that covers everything before the buffered changes, since the backup was off or never ran.
-    var gap: LogIndex { isJoined ? lastGap : base.index }
+    var gap: LogIndex { isContiguous ? lastGap : base.index }
 
     /// The size of the changes that are in memory.
     var byteCount: Int { pieces.reduce(0) { $0 + $1.changes.byteCount } }
@@ -75,22 +77,22 @@ struct HeldChanges: Sendable {
     /// Whether the changes of an applied run must be buffered.
     enum Intake: Sendable {
         /// The run's changes are appended to the last piece.
-        case taken
+        case appended
         /// The run's changes are already uploaded or held.
         case known
     }
 
     /// Prepares to buffer the changes of `run`. If it does not follow the buffered ones, those are
     /// dropped.
-    mutating func take(_ run: GroupRun, at now: Instant, pieceBytes: Int) -> Intake {
+    mutating func append(_ run: GroupRun, at now: Instant, pieceBytes: Int) -> Intake {
         if covers(stored, run) {
             mark = max(mark, run.mark)
             // Another node has already uploaded the run, or it is repeated.
-            if run.end.isBehind(end) { begin(at: run.end) }
+            if run.end.isAfter(end) { begin(at: run.end) }
             return .known
         }
         if run.through <= end.index, run.end.term <= end.term { return .known }
-        if !run.goesOn(from: end) { begin(at: run.before) }
+        if !run.continues(from: end) { begin(at: run.before) }
         if let last = pieces.last, !last.isClosed, last.changes.byteCount < pieceBytes,
             let joined = last.run.joined(with: run)
         {
@@ -99,7 +101,7 @@ struct HeldChanges: Sendable {
             pieces.append(Piece(run: run, since: now))
         }
         end = run.end
-        return .taken
+        return .appended
     }
 
     /// Adds changes of the run that was last passed to `append`.
@@ -108,11 +110,11 @@ struct HeldChanges: Sendable {
     }
 
     /// Adopts a run from an object that was spooled before the node started.
-    mutating func take(_ run: GroupRun, spooled object: UInt64, at now: Instant) -> Intake {
-        guard take(run, at: now, pieceBytes: 0) == .taken else { return .known }
+    mutating func append(_ run: GroupRun, spooled object: UInt64, at now: Instant) -> Intake {
+        guard append(run, at: now, pieceBytes: 0) == .appended else { return .known }
         pieces[pieces.count - 1].spooled = object
         pieces[pieces.count - 1].isClosed = true
-        return .taken
+        return .appended
     }
 
     // MARK: Duty
@@ -133,21 +135,21 @@ struct HeldChanges: Sendable {
     }
 
     /// Drops the pieces that began before `time`.
-    mutating func letGo(before time: Instant) {
+    mutating func drop(before time: Instant) {
         while let first = pieces.first, first.since < time { removeFirst() }
     }
 
     /// Records that changes up to `position` are uploaded. `run` is set if this node uploaded them.
     mutating func didStore(_ position: LogPosition, by run: GroupRun? = nil) {
         if let run {
-            if !run.goesOn(from: stored), !covers(stored, run) { lastGap = run.before.index }
+            if !run.continues(from: stored), !covers(stored, run) { lastGap = run.before.index }
             mark = max(mark, run.mark)
         }
-        if position.isBehind(stored) {
-            let wasJoined = isJoined
+        if position.isAfter(stored) {
+            let wasJoined = isContiguous
             stored = position
-            letGo(through: position)
-            if isJoined, !wasJoined { hasJoinedLately = true }
+            drop(through: position)
+            if isContiguous, !wasJoined { becameContiguous = true }
         }
         // A piece of an abandoned log would otherwise be uploaded forever.
         if let run, pieces.first?.run == run { removeFirst() }
@@ -159,7 +161,7 @@ struct HeldChanges: Sendable {
         for _ in 0...last { removeFirst() }
     }
 
-    private mutating func letGo(through position: LogPosition) {
+    private mutating func drop(through position: LogPosition) {
         while let first = pieces.first, covers(position, first.run) {
             mark = max(mark, first.run.mark)
             removeFirst()
@@ -196,7 +198,7 @@ struct HeldChanges: Sendable {
 extension LogPosition {
     /// Whether this position comes after `other`: later in the same log, or in a later log of the
     /// group.
-    func isBehind(_ other: LogPosition) -> Bool {
+    func isAfter(_ other: LogPosition) -> Bool {
         (term, index) > (other.term, other.index)
     }
 }

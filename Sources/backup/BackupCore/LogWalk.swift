@@ -32,14 +32,14 @@ struct Walk {
 
 /// Memoizes walks of one key to one recovery point. Walks that reach the same log position end
 /// alike, so the rest is searched only once.
-struct Trail {
-    fileprivate struct Place: Hashable {
+struct WalkCache {
+    fileprivate struct Position: Hashable {
         var group: GroupID
         var position: LogPosition
     }
 
     /// The result from each visited position, without its sets.
-    fileprivate var ends: [Place: Walk] = [:]
+    fileprivate var ends: [Position: Walk] = [:]
 }
 
 /// Indexes the stored runs of all groups by position, and activations by their floor.
@@ -66,7 +66,7 @@ struct LogIndexes {
     }
 
     /// The unusable objects whose contents are unknown.
-    private let strangers: [String]
+    private let unknownObjects: [String]
     /// The unusable parts, by index of their set and by table. Most sets have none.
     private var lost: [Int: [TableID: [ChangePart]]] = [:]
     /// The runs of each group, sorted by `before`.
@@ -78,7 +78,7 @@ struct LogIndexes {
     private var holeEnds: [GroupID: Sequencer] = [:]
 
     init(_ archive: Archive) {
-        strangers = archive.strangers
+        unknownObjects = archive.unknownObjects
         let superseded = archive.superseded
         for (index, set) in archive.sets.enumerated() where !superseded.contains(set.name) {
             let lost = set.parts.filter { !archive.isUsable($0.name) }
@@ -123,7 +123,7 @@ struct LogIndexes {
     /// Whether the starting state is newer than all changes that its group discarded in a quorum
     /// recovery. Otherwise those would be mistaken for later changes of the same log.
     func isAboveLostChanges(_ start: WalkStart) -> Bool {
-        start.floor >= forks[start.group]?.lostMark(before: start.position.term) ?? .zero
+        start.floor >= forks[start.group]?.lostWatermark(before: start.position.term) ?? .zero
     }
 
     /// Returns an unusable object of the set that the key needs. Changes up to `known`, and after
@@ -158,7 +158,7 @@ struct LogIndexes {
         while index > 0, stored[index - 1].reach > position.index {
             index -= 1
             let run = stored[index].run
-            guard run.goesOn(from: position), best.map({ run.isBetter(than: $0.run) }) ?? true
+            guard run.continues(from: position), best.map({ run.isBetter(than: $0.run) }) ?? true
             else {
                 continue
             }
@@ -183,7 +183,9 @@ struct LogIndexes {
         if isForked { return .obstacle(.revived(group), next: nil) }
         if behind < stored.count {
             // An unreadable object with unknown contents may hold the missing entries.
-            guard strangers.isEmpty else { return .obstacle(.unusable(strangers), next: nil) }
+            guard unknownObjects.isEmpty else {
+                return .obstacle(.unusable(unknownObjects), next: nil)
+            }
             let later = stored[behind].run.before.index
             return .obstacle(.hole(group, position.index, later), next: nil)
         }
@@ -194,18 +196,18 @@ struct LogIndexes {
     /// sets that that one returned.
     func walk(
         _ key: Bytes, of table: TableID, from start: WalkStart, until recoveryPoint: Sequencer,
-        along trail: inout Trail
+        along cache: inout WalkCache
     ) -> Walk {
-        var passed: [Trail.Place] = []
+        var passed: [WalkCache.Position] = []
         var walk = walk(key, of: table, from: start, until: recoveryPoint) { group, position in
-            let place = Trail.Place(group: group, position: position)
-            if let end = trail.ends[place] { return end }
-            passed.append(place)
+            let entry = WalkCache.Position(group: group, position: position)
+            if let end = cache.ends[entry] { return end }
+            passed.append(entry)
             return nil
         }
         let sets = walk.sets
         walk.sets = []
-        for place in passed { trail.ends[place] = walk }
+        for entry in passed { cache.ends[entry] = walk }
         walk.sets = sets
         return walk
     }
@@ -221,9 +223,9 @@ struct LogIndexes {
         var walk = Walk(known: start.floor, owner: start.group, sets: start.set.map { [$0] } ?? [])
         var (group, position) = (start.group, start.position)
         /// The group to which the keys were fenced, until their activation has been found.
-        var heir: GroupID?
-        following: while heir != nil || walk.known < recoveryPoint {
-            if heir == nil, let end = known(group, position) {
+        var moveTarget: GroupID?
+        following: while moveTarget != nil || walk.known < recoveryPoint {
+            if moveTarget == nil, let end = known(group, position) {
                 walk.known = max(walk.known, end.known)
                 (walk.obstacle, walk.next) = (end.obstacle, end.next)
                 return walk
@@ -232,7 +234,7 @@ struct LogIndexes {
             switch next(group, position, key, table, behind: walk.known, until: recoveryPoint) {
             case .run(let found): stored = found
             case .obstacle(let reason, let next):
-                (walk.obstacle, walk.next) = (heir.map { .handover($0) } ?? reason, next)
+                (walk.obstacle, walk.next) = (moveTarget.map { .handover($0) } ?? reason, next)
                 switch reason {
                 // The missing entries may have rolled the move back.
                 case .hole, .unusable: walk.obstacle = reason
@@ -244,18 +246,18 @@ struct LogIndexes {
             for event in stored.events[table] ?? []
             where event.index > position.index && event.range.contains(key) {
                 // Nothing was written between the fence and this event.
-                if event.sequencer > recoveryPoint, heir == nil || event.takesBack {
+                if event.sequencer > recoveryPoint, moveTarget == nil || event.isRollback {
                     walk.known = recoveryPoint
                     return walk
                 }
                 switch event.kind {
                 case .created, .placed: continue
-                case .flushed: if heir == nil { walk.flush = event.sequencer }
+                case .flushed: if moveTarget == nil { walk.flush = event.sequencer }
                 case .adopted:
                     walk.obstacle = .revived(group)
                     return walk
                 case .dropped:
-                    if heir != nil { continue }
+                    if moveTarget != nil { continue }
                     walk.known = event.sequencer.previous
                     walk.obstacle = .dropped(event.sequencer)
                     return walk
@@ -277,19 +279,20 @@ struct LogIndexes {
                         walk.owner = group
                         continue following
                     }
-                    heir = target
+                    moveTarget = target
                 case .activated:
-                    guard heir != nil, event.takesBack else {
+                    guard moveTarget != nil, event.isRollback else {
                         // The key was in another group meanwhile, whose changes are not backed up.
                         walk.obstacle =
-                            heir.map { .handover($0) } ?? .hole(group, position.index, event.index)
+                            moveTarget.map { .handover($0) }
+                            ?? .hole(group, position.index, event.index)
                         return walk
                     }
-                    heir = nil
+                    moveTarget = nil
                 }
             }
             position = stored.run.end
-            if heir == nil { walk.known = max(walk.known, stored.run.mark) }
+            if moveTarget == nil { walk.known = max(walk.known, stored.run.mark) }
         }
         walk.known = min(walk.known, recoveryPoint)
         return walk
@@ -306,7 +309,7 @@ extension GroupRun {
 }
 
 extension RangeEvent {
-    fileprivate var takesBack: Bool {
+    fileprivate var isRollback: Bool {
         if case .activated(from: .none, _) = kind { return true }
         return false
     }

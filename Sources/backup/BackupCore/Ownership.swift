@@ -16,15 +16,15 @@ public struct Ownership: Hashable, Sendable {
     }
 
     /// Whether the replica is an owner that is not still receiving its data.
-    func isFilled(_ replica: ReplicaID) -> Bool {
+    func hasAllData(_ replica: ReplicaID) -> Bool {
         placement.owners.contains(replica) && placement.joiningOwner != replica
     }
 
     /// Whether these owners form a read quorum. The former owners do not suffice once reads include
     /// the joining one, since the next placement writes without them and they may not know it.
-    func canBeRead(from filled: [ReplicaID]) -> Bool {
+    func canBeRead(from completeOwners: [ReplicaID]) -> Bool {
         let readers = placement.readers
-        return readers.count(where: filled.contains) >= policy.among(readers.count).reads
+        return readers.count(where: completeOwners.contains) >= policy.among(readers.count).reads
     }
 
     func encode(into writer: inout ByteWriter) {

@@ -77,12 +77,12 @@ public struct PageIndex: Sendable {
 
     private func position(of key: UnsafeRawBufferPointer, in table: TableID) -> Int? {
         guard let list = pieces[table] else { return nil }
-        let index = Self.firstPlace(in: list, notBelow: key)
+        let index = Self.firstIndex(in: list, notBelow: key)
         return index < list.count && list[index].range.contains(key) ? index : nil
     }
 
     /// Returns the index of the first piece that does not end before the key.
-    private static func firstPlace(in list: [Piece], notBelow key: UnsafeRawBufferPointer) -> Int {
+    private static func firstIndex(in list: [Piece], notBelow key: UnsafeRawBufferPointer) -> Int {
         list.partitioningIndex { piece in
             piece.range.end?.withUnsafeBytes { compareBytes($0, key) > 0 } ?? true
         }
@@ -90,7 +90,7 @@ public struct PageIndex: Sendable {
 
     private func pieces(of table: TableID, in range: KeyRange) -> some Sequence<Piece> {
         let list = pieces[table] ?? []
-        let first = range.start.withUnsafeBytes { Self.firstPlace(in: list, notBelow: $0) }
+        let first = range.start.withUnsafeBytes { Self.firstIndex(in: list, notBelow: $0) }
         return list[first...].prefix { $0.range.overlaps(range) }
     }
 

@@ -29,7 +29,7 @@ public struct PageRenewal {
     )] {
         var due: [(range: KeyRange, copied: Sequencer)] = []
         for (interval, bases) in coverage.basesByInterval(of: table, in: range) {
-            let retained = bases.filter(\.isUsable).prefix(Coverage.waysMin)
+            let retained = bases.filter(\.isUsable).prefix(Coverage.chainsMin)
             guard let copied = retained.first?.start.floor, copied <= horizon,
                 retained.contains(where: {
                     isOutdated($0, of: table, at: interval.start, by: copied)

@@ -165,7 +165,7 @@ private struct TableAssessor {
     }
 
     private func chains(of table: Table, _ keys: KeyRange) -> TableAssessment? {
-        let stops = coverage.survey(table.id, keys, at: recoveryPoint ?? .highest).gaps
+        let stops = coverage.evaluate(table.id, keys, at: recoveryPoint ?? .highest).gaps
         // A restore that was cancelled and repeated uses the ID of a dropped table.
         let since = namedAt[table.id] ?? .zero
         if stops.contains(where: { $0.isDrop && $0.known ?? .zero >= since }) { return nil }
@@ -186,7 +186,8 @@ private struct TableAssessor {
             stops.isEmpty
             ? recoveryPoint : coverage.nearest(to: recoveryPoint ?? .highest, table.id, keys).before
         if !result.isComplete, let latest = result.latestRestorable {
-            result.inputs.formUnion(coverage.survey(table.id, keys, at: latest).plan?.objects ?? [])
+            result.inputs.formUnion(
+                coverage.evaluate(table.id, keys, at: latest).plan?.objects ?? [])
         }
         return result
     }

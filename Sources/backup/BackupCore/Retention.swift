@@ -52,33 +52,35 @@ extension Coverage {
     /// are kept too, since a missing encryption key may return.
     public func surplus(before horizon: Sequencer) -> [String] {
         var needs = Needs()
-        var outlived: [KeyRange: Bool] = [:]
+        var supersededRanges: [KeyRange: Bool] = [:]
         let ended = streams(endedBefore: horizon)
         let unnamed = tables(unnamedSince: horizon)
         // After a gap, no chain leads to the drop, and no new page will come.
         let gone = unnamed.filter { drops[$0]?.contains { $0.sequencer <= horizon } == true }
         for table in tables {
             for (interval, bases) in basesByInterval(of: table) {
-                var ways: [RetainedChain] = []
+                var chains: [RetainedChain] = []
                 let isOver =
                     ended.contains(table)
                     && bases.first.map {
                         unnamed.contains(StreamKey.table(of: interval.start))
-                            || isOutlived(interval.start, $0.partitioning, at: horizon, &outlived)
+                            || isSuperseded(
+                                interval.start, $0.partitioning, at: horizon, &supersededRanges)
                     } == true
                 // A point within a span is lost, but later ones are not, so the chain must cross
                 // it.
                 if !isOver, !gone.contains(table) {
-                    keep(interval.start, of: table, bases, at: horizon, until: nil, &ways, &needs)
+                    retain(
+                        interval.start, of: table, bases, at: horizon, until: nil, &chains, &needs)
                 }
                 for recoveryPoint in archive.kept.map(\.recoveryPoint) where recoveryPoint < horizon
                 {
                     let early = bases.filter { $0.start.floor <= recoveryPoint }
-                    keep(
+                    retain(
                         interval.start, of: table, early, at: recoveryPoint, until: recoveryPoint,
-                        &ways, &needs)
+                        &chains, &needs)
                 }
-                needs.ways[table, default: []].append((interval, ways))
+                needs.chains[table, default: []].append((interval, chains))
             }
         }
         let surplus = archive.pages.map(\.name).filter { !needs.pages.contains($0) }
@@ -97,11 +99,12 @@ extension Coverage {
         /// them, because the groups' clocks differ.
         var sets: Set<Int> = []
         /// The retained chains of each table, by adjacent intervals in key order.
-        var ways: [TableID: [(range: KeyRange, ways: [RetainedChain])]] = [:]
+        var chains: [TableID: [(range: KeyRange, chains: [RetainedChain])]] = [:]
 
         /// Returns the intervals that overlap the part's keys.
-        func ways(over part: ChangePart) -> ArraySlice<(range: KeyRange, ways: [RetainedChain])> {
-            let all = ways[part.table] ?? []
+        func chains(over part: ChangePart) -> ArraySlice<(range: KeyRange, chains: [RetainedChain])>
+        {
+            let all = chains[part.table] ?? []
             let start = all.partitioningIndex {
                 $0.range.end.map { compareBytes($0, part.range.start) > 0 } ?? true
             }
@@ -114,40 +117,40 @@ extension Coverage {
 
     /// Keeps the bases after the recovery point, and earlier ones until two lead to it. `bases` is
     /// for the keys from `key` on, newest first.
-    private func keep(
+    private func retain(
         _ key: Bytes, of table: TableID, _ bases: [Base], at recoveryPoint: Sequencer,
         until end: Sequencer?,
-        _ ways: inout [RetainedChain], _ needs: inout Needs
+        _ chains: inout [RetainedChain], _ needs: inout Needs
     ) {
-        var sound = 0
+        var intact = 0
         var lowest: Sequencer?
-        var trail = Trail()
+        var cache = WalkCache()
         for base in bases {
-            guard sound < Self.waysMin else { break }
-            let way = logs.walk(
-                key, of: table, from: base.start, until: end ?? .highest, along: &trail)
-            if case .dropped(let drop) = way.obstacle, drop <= recoveryPoint { break }
-            if base.isUsable, base.start.floor <= recoveryPoint, way.known >= recoveryPoint {
-                sound += 1
+            guard intact < Self.chainsMin else { break }
+            let walk = logs.walk(
+                key, of: table, from: base.start, until: end ?? .highest, along: &cache)
+            if case .dropped(let drop) = walk.obstacle, drop <= recoveryPoint { break }
+            if base.isUsable, base.start.floor <= recoveryPoint, walk.known >= recoveryPoint {
+                intact += 1
             }
-            needs.sets.formUnion(way.sets)
+            needs.sets.formUnion(walk.sets)
             if let page = base.page { needs.pages.insert(page.name) }
             lowest = base.start.floor
         }
         // The oldest retained chain needs everything that the newer ones do.
         guard let lowest else { return }
         // A database is restored to the end of a timestamp.
-        ways.append(RetainedChain(floor: lowest, until: end.map { Sequencer(endOf: $0.time) }))
+        chains.append(RetainedChain(floor: lowest, until: end.map { Sequencer(endOf: $0.time) }))
     }
 
     /// The number of independent chains retained per range: one more than needed, in case an object
     /// is damaged.
-    static let waysMin = 2
+    static let chainsMin = 2
 
     /// Returns the change objects that no retained chain needs. No change after the horizon is
     /// deleted, since its table's first page may still arrive.
     private func surplusSets(_ needs: Needs, before horizon: Sequencer) -> [String] {
-        let floors = needs.ways.values.joined().flatMap(\.ways).map(\.floor)
+        let floors = needs.chains.values.joined().flatMap(\.chains).map(\.floor)
         let lowest = min(floors.min() ?? .highest, horizon)
         let superseded = archive.superseded
         var needed: Set<String> = []
@@ -158,8 +161,8 @@ extension Coverage {
             for part in set.parts where !needed.contains(part.name) {
                 let isNeeded =
                     part.last > horizon
-                    || needs.ways(over: part).contains { interval in
-                        interval.ways.contains { $0.needs(part) }
+                    || needs.chains(over: part).contains { interval in
+                        interval.chains.contains { $0.needs(part) }
                     }
                 if isNeeded { needed.insert(part.name) }
             }

@@ -15,7 +15,7 @@ public struct StoredCopies: Sendable {
         /// Whether the copy is the replica's state at the recovery point. Otherwise it is the last
         /// state before the replica became unavailable. That may have a write that no other has;
         /// later deletes are covered by the others' floors or tombstones.
-        public var isOfMoment: Bool
+        public var isAtRecoveryPoint: Bool
 
         var replica: ReplicaID { ReplicaID(stream: plan.table) }
     }
@@ -39,12 +39,12 @@ public struct StoredCopies: Sendable {
     }
 
     /// The owners at the recovery point, except any that was still receiving its data.
-    var filled: [ReplicaID] {
-        copies.filter { $0.isOfMoment && $0.ownership.isFilled($0.replica) }.map(\.replica)
+    var completeOwners: [ReplicaID] {
+        copies.filter { $0.isAtRecoveryPoint && $0.ownership.hasAllData($0.replica) }.map(\.replica)
     }
 
     /// Whether the copies have everything that a quorum read would have found.
-    public var isEnough: Bool { ownership?.canBeRead(from: filled) ?? false }
+    public var isEnough: Bool { ownership?.canBeRead(from: completeOwners) ?? false }
 
     /// Whether the copies have every acknowledged write. In a sloppy or weak table that takes more
     /// replicas than a read does.
@@ -53,14 +53,14 @@ public struct StoredCopies: Sendable {
         let (placement, policy) = (ownership.placement, ownership.policy)
         guard policy.isSloppy || policy.isWeak else { return true }
         let takers = policy.isSloppy ? placement.members : placement.owners
-        let there = copies.filter(\.isOfMoment).map(\.replica)
+        let there = copies.filter(\.isAtRecoveryPoint).map(\.replica)
         return takers.count { !there.contains($0) } < policy.among(placement.sets[0].count).writes
     }
 
     /// Marks streams as doubtful: they are still read, but not relied on.
     public mutating func distrust(_ isDoubtful: (TableID) -> Bool) {
         for index in copies.indices where isDoubtful(copies[index].plan.table) {
-            copies[index].isOfMoment = false
+            copies[index].isAtRecoveryPoint = false
         }
     }
 }
@@ -110,19 +110,20 @@ extension Coverage {
         for (stream, known, epoch) in streams.sorted(by: { $0.epoch > $1.epoch }) {
             let replica = ReplicaID(stream: stream)
             if let newest, epoch < newest.epoch, !newest.members.contains(replica) { continue }
-            let (plan, gaps) = survey(stream, keys, at: recoveryPoint)
+            let (plan, gaps) = evaluate(stream, keys, at: recoveryPoint)
             var (found, time) = (plan, recoveryPoint)
             if gaps.contains(where: \.isEnd) { ending.append(replica) }
             if found == nil, !gaps.contains(where: \.isDrop),
                 let last = gaps.compactMap(\.known).min()
             {
                 time = last
-                found = survey(stream, keys, at: time).plan
+                found = evaluate(stream, keys, at: time).plan
             }
             guard let found, let last = known.last(where: { $0.since <= time }) else { continue }
             all.append(
                 StoredCopies.Copy(
-                    plan: found, ownership: last.ownership, isOfMoment: time == recoveryPoint))
+                    plan: found, ownership: last.ownership, isAtRecoveryPoint: time == recoveryPoint
+                ))
             let placement = last.ownership.placement
             if placement.epoch > newest?.epoch ?? .none { newest = placement }
         }
@@ -134,7 +135,7 @@ extension Coverage {
         for _ in 0..<Self.triesMax {
             // Find the next earlier point at which another stream is restorable.
             let ends = ownerships.streams(of: keys.start).compactMap {
-                survey($0.stream, keys, at: recoveryPoint).gaps.compactMap(\.known).min()
+                evaluate($0.stream, keys, at: recoveryPoint).gaps.compactMap(\.known).min()
             }
             guard let end = ends.filter({ $0 < recoveryPoint }).max() else { break }
             if copies(keys, at: end).isEnough { return end }
@@ -157,11 +158,11 @@ extension Coverage {
                 let replica = ReplicaID(stream: stream)
                 placed = min(
                     placed, known.first { $0.ownership == ownership }?.since ?? recoveryPoint)
-                guard found.filled.contains(replica),
-                    let filled = known.first(where: { $0.ownership.isFilled(replica) }),
+                guard found.completeOwners.contains(replica),
+                    let completeOwners = known.first(where: { $0.ownership.hasAllData(replica) }),
                     let span = span(of: stream, in: keys, until: recoveryPoint)
                 else { continue }
-                starts.append((replica, max(filled.since, span.lowerBound)))
+                starts.append((replica, max(completeOwners.since, span.lowerBound)))
             }
             let start = starts.map(\.since).sorted().first { since in
                 ownership.canBeRead(from: starts.filter { $0.since <= since }.map(\.replica))
@@ -190,16 +191,16 @@ extension Coverage {
 
     /// Whether other streams cover all recovery points from the horizon on, so that an ended stream
     /// is not needed from this key on. `cache` keeps the costly result by virtual range.
-    func isOutlived(
+    func isSuperseded(
         _ key: Bytes, _ partitioning: Partitioning, at horizon: Sequencer,
-        _ responses: inout [KeyRange: Bool]
+        _ cache: inout [KeyRange: Bool]
     ) -> Bool {
         let table = StreamKey.table(of: key)
         let keys = StreamKey.range(
             table, partitioning.routedRange(ofVirtualRange: StreamKey.virtualRange(of: key)))
-        let response = responses[keys] ?? (newest(keys) ?? .zero >= horizon)
-        responses[keys] = response
-        return response
+        let result = cache[keys] ?? (newest(keys) ?? .zero >= horizon)
+        cache[keys] = result
+        return result
     }
 }
 

@@ -22,7 +22,7 @@ struct PartCursor {
     ) -> [PartCursor] {
         var rows: [[ChangePart]] = []
         for part in parts {
-            let row = rows.firstIndex { $0.last.map { $0.isInFront(of: part) } ?? true }
+            let row = rows.firstIndex { $0.last.map { $0.sortsBefore(of: part) } ?? true }
             if let row { rows[row].append(part) } else { rows.append([part]) }
         }
         return rows.map { PartCursor(opener, $0) }
@@ -32,7 +32,7 @@ struct PartCursor {
         let archive = opener.archive
         while true {
             if rows != nil {
-                let row = try archive.noting(current) { () throws(DatabaseError) in
+                let row = try archive.recordingDamage(current) { () throws(DatabaseError) in
                     try rows?.next()
                 }
                 if let row { return row }
@@ -41,7 +41,7 @@ struct PartCursor {
             guard let name = names.popFirst() else { return nil }
             guard name != current else { continue }
             current = name
-            rows = try archive.noting(name) { () throws(DatabaseError) in
+            rows = try archive.recordingDamage(name) { () throws(DatabaseError) in
                 RowCursor(try opener.open(name), fetchBytes: PartOpener.fetchBytes)
             }
         }
@@ -51,7 +51,7 @@ struct PartCursor {
 extension ChangePart {
     /// Whether all changes of this part sort before those of `other`. Parts that share a key have
     /// no order.
-    fileprivate func isInFront(of other: ChangePart) -> Bool {
+    fileprivate func sortsBefore(of other: ChangePart) -> Bool {
         if table != other.table { return table < other.table }
         guard let end = range.end else { return false }
         return compareBytes(end, other.range.start) <= 0

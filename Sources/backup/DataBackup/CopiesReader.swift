@@ -21,14 +21,14 @@ public struct CopiesReader {
         /// Zero if it has none.
         var floor = Sequencer.zero
 
-        mutating func fill() throws(DatabaseError) {
+        mutating func fetch() throws(DatabaseError) {
             while rows.isEmpty, !readers.isEmpty {
                 rows = try readers[0].next(CopiesReader.fetchBytes)[...]
                 if rows.isEmpty { readers.removeFirst() }
             }
         }
 
-        mutating func take(_ key: Bytes) -> Bytes? {
+        mutating func popRecord(_ key: Bytes) -> Bytes? {
             rows.first?.key == key ? rows.removeFirst().record : nil
         }
     }
@@ -89,16 +89,16 @@ public struct CopiesReader {
         var records: [RecordChange] = []
         var bytes = 0
         while bytes < bytesMax {
-            for index in copies.indices { try copies[index].fill() }
+            for index in copies.indices { try copies[index].fetch() }
             let keys = copies.compactMap { $0.rows.first?.key }
             guard let key = keys.min(by: { compareBytes($0, $1) < 0 }) else { break }
             guard let routedKey = StreamKey.routedKey(key) else {
-                try takeFloors(key)
+                try readFloors(key)
                 continue
             }
             var held: [(record: Bytes?, floor: Sequencer)] = []
             for index in copies.indices {
-                held.append((copies[index].take(key), copies[index].floor))
+                held.append((copies[index].popRecord(key), copies[index].floor))
             }
             guard
                 let record = try RecordChange(
@@ -110,9 +110,9 @@ public struct CopiesReader {
         return records
     }
 
-    private mutating func takeFloors(_ key: Bytes) throws(DatabaseError) {
+    private mutating func readFloors(_ key: Bytes) throws(DatabaseError) {
         for index in copies.indices {
-            guard let bytes = copies[index].take(key) else { continue }
+            guard let bytes = copies[index].popRecord(key) else { continue }
             copies[index].floor = try ByteReader.decode(bytes) { (reader) throws(DatabaseError) in
                 try reader.readSequencer()
             }

@@ -114,21 +114,21 @@ extension DataArchive {
     ) throws(DatabaseError) -> (Archive, damaged: Set<String>) {
         var damaged: Set<String> = []
         // A catalogue that cannot be read now may still be intact.
-        var isPassing = false
+        var isTransient = false
         let newest = listed.last { $0.kind == .catalogue }?.name ?? ""
         for id in listed.reversed() where id.kind == .catalogue {
             do throws(DatabaseError) {
                 var archive = try object(id.name, in: store).describe(as: Archive.self)
-                archive.catalogue = isPassing ? id.name : newest
+                archive.catalogue = isTransient ? id.name : newest
                 return (archive, damaged)
             } catch {
                 guard error.code == .storageFailed else { throw error }
-                isPassing = isPassing || error.fault != .damaged
+                isTransient = isTransient || error.fault != .damaged
                 damaged.insert(id.name)
             }
         }
         var archive = Archive()
-        if !isPassing { archive.catalogue = newest }
+        if !isTransient { archive.catalogue = newest }
         return (archive, damaged)
     }
 

@@ -30,21 +30,21 @@ extension DataArchive {
     public func assess(
         at recoveryPoint: Sequencer?,
         select: (inout Archive) -> RestoreScope = { _ in .cluster(hasMetadata: false) },
-        _ goOn: (_ done: Int, _ total: Int) throws(DatabaseError) -> Void
+        _ progress: (_ done: Int, _ total: Int) throws(DatabaseError) -> Void
     ) throws(DatabaseError) -> RestoreAssessment {
         var checks = ObjectChecks(self)
-        try checks.read(knownDamage.sorted(), goOn)
-        return try assess(at: recoveryPoint, &checks, select, goOn)
+        try checks.read(knownDamage.sorted(), progress)
+        return try assess(at: recoveryPoint, &checks, select, progress)
     }
 
     /// Like `assess` for the newest state, but reads all objects.
     public func verify(
         select: (inout Archive) -> RestoreScope = { _ in .runningCluster },
-        _ goOn: (_ done: Int, _ total: Int) throws(DatabaseError) -> Void
+        _ progress: (_ done: Int, _ total: Int) throws(DatabaseError) -> Void
     ) throws(DatabaseError) -> DataVerification {
         var checks = ObjectChecks(self)
-        try checks.read(try store.list(prefix: ObjectID.prefix(of: encryption.cluster)), goOn)
-        let assessment = try assess(at: nil, &checks, select, goOn)
+        try checks.read(try store.list(prefix: ObjectID.prefix(of: encryption.cluster)), progress)
+        let assessment = try assess(at: nil, &checks, select, progress)
         var problems = checks.problems
         for name in assessment.archive.unusable.intersection(assessment.archive.names)
         where problems[name] == nil {
@@ -60,13 +60,13 @@ extension DataArchive {
     /// is in milliseconds since 1970.
     public func verifyOffline(
         _ metadata: MetadataTables?, now: UInt64,
-        _ goOn: (_ done: Int, _ total: Int) throws(DatabaseError) -> Void
+        _ progress: (_ done: Int, _ total: Int) throws(DatabaseError) -> Void
     ) throws(DatabaseError) -> DataVerification {
         var result = try verify(
             select: { known in
                 if let metadata { known.adopt(metadata, at: nil) }
                 return .cluster(hasMetadata: metadata != nil)
-            }, goOn)
+            }, progress)
         let assessment = result.assessment
         let keyspace = assessment.tables.first { $0.table.name == Table.keyspace }.flatMap {
             try? Coverage(assessment.archive).plan(restoring: $0.table, at: nil)
@@ -86,14 +86,14 @@ extension DataArchive {
     private func assess(
         at recoveryPoint: Sequencer?, _ checks: inout ObjectChecks,
         _ select: (inout Archive) -> RestoreScope,
-        _ goOn: (_ done: Int, _ total: Int) throws(DatabaseError) -> Void
+        _ progress: (_ done: Int, _ total: Int) throws(DatabaseError) -> Void
     ) throws(DatabaseError) -> RestoreAssessment {
         var listings = 0
         while true {
             var known = try load()
             listings += 1
             let (scope, names) = (select(&known), known.names)
-            try checks.read([known.catalogue], goOn)
+            try checks.read([known.catalogue], progress)
             var assessment: RestoreAssessment
             var failures: Int
             repeat {
@@ -102,7 +102,7 @@ extension DataArchive {
                 known.unusable.formUnion(checks.problems.keys)
                 assessment = RestoreAssessment(
                     known, at: recoveryPoint, scope: scope, listing: ListingFacts(known))
-                try checks.read(assessment.inputs, goOn)
+                try checks.read(assessment.inputs, progress)
             } while checks.unusable.count > failures
             if assessment.isComplete || listings == Self.listingsMax { return assessment }
         }

@@ -134,7 +134,9 @@ public final class DataArchive: Sendable {
     func reading<Result>(
         _ name: String, _ body: (StoredObject) throws(DatabaseError) -> Result
     ) throws(DatabaseError) -> Result {
-        try noting(name) { () throws(DatabaseError) in try body(try object(name, in: store)) }
+        try recordingDamage(name) { () throws(DatabaseError) in
+            try body(try object(name, in: store))
+        }
     }
 
     /// Runs `body`, and remembers if the object is damaged, so that the next plan avoids it.

@@ -55,7 +55,7 @@ private struct VersionReader {
         var reader: StateReader?
         var records: ArraySlice<RecordChange> = []
 
-        mutating func fill() throws(DatabaseError) {
+        mutating func fetch() throws(DatabaseError) {
             guard records.isEmpty else { return }
             records = try reader?.next(Self.batchBytes)[...] ?? []
             if records.isEmpty { reader = nil }
@@ -71,8 +71,8 @@ private struct VersionReader {
     }
 
     mutating func next() throws(DatabaseError) -> RecordVersions? {
-        try earlier.fill()
-        try later.fill()
+        try earlier.fetch()
+        try later.fetch()
         let order: Int
         switch (earlier.records.first, later.records.first) {
         case (nil, nil): return nil

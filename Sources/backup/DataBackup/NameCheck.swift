@@ -31,7 +31,7 @@ public struct NameCheck {
     public init(
         _ assessment: RestoreAssessment, keyspace: RestorePlan?, in archive: DataArchive,
         now: UInt64,
-        _ goOn: () throws(DatabaseError) -> Void
+        _ poll: () throws(DatabaseError) -> Void
     ) throws(DatabaseError) {
         self.assessment = assessment
         names = Set(assessment.tables.map(\.table.name))
@@ -40,7 +40,7 @@ public struct NameCheck {
         var reader = StateReader(archive, keyspace)
         var hasMore = true
         while exchange(&hasMore, with: false) {
-            try goOn()
+            try poll()
             try reader.read(4 << 20) { change in
                 hasMore = true
                 record(change, now: Timestamp(milliseconds: now))

@@ -26,11 +26,11 @@ struct ObjectChecks {
     /// Reads and checks the objects `names`, except those read before. Throws if the store fails
     /// rather than an object.
     mutating func read(
-        _ names: [String], _ goOn: (_ done: Int, _ total: Int) throws(DatabaseError) -> Void
+        _ names: [String], _ progress: (_ done: Int, _ total: Int) throws(DatabaseError) -> Void
     ) throws(DatabaseError) {
         let ids = names.filter { !seen.contains($0) }.compactMap { ObjectID($0) }
         let (archive, total) = (archive, seen.count + ids.count)
-        try goOn(seen.count, total)
+        try progress(seen.count, total)
         for isLarge in [false, true] {
             try archive.store.pool.forEach(
                 ids.filter { ($0.kind == .page || $0.kind == .part) == isLarge },
@@ -39,7 +39,7 @@ struct ObjectChecks {
                 try Self.check(id.name, in: archive)
             } consume: { (id, result) throws(DatabaseError) in
                 try record(result, of: id.name)
-                try goOn(seen.count, total)
+                try progress(seen.count, total)
             }
         }
     }
@@ -71,13 +71,15 @@ struct ObjectChecks {
             let object = try StoredObject(name, archive.encryption) { (part) in
                 Bytes(bytes[part.range(in: bytes.count)])
             }
-            guard object.bytes == UInt64(bytes.count), object.beginsRight(bytes) else {
+            guard object.bytes == UInt64(bytes.count), object.hasValidMagic(bytes) else {
                 throw StoredObject.damaged(name, "the object's header is invalid")
             }
             try verifyRows(of: object)
             return object.bytes
         }
-        return try archive.noting(name) { () throws(DatabaseError) in try retryingDamage(attempt) }
+        return try archive.recordingDamage(name) { () throws(DatabaseError) in
+            try retryingDamage(attempt)
+        }
     }
 
     private static func verifyRows(of object: StoredObject) throws(DatabaseError) {

@@ -51,33 +51,34 @@ public struct StateReader {
         var bytes = 0
         var surplus = exchange(&self.surplus, with: [])
         defer { self.surplus = surplus.isEmpty ? [] : surplus }
-        func takeRow(_ row: ChangeList.Change) {
+        func emitRow(_ row: ChangeList.Change) {
             guard bytes < bytesMax else { return surplus.append(RecordChange(copying: row)) }
             emit(row)
             bytes += row.byteCount
         }
-        func take(_ record: RecordChange) {
-            if bytes < bytesMax { record.withUnsafeChange(takeRow) } else { surplus.append(record) }
+        func emitRecord(_ record: RecordChange) {
+            if bytes < bytesMax { record.withUnsafeChange(emitRow) } else { surplus.append(record) }
         }
-        while bytes < bytesMax, let record = surplus.popFirst() { take(record) }
+        while bytes < bytesMax, let record = surplus.popFirst() { emitRecord(record) }
         while bytes < bytesMax, !isDone {
             guard let pass else {
                 try begin(at: nil)
                 continue
             }
             if rows == nil { rows = try nextPage(in: pass) }
-            if var rows = rows.take() {
-                let isStopped = try archive.noting(plan.pieces[piece - 1].page?.name ?? "") {
+            if var rows = rows.emitRecord() {
+                let isStopped = try archive.recordingDamage(plan.pieces[piece - 1].page?.name ?? "")
+                {
                     () throws(DatabaseError) in
                     try rows.read { row in
-                        if merge.advance(to: row.key, take) { takeRow(row) }
+                        if merge.advance(to: row.key, emitRecord) { emitRow(row) }
                         return bytes < bytesMax
                     }
                 }
                 if isStopped { self.rows = rows }
                 continue
             }
-            merge.finish(take)
+            merge.finish(emitRecord)
             let last = plan.pieces.last?.range.end
             if let end = pass.end, end != last {
                 try begin(at: end)
@@ -105,7 +106,7 @@ public struct StateReader {
                 try archive.reading(part.name) { $0 }
             } consume: { (part, object) throws(DatabaseError) in
                 guard part.range.overlaps(newest.range) else { return }
-                try archive.noting(part.name) { () throws(DatabaseError) in
+                try archive.recordingDamage(part.name) { () throws(DatabaseError) in
                     var rows = RowCursor(
                         try object.get(), table, newest.range, fetchBytes: Self.fetchBytes)
                     while let change = try rows.next() { newest.add(change) }

@@ -91,7 +91,7 @@ struct StoredObject: Sendable {
     }
 
     /// Checks the start of a whole object, which is the only part that no checksum covers.
-    func beginsRight(_ object: Bytes) -> Bool {
+    func hasValidMagic(_ object: Bytes) -> Bool {
         object.starts(with: withUnsafeBytes(of: magic.littleEndian) { Bytes($0) })
     }
 

@@ -64,7 +64,7 @@ public struct BackupArchive: Sendable {
     }
 
     /// Reads and returns the first of these objects that is not damaged.
-    func firstSound(of names: [BackupName]) throws(DatabaseError) -> BackupObject? {
+    func firstIntact(of names: [BackupName]) throws(DatabaseError) -> BackupObject? {
         for name in names {
             do throws(DatabaseError) {
                 return try read(name)

@@ -17,23 +17,23 @@ public struct BackupLocations: Hashable, Sendable {
     public init(at location: String, credentials: String?) throws(DatabaseError) {
         // Each new store may run a credential_process.
         var stores: [String: any ObjectStore] = [:]
-        func names(in place: String, prefix: String = "") throws(DatabaseError) -> [String] {
-            if !place.hasPrefix("s3://"), access(place + "/", F_OK) != 0,
+        func names(in path: String, prefix: String = "") throws(DatabaseError) -> [String] {
+            if !path.hasPrefix("s3://"), access(path + "/", F_OK) != 0,
                 errno == ENOENT || errno == ENOTDIR
             {
                 return []
             }
-            if let store = stores[place] { return try store.list(prefix: prefix, after: "") }
-            let store = try ObjectStoreLocation.open(place, credentials: credentials)
-            stores[place] = store
+            if let store = stores[path] { return try store.list(prefix: prefix, after: "") }
+            let store = try ObjectStoreLocation.open(path, credentials: credentials)
+            stores[path] = store
             return try store.list(prefix: prefix, after: "")
         }
-        func lastMetadataWrite(in place: String) throws(DatabaseError) -> UInt64? {
-            let found = try names(in: place, prefix: "snapshot-") + names(in: place, prefix: "log-")
+        func lastMetadataWrite(in path: String) throws(DatabaseError) -> UInt64? {
+            let found = try names(in: path, prefix: "snapshot-") + names(in: path, prefix: "log-")
             return found.compactMap { BackupName($0)?.at }.max()
         }
-        func holdsData(_ place: String) throws(DatabaseError) -> Bool {
-            try names(in: place).contains { ObjectID($0) != nil }
+        func holdsData(_ path: String) throws(DatabaseError) -> Bool {
+            try names(in: path).contains { ObjectID($0) != nil }
         }
 
         let layout = BackupLayout(location)

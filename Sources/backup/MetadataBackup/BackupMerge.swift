@@ -15,7 +15,7 @@ struct BackupMerge: Sendable {
     private var runs: [[BackupName]]
     /// The logs of the first run whose events are in `events`, and those that another log fully
     /// contains.
-    private var taken: [BackupName] = []
+    private var inputs: [BackupName] = []
     private var covered: [BackupName] = []
     private var events: [BackupEvent] = []
     private var bytes = 0
@@ -35,7 +35,7 @@ struct BackupMerge: Sendable {
             return true
         }
         guard let name = runs.first?.first else {
-            guard !taken.isEmpty else { return false }
+            guard !inputs.isEmpty else { return false }
             try finish(archive, cluster)
             return true
         }
@@ -44,10 +44,10 @@ struct BackupMerge: Sendable {
             return true
         }
         runs[0].removeFirst()
-        if let last = taken.last, name.to <= last.to {
+        if let last = inputs.last, name.to <= last.to {
             covered.append(name)
-        } else if let object = try archive.firstSound(of: [name]) {
-            try take(object, cluster)
+        } else if let object = try archive.firstIntact(of: [name]) {
+            try add(object, cluster)
         } else {
             // A damaged log stays, and separates the logs before it from those after it.
             try finish(archive, cluster)
@@ -59,7 +59,7 @@ struct BackupMerge: Sendable {
         return true
     }
 
-    private mutating func take(
+    private mutating func add(
         _ object: BackupObject, _ cluster: UInt64
     ) throws(DatabaseError) {
         guard object.cluster == cluster, case .log(let more) = object.contents else {
@@ -71,24 +71,24 @@ struct BackupMerge: Sendable {
             bytes += event.changes.reduce(32) { $0 + $1.byteCount }
             events.append(event)
         }
-        taken.append(object.name)
+        inputs.append(object.name)
     }
 
     private mutating func finish(
         _ archive: BackupArchive, _ cluster: UInt64
     ) throws(DatabaseError) {
         var merged: BackupName?
-        if let first = taken.first, let last = taken.last, taken.count > 1 {
+        if let first = inputs.first, let last = inputs.last, inputs.count > 1 {
             let object = BackupObject(
                 name: BackupName(logFrom: first.from, to: last.to, at: last.at), cluster: cluster,
                 contents: .log(events))
             try archive.store(object)
             merged = object.name
         }
-        if let merged { covered += taken.filter { $0 != merged } }
+        if let merged { covered += inputs.filter { $0 != merged } }
         // They are deleted from the end, so the newest goes first.
         deletions = covered.sorted { $0.to < $1.to }
-        (taken, covered, events, bytes) = ([], [], [], 0)
+        (inputs, covered, events, bytes) = ([], [], [], 0)
     }
 }
 
@@ -119,12 +119,12 @@ extension BackupCatalog {
         let logs = self.logs.filter { $0.to > revision && $0.to <= newest }
             .sorted { ($0.from, $1.to) < ($1.from, $0.to) }
         for log in logs {
-            var isBehindMark = false
+            var isAfterSnapshot = false
             while marks[mark] < log.to {
                 mark += 1
-                isBehindMark = true
+                isAfterSnapshot = true
             }
-            if isBehindMark || log.from > reached.next() { close() }
+            if isAfterSnapshot || log.from > reached.next() { close() }
             run.append(log)
             reached = max(reached, log.to)
         }

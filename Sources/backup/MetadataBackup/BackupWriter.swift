@@ -72,7 +72,7 @@ public struct BackupWriter: Sendable {
             let catalog = try writer.archive.catalog()
             // Throws when a later version stored it: then nothing is changed there. Snapshots are read below.
             if let newest = catalog.objects.last, newest.kind == .log {
-                _ = try writer.archive.firstSound(of: [newest])
+                _ = try writer.archive.firstIntact(of: [newest])
             }
             writer.isReady = true
             guard let newest = catalog.newest, let last = catalog.snapshots.last else {
@@ -80,15 +80,15 @@ public struct BackupWriter: Sendable {
                 return nil
             }
             // If an object is damaged, the next one shows whose backup this is.
-            let sound = try writer.archive.firstSound(of: [last] + catalog.objects.reversed())
-            guard sound?.cluster ?? writer.cluster == writer.cluster else {
+            let intact = try writer.archive.firstIntact(of: [last] + catalog.objects.reversed())
+            guard intact?.cluster ?? writer.cluster == writer.cluster else {
                 throw DatabaseError(
                     .refused,
                     "\(writer.archive.destination.description) holds the backup of another cluster "
-                        + "(\(hex(sound?.cluster ?? 0)))")
+                        + "(\(hex(intact?.cluster ?? 0)))")
             }
             // If the newest snapshot is damaged, a new one is due at once.
-            if sound?.name == last {
+            if intact?.name == last {
                 writer.status.snapshot = last.to
                 writer.status.snapshotAt = last.at
             }

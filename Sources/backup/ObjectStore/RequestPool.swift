@@ -61,7 +61,7 @@ private final class RequestWindow<Value: Sendable>: @unchecked Sendable {
     private let request: @Sendable (Int) -> Value
     private let monitor = Monitor()
     /// Counts the free slots in the window.
-    private let room = Semaphore()
+    private let freeSlots = Semaphore()
     private var unstarted: Range<Int>
     private var start = 0
     private var results: [Int: Value] = [:]
@@ -69,7 +69,7 @@ private final class RequestWindow<Value: Sendable>: @unchecked Sendable {
     init(count: Int, size: Int, request: @escaping @Sendable (Int) -> Value) {
         self.request = request
         unstarted = 0..<count
-        for _ in 0..<size { room.signal() }
+        for _ in 0..<size { freeSlots.signal() }
     }
 
     func work() { while runNext() {} }
@@ -77,10 +77,10 @@ private final class RequestWindow<Value: Sendable>: @unchecked Sendable {
     /// Runs the next request once the window has a free slot. Returns false if none is left.
     @discardableResult
     func runNext() -> Bool {
-        room.wait()
+        freeSlots.wait()
         guard let index = monitor.locked({ unstarted.popFirst() }) else {
             // Lets the next worker see the end.
-            room.signal()
+            freeSlots.signal()
             return false
         }
         let value = request(index)
@@ -103,11 +103,11 @@ private final class RequestWindow<Value: Sendable>: @unchecked Sendable {
 
     func advance() {
         monitor.locked { start += 1 }
-        room.signal()
+        freeSlots.signal()
     }
 
     func close() {
         monitor.locked { unstarted = 0..<0 }
-        room.signal()
+        freeSlots.signal()
     }
 }

@@ -108,7 +108,7 @@ public struct RestoreInquiry: Sendable {
         let ranges = plan.partitioning.shardRanges(cuts: cuts)
         let isUniform =
             recoveryPoint != nil && plan.recoveryPoints.lowerBound == plan.recoveryPoints.upperBound
-        let recoveryPoints = isUniform ? [] : moments(of: plan, ranges)
+        let recoveryPoints = isUniform ? [] : shardRecoveryPoints(of: plan, ranges)
         for (range, recoveryPoint) in zip(ranges, recoveryPoints)
         where plan.pieces(in: range).contains(where: { $0.recoveryPoint != recoveryPoint }) {
             do throws(CoverageGap) {
@@ -182,7 +182,7 @@ public struct RestoreInquiry: Sendable {
     }
 
     /// Returns the newest recovery point of each shard.
-    private func moments(of plan: RestorePlan, _ ranges: [KeyRange]) -> [Sequencer] {
+    private func shardRecoveryPoints(of plan: RestorePlan, _ ranges: [KeyRange]) -> [Sequencer] {
         ranges.map { range in
             plan.pieces(in: range).map(\.recoveryPoint).min() ?? plan.recoveryPoints.lowerBound
         }
@@ -273,13 +273,13 @@ public struct RestoreInquiry: Sendable {
     private func refusal(
         _ gap: CoverageGap, _ nearest: (before: Sequencer?, after: Sequencer?), _ source: Table
     ) -> DatabaseError {
-        let moments = [nearest.before?.lastWholeMillisecond, nearest.after].compactMap { $0?.utc }
+        let times = [nearest.before?.lastWholeMillisecond, nearest.after].compactMap { $0?.utc }
         return DatabaseError(
             gap.mayClose ? .unavailable : .refused,
             "table \(table) cannot be restored\(time): "
                 + gap.message + keys(of: gap, source.partitioning)
-                + (moments.isEmpty
-                    ? "" : "; it can be restored at " + moments.joined(separator: " and at ")))
+                + (times.isEmpty
+                    ? "" : "; it can be restored at " + times.joined(separator: " and at ")))
     }
 }
 

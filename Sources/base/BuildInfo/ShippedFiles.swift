@@ -13,10 +13,10 @@ public enum ShippedFiles {
 
     /// Finds the first of the relative `paths` in an ancestor of `binaries`: under `/usr` for
     /// programs in `/usr/bin`, and in the source tree for those built there.
-    public static func find(_ places: [String], near binaries: String) -> String? {
+    public static func find(_ paths: [String], near binaries: String) -> String? {
         var folder = binaries[...]
         while let slash = folder.lastIndex(of: "/") {
-            for location in places where access("\(folder)/\(location)", R_OK) == 0 {
+            for location in paths where access("\(folder)/\(location)", R_OK) == 0 {
                 return "\(folder)/\(location)"
             }
             folder = folder[..<slash]

@@ -89,7 +89,7 @@ public final class GzipPacker: Packer {
     private func run(
         _ plain: Bytes, _ flush: Int32, into packed: inout Bytes
     ) throws(DatabaseError) {
-        var taken = 0
+        var consumed = 0
         repeat {
             let old = packed.count
             packed.append(contentsOf: repeatElement(0, count: Self.pieceBytes))
@@ -97,15 +97,15 @@ public final class GzipPacker: Packer {
                 plain.withUnsafeBytes { source in
                     let input = source.bindMemory(to: UInt8.self).baseAddress
                     stream.pointee.next_in = UnsafeMutablePointer(
-                        mutating: input.map { $0 + taken })
-                    stream.pointee.avail_in = UInt32(source.count - taken)
+                        mutating: input.map { $0 + consumed })
+                    stream.pointee.avail_in = UInt32(source.count - consumed)
                     stream.pointee.next_out = target.bindMemory(to: UInt8.self).baseAddress! + old
                     stream.pointee.avail_out = UInt32(Self.pieceBytes)
                     return deflate(stream, flush)
                 }
             }
             packed.removeLast(Int(stream.pointee.avail_out))
-            taken = plain.count - Int(stream.pointee.avail_in)
+            consumed = plain.count - Int(stream.pointee.avail_in)
             guard status == Z_OK || status == Z_STREAM_END || status == Z_BUF_ERROR else {
                 throw DatabaseError(.storageFailed, "gzip failed with zlib error \(status)")
             }

@@ -57,14 +57,14 @@ public final class ZstdPacker: Packer {
     private func run(
         _ plain: Bytes, _ directive: ZSTD_EndDirective, into packed: inout Bytes
     ) throws(DatabaseError) {
-        let room = ZSTD_CStreamOutSize()
-        var taken = 0
+        let capacity = ZSTD_CStreamOutSize()
+        var consumed = 0
         var left = 0
         repeat {
             let old = packed.count
-            packed.append(contentsOf: repeatElement(0, count: room))
-            var output = ZSTD_outBuffer(dst: nil, size: room, pos: 0)
-            var input = ZSTD_inBuffer(src: nil, size: plain.count, pos: taken)
+            packed.append(contentsOf: repeatElement(0, count: capacity))
+            var output = ZSTD_outBuffer(dst: nil, size: capacity, pos: 0)
+            var input = ZSTD_inBuffer(src: nil, size: plain.count, pos: consumed)
             left = packed.withUnsafeMutableBytes { target in
                 plain.withUnsafeBytes { source in
                     output.dst = target.baseAddress! + old
@@ -72,13 +72,13 @@ public final class ZstdPacker: Packer {
                     return ZSTD_compressStream2(context, &output, &input, directive)
                 }
             }
-            packed.removeLast(room - output.pos)
-            taken = input.pos
+            packed.removeLast(capacity - output.pos)
+            consumed = input.pos
             guard ZSTD_isError(left) == 0 else {
                 throw DatabaseError(
                     .storageFailed, "zstd: \(String(cString: ZSTD_getErrorName(left)))")
             }
             // After `continue`, zstd may keep output for a later call.
-        } while taken < plain.count || (directive == ZSTD_e_end && left > 0)
+        } while consumed < plain.count || (directive == ZSTD_e_end && left > 0)
     }
 }

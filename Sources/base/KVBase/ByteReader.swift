@@ -52,7 +52,7 @@ public struct ByteReader {
     /// Reads `count` bytes that have no length prefix, without copying them.
     @inlinable
     public mutating func readRaw(_ count: Int) throws(DatabaseError) -> UnsafeRawBufferPointer {
-        guard count >= 0, count <= remaining else { throw lack(of: count) }
+        guard count >= 0, count <= remaining else { throw truncationError(of: count) }
         defer { position += count }
         return UnsafeRawBufferPointer(rebasing: buffer[position..<position + count])
     }
@@ -80,7 +80,9 @@ public struct ByteReader {
         _ body: (inout ByteReader) throws(DatabaseError) -> Element
     ) throws(DatabaseError) -> [Element] {
         let count = Int(try readUInt32())
-        guard count * max(1, elementBytesMin) <= remaining else { throw lack(ofElements: count) }
+        guard count * max(1, elementBytesMin) <= remaining else {
+            throw truncationError(ofElements: count)
+        }
         var list: [Element] = []
         list.reserveCapacity(count)
         for _ in 0..<count { list.append(try body(&self)) }
@@ -98,7 +100,7 @@ public struct ByteReader {
     @inlinable
     mutating func readInteger<T: FixedWidthInteger>() throws(DatabaseError) -> T {
         let size = MemoryLayout<T>.size
-        guard size <= remaining else { throw lack(of: size) }
+        guard size <= remaining else { throw truncationError(of: size) }
         defer { position += size }
         return T(littleEndian: buffer.loadUnaligned(fromByteOffset: position, as: T.self))
     }
@@ -106,12 +108,12 @@ public struct ByteReader {
     // The failure path stays out of line, so that it does not enlarge every caller.
 
     @usableFromInline
-    func lack(of count: Int) -> DatabaseError {
+    func truncationError(of count: Int) -> DatabaseError {
         DatabaseError(.malformed, "truncated data: \(count) bytes expected, \(remaining) available")
     }
 
     @usableFromInline
-    func lack(ofElements count: Int) -> DatabaseError {
+    func truncationError(ofElements count: Int) -> DatabaseError {
         DatabaseError(
             .malformed,
             "truncated data: a list of \(count) elements does not fit in \(remaining) " + "bytes")

@@ -94,11 +94,11 @@ public struct SortedMap: Sendable {
     ) {
         var position = lowerBound(from)
         while !isEnd(position) {
-            let goOn = withEntry(at: position) { key, value in
+            let continues = withEntry(at: position) { key, value in
                 if let to, compareBytes(key, to) >= 0 { return false }
                 return body(key, value)
             }
-            guard goOn else { return }
+            guard continues else { return }
             position = next(position)
         }
     }
@@ -197,11 +197,11 @@ public struct SortedMap: Sendable {
     /// Halves a full chunk. After an append only the last entry moves, so that ascending keys leave
     /// full chunks behind.
     private mutating func split(_ chunk: Int, appending: Bool) {
-        let keep = appending ? chunks[chunk].count - 1 : chunks[chunk].count / 2
+        let retained = appending ? chunks[chunk].count - 1 : chunks[chunk].count / 2
         var tail: [Entry] = []
         tail.reserveCapacity(Self.chunkEntriesMax + 1)
-        tail.append(contentsOf: chunks[chunk][keep...])
-        chunks[chunk].removeSubrange(keep...)
+        tail.append(contentsOf: chunks[chunk][retained...])
+        chunks[chunk].removeSubrange(retained...)
         chunks.insert(tail, at: chunk + 1)
     }
 

@@ -40,7 +40,7 @@ public final class Helpers: @unchecked Sendable {
         {
             threads.append(thread)
         }
-        offers.add(work, places: min(count, threads.count))
+        offers.add(work, copies: min(count, threads.count))
     }
 
     /// Runs `work` for each of `0..<parts`, aided by up to `count` helpers. Returns when all is
@@ -53,8 +53,8 @@ public final class Helpers: @unchecked Sendable {
         return withoutActuallyEscaping(work) { work in
             withUnsafePointer(to: work) { work in
                 let shared = SharedParts(count: parts, work)
-                offer(to: count) { shared.takeAll() }
-                shared.takeAll()
+                offer(to: count) { shared.runAll() }
+                shared.runAll()
                 return shared.wait()
             }
         }
@@ -79,11 +79,11 @@ private final class Offers: @unchecked Sendable {
     private var isAwaited = false
     private var isClosed = false
 
-    func add(_ work: @escaping @Sendable () -> Void, places: Int) {
+    func add(_ work: @escaping @Sendable () -> Void, copies: Int) {
         monitor.locked {
-            waiting += repeatElement(work, count: min(places, Self.countMax - waiting.count))
+            waiting += repeatElement(work, count: min(copies, Self.countMax - waiting.count))
         }
-        for _ in 0..<places { monitor.wakeOne() }
+        for _ in 0..<copies { monitor.wakeOne() }
     }
 
     func withdrawAll() {
@@ -101,8 +101,8 @@ private final class Offers: @unchecked Sendable {
     }
 
     func serve() {
-        while let taken = take() {
-            taken()
+        while let work = nextOffer() {
+            work()
             let isLast = monitor.locked {
                 working -= 1
                 return working == 0 && exchange(&isAwaited, with: false)
@@ -111,7 +111,7 @@ private final class Offers: @unchecked Sendable {
         }
     }
 
-    private func take() -> (@Sendable () -> Void)? {
+    private func nextOffer() -> (@Sendable () -> Void)? {
         monitor.locked {
             while waiting.isEmpty, !isClosed { monitor.wait() }
             guard !isClosed else { return nil }

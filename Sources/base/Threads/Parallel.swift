@@ -8,15 +8,15 @@ public func inParallel<Item: Sendable, Value: Sendable>(
     _ items: [Item], atOnce: Int, progress: @escaping @Sendable (Int) -> Void = { _ in },
     _ body: @escaping @Sendable (Item) -> Value
 ) -> [Value] {
-    let crew = ParallelCalls(items, progress, body)
+    let calls = ParallelCalls(items, progress, body)
     var threads: [NamedThread] = []
     for _ in 0..<min(atOnce, items.count) {
-        if let thread = try? NamedThread(name: "crew", { crew.work() }) { threads.append(thread) }
+        if let thread = try? NamedThread(name: "crew", { calls.work() }) { threads.append(thread) }
     }
     // If no thread could be created, the caller does all the work.
-    if threads.isEmpty { crew.work() }
+    if threads.isEmpty { calls.work() }
     for thread in threads { thread.join() }
-    return crew.results()
+    return calls.results()
 }
 
 private final class ParallelCalls<Item: Sendable, Value: Sendable>: Sendable {
@@ -42,7 +42,7 @@ private final class ParallelCalls<Item: Sendable, Value: Sendable>: Sendable {
     }
 
     func work() {
-        while let index = take() {
+        while let index = nextIndex() {
             let value = body(items[index])
             state.withLock { state in
                 state.results[index] = value
@@ -52,7 +52,7 @@ private final class ParallelCalls<Item: Sendable, Value: Sendable>: Sendable {
         }
     }
 
-    private func take() -> Int? {
+    private func nextIndex() -> Int? {
         state.withLock { state in
             guard state.next < items.count else { return nil }
             state.next += 1

@@ -15,7 +15,7 @@ final class SharedParts: @unchecked Sendable {
     /// The job. It is a pointer, so that a late helper cannot become the last owner of what the
     /// closure captures.
     private let work: UnsafePointer<(Int) -> Void>
-    private let taken = Atomic<Int>(0)
+    private let claimed = Atomic<Int>(0)
     private let done = Atomic<Int>(0)
     private let allDone = Semaphore()
 
@@ -24,16 +24,16 @@ final class SharedParts: @unchecked Sendable {
         (self.count, self.work) = (count, work)
     }
 
-    func takeAll() {
-        while case let part = taken.add(1, ordering: .relaxed).oldValue, part < count {
-            carryOut(part)
+    func runAll() {
+        while case let part = claimed.add(1, ordering: .relaxed).oldValue, part < count {
+            runPart(part)
             if done.add(1, ordering: .acquiringAndReleasing).newValue == count { allDone.signal() }
         }
     }
 
     /// Runs one part. It is not inlined, so that the closure is released before the part counts as
     /// done.
-    @inline(never) private func carryOut(_ part: Int) { work.pointee(part) }
+    @inline(never) private func runPart(_ part: Int) { work.pointee(part) }
 
     /// Waits until all parts are done, and returns how long that took. The owner calls it once,
     /// after its own `runAll`.

@@ -66,7 +66,7 @@ final class BenchLane: TCPConnectionDelegate {
     func connection(_ connection: TCPConnection, didReceive bytes: UnsafeRawBufferPointer) {
         let now = run.loop.now
         var isUnasked = false
-        let isSound = scanner.scan(bytes) { reply in
+        let isWellFormed = scanner.scan(bytes) { reply in
             if awaitsGreeting {
                 awaitsGreeting = false
                 return run.didGreet(reply)
@@ -82,8 +82,8 @@ final class BenchLane: TCPConnectionDelegate {
             }
             receive(reply, now: now)
         }
-        guard isSound, !isUnasked else {
-            run.didReceiveNonsense()
+        guard isWellFormed, !isUnasked else {
+            run.didReceiveMalformedReply()
             connection.close()
             return
         }

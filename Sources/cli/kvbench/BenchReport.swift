@@ -112,7 +112,7 @@ struct BenchReport {
     }
 
     /// Returns the histogram's quantiles in microseconds, as members of a JSON object.
-    private static func micros(_ histogram: LatencyHistogram) -> [String] {
+    private static func micros(_ histogram: LogLinearHistogram) -> [String] {
         (quantiles.map { ($0.name, histogram.quantile($0.share)) } + [("max", histogram.max)])
             .map { name, value in "\"\(name)\":\(Quantity.decimal(Double(value) / 1e3))" }
     }

@@ -13,10 +13,10 @@ struct BenchCounters {
     var refused = 0
     /// The number of reads that found no record.
     var absent = 0
-    var latency = LatencyHistogram()
+    var latency = LogLinearHistogram()
     /// The part of the latency that requests spent waiting to be sent. It is measured only with a
     /// target rate.
-    var queueing = LatencyHistogram()
+    var queueing = LogLinearHistogram()
     var stalls: StallMeter
     /// The results over time, which are kept only for --plot.
     var timeline: Timeline?
@@ -172,7 +172,7 @@ final class BenchRun {
     /// Counts requested records that do not exist.
     func didMiss(_ count: Int) { counters.absent += count }
 
-    func didReceiveNonsense() { counters.errors["malformed", default: 0] += 1 }
+    func didReceiveMalformedReply() { counters.errors["malformed", default: 0] += 1 }
 
     func didAnswer(_ reply: ReplyScanner.Reply, _ request: BenchRequest, now: Instant) {
         counters.answered += 1

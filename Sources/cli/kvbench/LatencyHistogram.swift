@@ -1,8 +1,8 @@
 // Latencies in buckets whose width grows with the value: quantiles to 1.6 %, in fixed memory.
 
 /// A log-linear histogram of latencies in nanoseconds, like HdrHistogram. It is far finer than the
-/// 18 buckets of `LatencyHistogram` that daemons report.
-struct LatencyHistogram {
+/// 18 buckets of `LogLinearHistogram` that daemons report.
+struct LogLinearHistogram {
     /// The number of buckets for each power of two.
     private static let subBuckets = 64
     private static let subBits = 6
@@ -18,7 +18,7 @@ struct LatencyHistogram {
         if nanoseconds > max { max = nanoseconds }
     }
 
-    mutating func add(_ other: LatencyHistogram) {
+    mutating func add(_ other: LogLinearHistogram) {
         for bucket in counts.indices { counts[bucket] += other.counts[bucket] }
         count += other.count
         sum += other.sum

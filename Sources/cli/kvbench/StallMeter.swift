@@ -46,8 +46,8 @@ struct StallMeter {
     }
 
     /// The stalls of all keys that were asked for; empty when there are too many keys.
-    var byKey: LatencyHistogram {
-        var stalls = LatencyHistogram()
+    var byKey: LogLinearHistogram {
+        var stalls = LogLinearHistogram()
         for stall in longest where stall > 0 { stalls.record(UInt64(stall - 1) * 1_000) }
         return stalls
     }

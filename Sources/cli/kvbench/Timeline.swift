@@ -4,7 +4,7 @@ import KVBase
 
 struct Timeline {
     struct Slice {
-        var latency = LatencyHistogram()
+        var latency = LogLinearHistogram()
         var errors = 0
     }
 

@@ -83,7 +83,7 @@ extension DaemonContext {
             $0.origins = OriginPolicy(hosts: credentials.settings.hosts)
             $0.adminCertificate = certificate ?? $0.adminCertificate
         }
-        showAdminCertificate()
+        installAdminCertificate()
     }
 
     /// Keeps the admin server's credentials up to date with each change of the keyring, on the
@@ -94,7 +94,7 @@ extension DaemonContext {
     }
 
     /// Installs the admin server's certificate, if that server uses TLS.
-    func showAdminCertificate() {
+    func installAdminCertificate() {
         let (server, certificate) = state.withLock { ($0.adminServer, $0.adminCertificate) }
         guard let server, server.isSecure,
             !server.show(certificate ?? Self.provisionalCertificate)

@@ -122,7 +122,7 @@ extension Settings {
 
     /// The address at which others reach the admin server on `port`, or empty if there is none.
     public func adminAddress(port: UInt16? = nil) throws(DatabaseError) -> String {
-        if let told = try address("announce.admin") { return told.description }
+        if let announced = try address("announce.admin") { return announced.description }
         guard let own = try address("listen.admin") else { return "" }
         return SocketAddress(host: own.host, port: port ?? own.port).description
     }

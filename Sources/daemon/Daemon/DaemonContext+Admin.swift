@@ -29,7 +29,7 @@ extension DaemonContext {
 
     /// Adds an action whose response comes from another thread. The action checks access itself.
     public func addPatientAction(_ path: String, _ action: @escaping AdminServer.DeferredHandler) {
-        state.withLock { $0.patientActions[path] = action }
+        state.withLock { $0.deferredActions[path] = action }
     }
 
     /// Sets the handler for what Alertmanager posts to `/alerts`.
@@ -49,13 +49,13 @@ extension DaemonContext {
         let server = try AdminServer(
             address: address, form: settings.boolean("admin.tls") ? .secure : .plain,
             handlers: adminPages().mapValues(guarded), actions: actions.mapValues(guarded),
-            patientActions: state.withLock(\.patientActions))
+            deferredActions: state.withLock(\.deferredActions))
         let isStopping = state.withLock { state in
             state.adminServer = server
             return state.isStopping
         }
         if isStopping { server.stop() }
-        showAdminCertificate()
+        installAdminCertificate()
         log.component("daemon").info(
             "admin HTTP is listening",
             [LogField("host", server.address.host), LogField("port", server.port)])

@@ -42,7 +42,7 @@ public final class DaemonContext: Sendable {
         /// The pages that the daemon has added to the admin server, with their paths.
         var pages: [(path: String, page: @Sendable (AdminRequest) -> AdminResponse)] = []
         /// The actions that respond asynchronously, by path.
-        var patientActions: [String: AdminServer.DeferredHandler] = [:]
+        var deferredActions: [String: AdminServer.DeferredHandler] = [:]
         /// The handler of `POST /alerts`, which only controllers have.
         var alerts: (@Sendable (AdminRequest) -> AdminResponse)?
         var security = SecurityState()
@@ -284,7 +284,7 @@ public final class DaemonContext: Sendable {
     /// Re-executes the program. Returns only on failure.
     private func reexecute(_ log: ComponentLog) {
         log.notice("restarts")
-        ServiceManager.handBack()
+        ServiceManager.restoreEnvironment()
         // Close all listeners, locks and connections, whichever code opened them.
         for descriptor in ProcessFiles.openDescriptors() where descriptor > STDERR_FILENO {
             _ = fcntl(descriptor, F_SETFD, FD_CLOEXEC)

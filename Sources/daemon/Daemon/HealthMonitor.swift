@@ -68,7 +68,7 @@ final class HealthMonitor: Sendable {
 
     /// The time without progress after which a stage counts as stalled. It exceeds a loop's
     /// heartbeat, and allows for a machine that is short of processors.
-    private var patience: Nanoseconds {
+    private var stallTimeout: Nanoseconds {
         max(.seconds(5), Nanoseconds((watchdog?.interval ?? .zero).count / 4))
     }
 
@@ -159,7 +159,7 @@ final class HealthMonitor: Sendable {
         // The closures are foreign code: they run outside of the lock.
         let stages = state.withLock(\.stages)
         let values = stages.map { $0.progress() }
-        let patience = patience
+        let stallTimeout = stallTimeout
         let (isEnding, before, stalled) = state.withLock { state in
             for (index, value) in values.enumerated() {
                 if value == nil || value != state.stages[index].lastValue {
@@ -170,7 +170,7 @@ final class HealthMonitor: Sendable {
             let before = state.stalled
             let stalled =
                 state.isEnding
-                ? [] : state.stages.filter { now - $0.lastAdvance > patience }
+                ? [] : state.stages.filter { now - $0.lastAdvance > stallTimeout }
             state.stalled = stalled.map(\.name)
             return (state.isEnding, before, stalled)
         }

@@ -14,7 +14,7 @@ extension Settings {
     /// Returns a setting's value, or what release 0.1 parsed it as if `isKnown` says that this is
     /// already in use.
     public func text(_ name: String, isKnown: (String) -> Bool) -> Kept<String> {
-        keep(name, string(name), former.string(name), isKnown) { $0 }
+        choose(name, string(name), former.string(name), isKnown) { $0 }
     }
 
     /// Like `text` for a path, which is in use if it exists. Throws if it does not exist and looks
@@ -28,7 +28,7 @@ extension Settings {
 
     /// Like `directory`, for a list of paths.
     public func directories(_ name: String) throws(DatabaseError) -> Kept<[String]> {
-        var own = keep(name, list(name), former.list(name)) {
+        var own = choose(name, list(name), former.list(name)) {
             $0.allSatisfy { access($0, F_OK) == 0 }
         } written: {
             $0.joined(separator: ",")

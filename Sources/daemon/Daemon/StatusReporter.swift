@@ -106,12 +106,12 @@ final class StatusReporter: Sendable {
     }
 
     private func run() {
-        var told = ""
+        var reported = ""
         var moved = Moved()
         while true {
             let status = current()
-            if status != told { send(status) }
-            told = status
+            if status != reported { send(status) }
+            reported = status
             let counts = ProcessFiles.bytesMoved()
             switch state.withLock(\.phase) {
             // Nothing is served yet, so all reads are of the state on disk.
@@ -127,15 +127,15 @@ final class StatusReporter: Sendable {
     /// The I/O count at the last check that found progress in this phase.
     private struct Moved {
         var bytes: UInt64 = 0
-        var looks = 0
+        var checks = 0
     }
 
     /// Extends the timeout while a start reads or a stop writes its state. The first second's reads
     /// are those of the program itself, and do not count.
     private func extend(_ moved: inout Moved, to bytes: UInt64) {
-        moved.looks += 1
-        guard moved.looks <= 2 || bytes >= moved.bytes + Self.progressBytes else { return }
+        moved.checks += 1
+        guard moved.checks <= 2 || bytes >= moved.bytes + Self.progressBytes else { return }
         moved.bytes = bytes
-        if moved.looks > 2 { ServiceManager.extendTimeout(Self.grace) }
+        if moved.checks > 2 { ServiceManager.extendTimeout(Self.grace) }
     }
 }

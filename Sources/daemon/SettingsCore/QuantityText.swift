@@ -159,16 +159,16 @@ private struct QuantityTerm {
 
     /// Consumes the term, and the white space within and after it.
     init(from rest: inout Substring) throws(QuantityError) {
-        func take(while isWanted: (Character) -> Bool) -> Substring {
-            let taken = rest.prefix(while: isWanted)
-            rest = rest[taken.endIndex...]
-            return taken
+        func consume(while isWanted: (Character) -> Bool) -> Substring {
+            let consumed = rest.prefix(while: isWanted)
+            rest = rest[consumed.endIndex...]
+            return consumed
         }
         let sign = rest.first == "-" || rest.first == "+" ? rest.popFirst() : nil
-        let digits = take(while: Self.isDigit)
+        let digits = consume(while: Self.isDigit)
         hasFraction = rest.first == "."
         if hasFraction { rest.removeFirst() }
-        let decimals = take(while: Self.isDigit)
+        let decimals = consume(while: Self.isDigit)
         guard !digits.isEmpty || !decimals.isEmpty else { throw .notANumber }
         guard sign != "-" else { throw .negative }
         guard let whole = digits.isEmpty ? 0 : UInt64(digits) else { throw .tooLarge }
@@ -179,9 +179,9 @@ private struct QuantityTerm {
             fraction += UInt64(digit - UInt8(ascii: "0")) * place
         }
         self.fraction = fraction
-        _ = take { $0.isWhitespace }
-        unit = take { $0.isLetter }
-        _ = take { $0.isWhitespace }
+        _ = consume { $0.isWhitespace }
+        unit = consume { $0.isLetter }
+        _ = consume { $0.isWhitespace }
     }
 
     var unknownUnit: QuantityError { .unknownUnit(String(unit.prefix(20))) }

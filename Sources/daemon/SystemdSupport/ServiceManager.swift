@@ -8,24 +8,24 @@ import Threads
 
 /// The thread-safe interface to systemd. Calls do nothing if systemd did not start the process.
 public enum ServiceManager {
-    private static let handed = ServiceEnvironment.take()
+    private static let environment = ServiceEnvironment.take()
 
     /// Reads what the service manager put into the environment, and removes it there, so that
     /// children neither speak for the service nor take its sockets. Call it before any thread
     /// exists.
-    public static func adopt() { _ = handed }
+    public static func adopt() { _ = environment }
 
     /// Restores the environment that `adopt` removed, except for sockets, before a re-execution.
-    public static func handBack() {
-        if let path = handed.socketPath { setenv("NOTIFY_SOCKET", path, 1) }
-        if let interval = handed.watchdogInterval {
+    public static func restoreEnvironment() {
+        if let path = environment.socketPath { setenv("NOTIFY_SOCKET", path, 1) }
+        if let interval = environment.watchdogInterval {
             setenv("WATCHDOG_PID", String(getpid()), 1)
             setenv("WATCHDOG_USEC", String(interval.count / 1_000), 1)
         }
     }
 
     /// Whether a service manager is listening.
-    public static var isPresent: Bool { handed.socket != nil }
+    public static var isPresent: Bool { environment.socket != nil }
 
     /// Reports that startup or a reload is over.
     public static func ready(status: String) { notify("READY=1\nSTATUS=\(line(status))") }
@@ -54,7 +54,7 @@ public enum ServiceManager {
 
     /// The time within which systemd expects a watchdog ping; nil if it expects none from this
     /// process.
-    public static var watchdogInterval: Nanoseconds? { handed.watchdogInterval }
+    public static var watchdogInterval: Nanoseconds? { environment.watchdogInterval }
 
     /// A listening socket that systemd opened for this process.
     public struct ListeningSocket: Sendable {
@@ -64,9 +64,9 @@ public enum ServiceManager {
     }
 
     /// The sockets passed by systemd, if any. The caller takes ownership.
-    public static var listeningSockets: [ListeningSocket] { handed.sockets }
+    public static var listeningSockets: [ListeningSocket] { environment.sockets }
 
-    private static func notify(_ state: String) { handed.socket?.send(state) }
+    private static func notify(_ state: String) { environment.socket?.send(state) }
 
     private static func line(_ text: String) -> String {
         String(text.map { $0.isNewline ? " " : $0 })
@@ -82,23 +82,23 @@ struct ServiceEnvironment: Sendable {
 
     /// Reads the variables and removes them.
     static func take() -> ServiceEnvironment {
-        var handed = ServiceEnvironment()
+        var environment = ServiceEnvironment()
         var microseconds: UInt64 = 0
         // Only if WATCHDOG_PID names this process.
         if sd_watchdog_enabled(1, &microseconds) > 0 {
-            handed.watchdogInterval = .microseconds(microseconds)
+            environment.watchdogInterval = .microseconds(microseconds)
         }
-        handed.sockets = takeSockets()
+        environment.sockets = adoptSockets()
         if let path = getenv("NOTIFY_SOCKET") {
             let path = String(cString: path)
-            handed.socketPath = path
-            handed.socket = NotifySocket(path: path)
+            environment.socketPath = path
+            environment.socket = NotifySocket(path: path)
             unsetenv("NOTIFY_SOCKET")
         }
-        return handed
+        return environment
     }
 
-    private static func takeSockets() -> [ServiceManager.ListeningSocket] {
+    private static func adoptSockets() -> [ServiceManager.ListeningSocket] {
         var names: UnsafeMutablePointer<UnsafeMutablePointer<CChar>?>?
         // Only if LISTEN_PID names this process; sets close-on-exec.
         let count = sd_listen_fds_with_names(1, &names)

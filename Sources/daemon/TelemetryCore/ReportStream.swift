@@ -18,7 +18,7 @@ struct ReportStream: Sendable {
     private static let delayTolerance = 1_000
     /// How long messages may arrive late, in milliseconds, before the sender's clock is assumed to
     /// have been paused. A backlog instead arrives at once.
-    private static let latePatience = 3_000
+    private static let lateMillisMax = 3_000
 
     let incarnation: UInt64
     /// When the sender's uptime was zero, judging by the message that was delayed least.
@@ -47,7 +47,7 @@ struct ReportStream: Sendable {
         // A millisecond per message follows a clock that is up to 500 ppm slow.
         origin = min(origin + 1, observed)
         lateSince = observed - origin > Self.delayTolerance ? lateSince ?? arrival : nil
-        if let since = lateSince, arrival - since >= Self.latePatience {
+        if let since = lateSince, arrival - since >= Self.lateMillisMax {
             (origin, lateSince) = (observed, nil)
         }
     }

@@ -87,13 +87,13 @@ public struct ClusterMap: Sendable {
         if let incoming, update.to >= incoming.update.to { self.incoming = nil }
         if update.isFull {
             var whole = ClusterMap(scope)
-            let isConsistent = whole.take(update.changes)
+            let isConsistent = whole.applyChanges(update.changes)
             replace(with: whole, at: update.to)
             return isConsistent
         }
         guard update.from == revision else { return false }
         revision = update.to
-        return take(update.changes)
+        return applyChanges(update.changes)
     }
 
     private mutating func applyPiece(_ piece: MapUpdate) -> Bool {
@@ -122,7 +122,7 @@ public struct ClusterMap: Sendable {
             incoming = held
             return true
         }
-        let isConsistent = held.map[0].take(piece.changes)
+        let isConsistent = held.map[0].applyChanges(piece.changes)
         if piece.isLast {
             replace(with: held.map[0], at: piece.to)
         } else {
@@ -142,8 +142,8 @@ public struct ClusterMap: Sendable {
     }
 
     /// Applies changes atomically. Returns false if some table's shards no longer tile its keys.
-    private mutating func take(_ changes: [MapChange]) -> Bool {
-        var touched: [(table: TableID, place: Int)] = []
+    private mutating func applyChanges(_ changes: [MapChange]) -> Bool {
+        var touched: [(table: TableID, position: Int)] = []
         for (index, change) in changes.enumerated() {
             switch change {
             case .table(let table):
@@ -168,20 +168,20 @@ public struct ClusterMap: Sendable {
             }
         }
         guard scope == .whole else { return true }
-        touched.sort { ($0.table, $0.place) < ($1.table, $1.place) }
+        touched.sort { ($0.table, $0.position) < ($1.table, $1.position) }
         var isConsistent = true
         var rest = touched[...]
         while let table = rest.first?.table {
             let own = rest.prefix { $0.table == table }
             rest = rest.dropFirst(own.count)
             let shards = own.compactMap { entry -> ShardChange? in
-                switch changes[entry.place] {
+                switch changes[entry.position] {
                 case .shard(let shard): .set(shard)
                 case .shardRemoved(let id, _): .removed(id)
                 default: nil
                 }
             }
-            if !take(shards, of: table) { isConsistent = false }
+            if !applyChanges(shards, of: table) { isConsistent = false }
         }
         return isConsistent
     }
@@ -201,7 +201,7 @@ public struct ClusterMap: Sendable {
     // MARK: Look-up
 
     public func table(named name: UnsafeRawBufferPointer) -> NamedTable? {
-        activeTables.place(named: name).map { activeTables[$0] }
+        activeTables.firstIndex(named: name).map { activeTables[$0] }
     }
 
     /// Whether a table of that name is being created.
@@ -223,7 +223,7 @@ public struct ClusterMap: Sendable {
     // MARK: - Tables
 
     private mutating func setTable(_ table: Table) {
-        let index = tables[table.id].flatMap { placeOfActive($0) }
+        let index = tables[table.id].flatMap { indexOfActive($0) }
         if let old = tables[table.id] { endAppearance(of: old) }
         if table.state == .creating { appearing[Bytes(table.name.utf8)] = table.id }
         tables.set(table, for: table.id)
@@ -238,7 +238,7 @@ public struct ClusterMap: Sendable {
 
     private mutating func removeTable(_ id: TableID) {
         guard let table = tables.remove(id) else { return }
-        if let index = placeOfActive(table) { activeTables.remove(at: index) }
+        if let index = indexOfActive(table) { activeTables.remove(at: index) }
         loose.remove(id)
         endAppearance(of: table)
     }
@@ -249,16 +249,16 @@ public struct ClusterMap: Sendable {
     }
 
     /// Applies changes to one table's shards. Returns false if they no longer tile an active table.
-    private mutating func take(_ changes: [ShardChange], of id: TableID) -> Bool {
+    private mutating func applyChanges(_ changes: [ShardChange], of id: TableID) -> Bool {
         let table = tables[id]
-        if let position = table.flatMap({ placeOfActive($0) }) {
+        if let position = table.flatMap({ indexOfActive($0) }) {
             if activeTables[position].index.apply(changes) { return true }
             loose.set(LooseShards(activeTables.remove(at: position).index), for: id)
         }
         var shards = loose[id] ?? LooseShards()
         // Remove it first, or the change would trigger a copy-on-write.
         loose.remove(id)
-        for change in changes { shards.take(change) }
+        for change in changes { shards.add(change) }
         guard let table else {
             if shards.compact() { loose.set(shards, for: id) }
             return true
@@ -278,8 +278,8 @@ public struct ClusterMap: Sendable {
     }
 
     /// Returns the table's index in `activeTables`, or nil.
-    private func placeOfActive(_ table: Table) -> Int? {
-        let index = Bytes(table.name.utf8).withUnsafeBytes { activeTables.place(named: $0) }
+    private func indexOfActive(_ table: Table) -> Int? {
+        let index = Bytes(table.name.utf8).withUnsafeBytes { activeTables.firstIndex(named: $0) }
         guard let index, activeTables[index].table.id == table.id else { return nil }
         return index
     }
@@ -290,13 +290,13 @@ extension [ClusterMap.NamedTable] {
     public func route(tableNamed name: UnsafeRawBufferPointer, key: UnsafeRawBufferPointer)
         -> ClusterMap.Route?
     {
-        guard let index = place(named: name) else { return nil }
+        guard let index = firstIndex(named: name) else { return nil }
         return ClusterMap.Route(
             table: self[index].table.id, location: self[index].locate(key: key),
             acks: self[index].table.acks, isRaftGroup: self[index].table.quorum == nil)
     }
 
-    fileprivate func place(named name: UnsafeRawBufferPointer) -> Int? {
+    fileprivate func firstIndex(named name: UnsafeRawBufferPointer) -> Int? {
         let position = position(of: name)
         guard position < count,
             self[position].name.withUnsafeBytes({ compareBytes($0, name) }) == 0

@@ -94,7 +94,7 @@ public struct Group: Hashable, Sendable, ByteCodable {
     public var isRaftGroup: Bool
 
     /// The bit that marks a quorum group in the encoded state.
-    private static let unledFlag: UInt8 = 128
+    private static let quorumFlag: UInt8 = 128
 
     public init(
         id: GroupID, engine: EngineKind, placements: [Placement], state: State,
@@ -111,7 +111,7 @@ public struct Group: Hashable, Sendable, ByteCodable {
         writer.write(id)
         writer.write(engine.rawValue)
         writer.write(list: placements)
-        writer.write(state.rawValue | (isRaftGroup ? 0 : Self.unledFlag))
+        writer.write(state.rawValue | (isRaftGroup ? 0 : Self.quorumFlag))
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -119,12 +119,12 @@ public struct Group: Hashable, Sendable, ByteCodable {
         engine = try reader.readEnum()
         placements = try reader.readList(elementBytesMin: 9)
         let byte = try reader.readUInt8()
-        guard let state = State(rawValue: byte & ~Self.unledFlag) else {
+        guard let state = State(rawValue: byte & ~Self.quorumFlag) else {
             throw DatabaseError(
                 .malformed, "corrupt or unsupported data: unknown group state \(byte)")
         }
         self.state = state
-        isRaftGroup = byte & Self.unledFlag == 0
+        isRaftGroup = byte & Self.quorumFlag == 0
     }
 }
 

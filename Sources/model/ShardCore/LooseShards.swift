@@ -43,7 +43,7 @@ struct LooseShards: Sendable {
         index.forEachRange { location, range in set(location, range) }
     }
 
-    mutating func take(_ change: ShardChange) {
+    mutating func add(_ change: ShardChange) {
         switch change {
         case .set(let shard): set(shard)
         case .removed(let id):

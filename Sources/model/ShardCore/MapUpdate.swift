@@ -109,10 +109,10 @@ public struct MapPieces {
     }
 
     /// Adds a change, and passes each full piece to `emit`.
-    public mutating func add(_ change: MapChange, _ take: (MapUpdate) -> Void) {
+    public mutating func add(_ change: MapChange, _ emit: (MapUpdate) -> Void) {
         let size = change.encodedBytesMax
         if bytes > 0, bytes + size > bytesMax {
-            take(piece)
+            emit(piece)
             piece.piece += 1
             piece.changes.removeAll(keepingCapacity: true)
             bytes = 0
@@ -122,9 +122,9 @@ public struct MapPieces {
     }
 
     /// Passes the last piece to `emit`.
-    public consuming func end(_ take: (MapUpdate) -> Void) {
+    public consuming func end(_ emit: (MapUpdate) -> Void) {
         piece.isLast = true
-        take(piece)
+        emit(piece)
     }
 }
 

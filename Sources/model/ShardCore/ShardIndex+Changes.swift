@@ -9,10 +9,10 @@ extension ShardIndex {
     /// Applies `changes`, of which the last for each id wins. Returns false, changing nothing, if
     /// the shards would no longer tile the table.
     mutating func apply(_ changes: [ShardChange]) -> Bool {
-        let words = Self.lastWords(changes)
-        let ids = words.map(\.id)
+        let latest = Self.lastChanges(changes)
+        let ids = latest.map(\.id)
         var sets: [Shard] = []
-        for case .set(let shard) in words { sets.append(shard) }
+        for case .set(let shard) in latest { sets.append(shard) }
         sets.sort { compareBytes($0.range.start, $1.range.start) < 0 }
 
         var replaced: [ShardID] = []
@@ -34,15 +34,15 @@ extension ShardIndex {
     }
 
     /// Returns the last change for each id, in order of id.
-    private static func lastWords(_ changes: [ShardChange]) -> [ShardChange] {
+    private static func lastChanges(_ changes: [ShardChange]) -> [ShardChange] {
         // The sort is stable, so that the last change of each id wins.
-        var words: [ShardChange] = []
-        words.reserveCapacity(changes.count)
+        var latest: [ShardChange] = []
+        latest.reserveCapacity(changes.count)
         for change in changes.sorted(by: { $0.id < $1.id }) {
-            if words.last?.id == change.id { words.removeLast() }
-            words.append(change)
+            if latest.last?.id == change.id { latest.removeLast() }
+            latest.append(change)
         }
-        return words
+        return latest
     }
 
     /// Removes a run of adjacent shards from the start of `rest`, or returns nil if they do not fit

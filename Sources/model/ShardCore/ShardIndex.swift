@@ -133,10 +133,10 @@ public struct ShardIndex: Sendable {
         if !tail.isEmpty { parts.append((blocks[last.block], tail)) }
         // Few shards are left, so merge them with a neighbouring block.
         if kept < ShardBlock.entriesMin {
-            if let left = neighbour(range.lowerBound - 1, room: kept) {
+            if let left = neighbour(range.lowerBound - 1, extra: kept) {
                 parts.insert((left, 0..<left.count), at: 0)
                 range = range.lowerBound - 1..<range.upperBound
-            } else if let right = neighbour(range.upperBound, room: kept) {
+            } else if let right = neighbour(range.upperBound, extra: kept) {
                 parts.append((right, 0..<right.count))
                 range = range.lowerBound..<range.upperBound + 1
             }
@@ -149,9 +149,9 @@ public struct ShardIndex: Sendable {
     }
 
     /// Returns the block at `index` if `extra` more shards fit in it.
-    private func neighbour(_ index: Int, room: Int) -> ShardBlock? {
+    private func neighbour(_ index: Int, extra: Int) -> ShardBlock? {
         guard blocks.indices.contains(index),
-            blocks[index].count + room <= ShardBlock.entriesMax
+            blocks[index].count + extra <= ShardBlock.entriesMax
         else { return nil }
         return blocks[index]
     }

@@ -116,11 +116,12 @@ public struct SortedRecords<ID: IntegerIdentity, Record> {
     @inlinable
     mutating func split(_ chunk: Int) {
         let count = chunks[chunk].ids.count
-        let keep = chunk + 1 == chunks.count ? count - 1 : count / 2
+        let retained = chunk + 1 == chunks.count ? count - 1 : count / 2
         let tail = Chunk(
-            ids: Array(chunks[chunk].ids[keep...]), records: Array(chunks[chunk].records[keep...]))
-        chunks[chunk].ids.removeSubrange(keep...)
-        chunks[chunk].records.removeSubrange(keep...)
+            ids: Array(chunks[chunk].ids[retained...]),
+            records: Array(chunks[chunk].records[retained...]))
+        chunks[chunk].ids.removeSubrange(retained...)
+        chunks[chunk].records.removeSubrange(retained...)
         chunks.insert(tail, at: chunk + 1)
     }
 

@@ -87,7 +87,7 @@ public struct UsageTotals<Key: Hashable & Comparable & Sendable>: Sendable {
 
         mutating func turn() { (older, newer) = (newer, sum) }
 
-        mutating func take(_ other: Account) {
+        mutating func add(_ other: Account) {
             sum += other.sum
             newer += other.newer
             older += other.older
@@ -103,14 +103,14 @@ public struct UsageTotals<Key: Hashable & Comparable & Sendable>: Sendable {
     public init(countMax: Int = 10_000) { self.countMax = countMax }
 
     public mutating func add(_ usage: Usage, to key: Key) {
-        if accounts.count >= countMax, accounts[key] == nil { makeRoom() }
+        if accounts.count >= countMax, accounts[key] == nil { evictLeastBusy() }
         accounts[key, default: Account()].sum += usage
     }
 
     /// Evicts the least busy half, because a new entry may turn out to be the busiest.
-    private mutating func makeRoom() {
+    private mutating func evictLeastBusy() {
         for line in lines(\.recent).dropFirst(countMax / 2) {
-            if let account = accounts.removeValue(forKey: line.key) { others.take(account) }
+            if let account = accounts.removeValue(forKey: line.key) { others.add(account) }
         }
     }
 

@@ -25,18 +25,18 @@ public struct DecimalNumber: Hashable, Sendable {
     init?(_ text: UnsafeRawBufferPointer) {
         guard text.count <= Self.textBytesMax else { return nil }
         var rest = text[...]
-        let sign = Self.takeSign(&rest)
+        let sign = Self.parseSign(&rest)
         if rest.first.map({ $0 | 0x20 }) == UInt8(ascii: "i") {
             let word = rest.map { $0 | 0x20 }
             guard word == Bytes("inf".utf8) || word == Bytes("infinity".utf8) else { return nil }
             limbs = [Int64](repeating: 0, count: Self.limbsMax) + [sign]
             return
         }
-        let whole = Self.takeDigits(&rest)
+        let whole = Self.parseDigits(&rest)
         let hasPoint = rest.first == UInt8(ascii: ".")
         if hasPoint { rest.removeFirst() }
-        let fraction = hasPoint ? Self.takeDigits(&rest) : []
-        guard !whole.isEmpty || !fraction.isEmpty, let exponent = Self.takeExponent(&rest),
+        let fraction = hasPoint ? Self.parseDigits(&rest) : []
+        guard !whole.isEmpty || !fraction.isEmpty, let exponent = Self.parseExponent(&rest),
             rest.isEmpty
         else { return nil }
 
@@ -111,25 +111,25 @@ public struct DecimalNumber: Hashable, Sendable {
 
     private typealias Rest = Slice<UnsafeRawBufferPointer>
 
-    private static func takeSign(_ rest: inout Rest) -> Int64 {
+    private static func parseSign(_ rest: inout Rest) -> Int64 {
         guard let first = rest.first, "+-".utf8.contains(first) else { return 1 }
         rest.removeFirst()
         return first == UInt8(ascii: "-") ? -1 : 1
     }
 
     /// Consumes leading digits, and returns their values.
-    private static func takeDigits(_ rest: inout Rest) -> Bytes {
+    private static func parseDigits(_ rest: inout Rest) -> Bytes {
         let digits = rest.prefix { 0x30...0x39 ~= $0 }
         rest.removeFirst(digits.count)
         return digits.map { $0 - 0x30 }
     }
 
     /// Consumes an exponent. Returns 0 if there is none, and nil if it has no digits.
-    private static func takeExponent(_ rest: inout Rest) -> Int? {
+    private static func parseExponent(_ rest: inout Rest) -> Int? {
         guard let first = rest.first, first | 0x20 == UInt8(ascii: "e") else { return 0 }
         rest.removeFirst()
-        let sign = Int(takeSign(&rest))
-        let digits = takeDigits(&rest)
+        let sign = Int(parseSign(&rest))
+        let digits = parseDigits(&rest)
         guard !digits.isEmpty else { return nil }
         // Cap the exponent: any value beyond the longest text's digits has the same effect.
         return sign * digits.reduce(0) { min($0 * 10 + Int($1), 1_000_000) }

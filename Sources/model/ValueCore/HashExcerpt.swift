@@ -35,7 +35,7 @@ public struct FieldNames {
     fileprivate var isAtEnd: Bool { names?.isEmpty ?? false }
 
     /// Whether the field is requested. Fields must be passed in ascending order, each once.
-    fileprivate mutating func take(_ field: UnsafeRawBufferPointer) -> Bool {
+    fileprivate mutating func isRequested(_ field: UnsafeRawBufferPointer) -> Bool {
         if areAll { return true }
         while let name = names?.first {
             let order = compareBytes(name, field)
@@ -68,11 +68,11 @@ extension StoredValue {
         if deadline != .never { writer.write(deadline.milliseconds) }
         var fields = hash.fields(at: time)
         while !names.isAtEnd, let field = try fields.next() {
-            guard names.take(field.name) else { continue }
+            guard names.isRequested(field.name) else { continue }
             writer.writeRaw(field.bytes)
             end = min(end, field.value.deadline)
         }
         if deadline != .never { writer.write(hash.deadline.milliseconds) }
-        return HashExcerpt(body: writer.take(), end: end)
+        return HashExcerpt(body: writer.isRequested(), end: end)
     }
 }

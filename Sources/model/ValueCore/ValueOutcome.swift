@@ -52,13 +52,13 @@ public struct ValueResponse: Hashable, Sendable {
 
     private static let existedFlag: UInt8 = 1
     private static let unmetFlag: UInt8 = 2
-    private static let overFlag: UInt8 = 4
+    private static let expiredFlag: UInt8 = 4
     private static let largeFlag: UInt8 = 8
 
     public func encode(into writer: inout ByteWriter) {
         writer.write(
             (existed ? Self.existedFlag : 0) | (isMet ? 0 : Self.unmetFlag)
-                | (isOver ? Self.overFlag : 0) | (isLarge ? Self.largeFlag : 0))
+                | (isOver ? Self.expiredFlag : 0) | (isLarge ? Self.largeFlag : 0))
         writer.write(value)
     }
 
@@ -78,7 +78,7 @@ public struct ValueResponse: Hashable, Sendable {
         }
         var response = ValueResponse(existed: flags & Self.existedFlag != 0)
         response.isMet = flags & Self.unmetFlag == 0
-        response.isOver = flags & Self.overFlag != 0
+        response.isOver = flags & Self.expiredFlag != 0
         response.isLarge = flags & Self.largeFlag != 0
         return (response, try reader.readBool() ? try reader.readSlice() : nil)
     }

@@ -134,32 +134,32 @@ public final class AdminServer: @unchecked Sendable {
     private final class Router: Sendable {
         let pages: [String: Handler]
         let actions: [String: Handler]
-        let patientActions: [String: DeferredHandler]
-        let resting = SuspendedRequests()
+        let deferredActions: [String: DeferredHandler]
+        let suspended = SuspendedRequests()
         let slots = ConnectionSlots()
         let form: Form
 
         init(
             form: Form, pages: [String: Handler], actions: [String: Handler],
-            patientActions: [String: DeferredHandler]
+            deferredActions: [String: DeferredHandler]
         ) {
             self.form = form
             self.pages = pages
             self.actions = actions
-            self.patientActions = patientActions
+            self.deferredActions = deferredActions
         }
     }
 
     /// Starts to listen at `address`, or throws `unavailable`.
     public init(
         address: SocketAddress, form: Form = .plain, handlers: [String: Handler],
-        actions: [String: Handler] = [:], patientActions: [String: DeferredHandler] = [:]
+        actions: [String: Handler] = [:], deferredActions: [String: DeferredHandler] = [:]
     ) throws(DatabaseError) {
         let (descriptor, bound) = try BoundSocket.open(address)
         self.address = bound
         self.form = form
         router = Router(
-            form: form, pages: handlers, actions: actions, patientActions: patientActions)
+            form: form, pages: handlers, actions: actions, deferredActions: deferredActions)
         servers = Mutex(Servers(socket: descriptor))
         guard listen(descriptor, SOMAXCONN) == 0 else {
             let reason = String(cString: strerror(errno))
@@ -167,8 +167,8 @@ public final class AdminServer: @unchecked Sendable {
         }
         guard case .plain = form else {
             // So that `notified` finds the first bytes of a connection. In seconds.
-            var patience: Int32 = 1
-            setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_DEFER_ACCEPT, &patience, 4)
+            var deferSeconds: Int32 = 1
+            setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_DEFER_ACCEPT, &deferSeconds, 4)
             return
         }
         guard servers.withLock({ start(&$0, nil) }) else {
@@ -189,7 +189,7 @@ public final class AdminServer: @unchecked Sendable {
             let former = servers.current
             guard start(&servers, certificate) else { return false }
             if let ending = servers.former {
-                router.resting.end(ending.server)
+                router.suspended.end(ending.server)
                 close(ending.socket)
             }
             servers.former = former.map { ($0, MHD_quiesce_daemon($0)) }
@@ -226,9 +226,9 @@ public final class AdminServer: @unchecked Sendable {
     /// handler.
     public func stop() {
         servers.withLock { servers in
-            if let current = servers.current { router.resting.end(current) }
+            if let current = servers.current { router.suspended.end(current) }
             if let former = servers.former {
-                router.resting.end(former.server)
+                router.suspended.end(former.server)
                 close(former.socket)
             }
             if let socket = servers.socket { close(socket) }
@@ -319,11 +319,11 @@ public final class AdminServer: @unchecked Sendable {
         if let response = upload?.reply?.response { return send(response, on: connection) }
         let path = String(cString: path!)
         let (page, action) = (router.pages[path], router.actions[path])
-        let subtree = router.patientActions.first {
+        let subtree = router.deferredActions.first {
             $0.key.hasSuffix("/") && path.hasPrefix($0.key)
         }
-        let patientAction = router.patientActions[path] ?? subtree?.value
-        let hasAction = action != nil || patientAction != nil
+        let deferredAction = router.deferredActions[path] ?? subtree?.value
+        let hasAction = action != nil || deferredAction != nil
         guard page != nil || hasAction else {
             return send(.text("not found\n", status: 404), on: connection)
         }
@@ -344,11 +344,11 @@ public final class AdminServer: @unchecked Sendable {
         if let handler = isReading ? page : action {
             return send(handler(request), on: connection)
         }
-        guard let patientAction, let reply = router.resting.add(connection!) else {
+        guard let deferredAction, let reply = router.suspended.add(connection!) else {
             return send(.text("the server is shutting down\n", status: 503), on: connection)
         }
         upload?.reply = reply
-        patientAction(request, reply)
+        deferredAction(request, reply)
         return .YES
     }
 

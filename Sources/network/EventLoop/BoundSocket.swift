@@ -13,7 +13,7 @@ public enum BoundSocket {
     ) throws(DatabaseError) -> (descriptor: Int32, address: SocketAddress) {
         let type = Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue)
         var failure: Int32 = 0
-        for place in try address.places() {
+        for place in try address.listeningAddresses() {
             let descriptor = socket(Int32(place.ss_family), type, 0)
             if descriptor >= 0, bind(descriptor, to: place) {
                 return (descriptor, SocketAddress(of: descriptor) ?? address)

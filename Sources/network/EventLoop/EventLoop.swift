@@ -20,7 +20,7 @@ public final class EventLoop {
     let readBuffer: UnsafeMutableRawBufferPointer
     /// The most bytes that a connection delivers in one callback.
     public static let readBytesMax = 256 << 10
-    let handshakes = HandshakeTurns()
+    let handshakes = HandshakeScheduler()
     private var turnEndBodies: [() -> Void] = []
     /// When the current turn's first callback began; nil while the loop waits. libuv could measure
     /// this, but at two system calls per wait.

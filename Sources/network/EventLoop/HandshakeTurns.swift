@@ -7,16 +7,16 @@ import KVBase
 import Threads
 
 /// Schedules the TLS handshakes of one loop's accepted connections. Waiting ones are not read.
-final class HandshakeTurns {
+final class HandshakeScheduler {
     /// The CPU time that handshakes may use ahead of other work. Each handshake step must be
     /// followed by as much time for other work, which thus waits at most this long plus one step.
     private static let creditMax = Nanoseconds.milliseconds(8)
     /// The most waiting handshakes that may proceed in one turn of the loop.
     private static let grantsMax = 8
     /// The most unfinished handshakes. Beyond it, the oldest is dropped once it has taken longer
-    /// than `patience`.
+    /// than `slowHandshakeTime`.
     private static let openMax = 512
-    private static let patience = Nanoseconds.seconds(1)
+    private static let slowHandshakeTime = Nanoseconds.seconds(1)
 
     private var paidUntil = Instant.origin
     /// The unfinished handshakes, oldest first.
@@ -30,7 +30,7 @@ final class HandshakeTurns {
     private var wakesAt = Instant.distantFuture
 
     private var mayBegin: Bool {
-        open.count < Self.openMax || EventLoop.runningNow() - open[0].since > Self.patience
+        open.count < Self.openMax || EventLoop.runningNow() - open[0].since > Self.slowHandshakeTime
     }
 
     /// The time until the next step is allowed.
@@ -70,11 +70,11 @@ final class HandshakeTurns {
             let beginning = new.prefix(mayBegin ? Self.grantsMax - next.count : 0).count
             next += new.prefix(beginning)
             new.removeFirst(beginning)
-            for layer in next { layer.takeTurn() }
+            for layer in next { layer.resume() }
             guard next.isEmpty else { return }
         }
         // No other event need start a turn, since the unfinished handshakes may be silent.
-        let pause = rest == .zero ? Self.patience : rest
+        let pause = rest == .zero ? Self.slowHandshakeTime : rest
         let due = EventLoop.runningNow() + pause
         guard due < wakesAt else { return }
         wakesAt = due
@@ -82,7 +82,7 @@ final class HandshakeTurns {
     }
 
     func begin(_ layer: SecureLayer) {
-        if open.count >= Self.openMax { open[0].layer.giveWay() }
+        if open.count >= Self.openMax { open[0].layer.evict() }
         open.append((layer, EventLoop.runningNow()))
     }
 

@@ -81,15 +81,15 @@ public struct ProxyHeader: Equatable, Sendable {
         guard bytes[12] & 15 == 1, addressBytes > 0 else {
             return .header(ProxyHeader(byteCount: byteCount))
         }
-        let portPlace = 16 + 2 * addressBytes
-        guard byteCount >= portPlace + 4 else { throw refuse("\(byteCount) bytes") }
+        let portOffset = 16 + 2 * addressBytes
+        guard byteCount >= portOffset + 4 else { throw refuse("\(byteCount) bytes") }
         var text = [CChar](repeating: 0, count: Int(INET6_ADDRSTRLEN))
         inet_ntop(
             addressBytes == 4 ? AF_INET : AF_INET6, bytes.baseAddress! + 16, &text,
             socklen_t(text.count))
         let host = String(
             decoding: text.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
-        let port = UInt16(bytes[portPlace]) << 8 | UInt16(bytes[portPlace + 1])
+        let port = UInt16(bytes[portOffset]) << 8 | UInt16(bytes[portOffset + 1])
         return .header(
             ProxyHeader(byteCount: byteCount, client: SocketAddress(host: host, port: port)))
     }

@@ -26,7 +26,7 @@ final class SecureLayer {
     private var timer: LoopTimer?
     private var turn = Turn.free
 
-    /// The place of an accepted connection's handshake in the loop's queue (`HandshakeTurns`).
+    /// The place of an accepted connection's handshake in the loop's queue (`HandshakeScheduler`).
     private enum Turn {
         /// The handshake may proceed if no others are waiting.
         case free
@@ -57,7 +57,7 @@ final class SecureLayer {
         if !takesPlainText { limit() }
     }
 
-    private var turns: HandshakeTurns { connection.loop.handshakes }
+    private var turns: HandshakeScheduler { connection.loop.handshakes }
 
     var isSecure: Bool { session != nil }
     var peerCertificate: Certificate? { isOpen ? session?.peerCertificate : nil }
@@ -89,7 +89,7 @@ final class SecureLayer {
     }
 
     /// Abandons this handshake because many others are waiting.
-    func giveWay() {
+    func evict() {
         fail(
             DatabaseError(
                 .overloaded, "the TLS handshake timed out: too many handshakes are pending"))
@@ -98,7 +98,7 @@ final class SecureLayer {
     /// Reads the first bytes of an accepted connection.
     private func open(with bytes: UnsafeRawBufferPointer) {
         opening.append(contentsOf: bytes)
-        guard takePreamble() else { return }
+        guard consumePreamble() else { return }
         guard let isTLS = TLSSession.isBegun(by: opening) else { return limit() }
         let first = opening
         opening = []
@@ -128,7 +128,7 @@ final class SecureLayer {
     }
 
     /// Consumes the preamble. Returns false if no bytes remain, or if more are needed.
-    private func takePreamble() -> Bool {
+    private func consumePreamble() -> Bool {
         guard let preamble = connection.preamble else { return true }
         do throws(DatabaseError) {
             guard let count = try opening.withRawBytes(preamble) else {
@@ -172,20 +172,20 @@ final class SecureLayer {
     // MARK: Reading
 
     /// Whether the next bytes may be read, which they may not while other handshakes go first.
-    var hasTurn: Bool {
+    var mayRead: Bool {
         // What comes after a failure is dropped, which costs nothing.
         isOpen || isDialled || hasFailed
             || turns.isFree(isBegun: session != nil, isGranted: turn == .granted)
     }
 
-    /// Queues the handshake, and reads nothing more until `takeTurn`.
-    func awaitTurn() {
+    /// Queues the handshake, and reads nothing more until `resume`.
+    func enqueue() {
         guard turn != .awaited else { return }
         turns.wait(self, isBegun: session != nil, wasGranted: turn == .granted)
         turn = .awaited
     }
 
-    func takeTurn() {
+    func resume() {
         turn = .granted
         connection.startReading()
     }
@@ -197,7 +197,7 @@ final class SecureLayer {
         guard let session else { return open(with: bytes) }
         guard !isOpen, !isDialled else { return receive(bytes, session) }
         turn = .free
-        let began = HandshakeTurns.computingTime()
+        let began = HandshakeScheduler.computingTime()
         receive(bytes, session)
         turns.didStep(since: began)
     }

@@ -32,7 +32,7 @@ extension SocketAddress {
 
     /// Returns the addresses to try to listen on, in order. A name is looked up, which may block
     /// for seconds. Throws `exhausted` if no name server responds.
-    func places() throws(DatabaseError) -> [sockaddr_storage] {
+    func listeningAddresses() throws(DatabaseError) -> [sockaddr_storage] {
         // A socket of IPv6 takes connections of both families; a machine may lack IPv6.
         if host == "::" { return forms("::", "0.0.0.0") }
         if let numeric { return [numeric] }

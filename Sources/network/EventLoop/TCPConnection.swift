@@ -195,10 +195,10 @@ public final class TCPConnection {
     }
 
     /// The buffer for the next read. With TLS, plaintext is decrypted in front of its ciphertext.
-    private var room: UnsafeMutableRawBufferPointer {
+    private var readBuffer: UnsafeMutableRawBufferPointer {
         let whole = loop.readBuffer
         guard let layer else { return whole }
-        guard layer.hasTurn else { return UnsafeMutableRawBufferPointer(rebasing: whole[..<0]) }
+        guard layer.mayRead else { return UnsafeMutableRawBufferPointer(rebasing: whole[..<0]) }
         return UnsafeMutableRawBufferPointer(rebasing: whole[TLSSession.keptBytesMax...])
     }
 
@@ -450,14 +450,14 @@ extension TCPConnection {
         public func didConnect() { connection.didConnect() }
 
         /// Where the next read goes. Empty while a TLS handshake has to wait for its turn.
-        var readBuffer: UnsafeMutableRawBufferPointer { connection.room }
+        var readBuffer: UnsafeMutableRawBufferPointer { connection.readBuffer }
 
         /// Stops reading until the TLS handshake may continue. Returns false if there is no
         /// handshake to wait for.
         func deferRead() -> Bool {
             guard connection.phase != .lingering, let layer = connection.layer else { return false }
             connection.stopReading()
-            layer.awaitTurn()
+            layer.enqueue()
             return true
         }
 

@@ -59,7 +59,7 @@ final class TransferHandle: @unchecked Sendable {
         }
 
         /// Handles a piece of the response body. Returning false ends the transfer.
-        func take(_ piece: UnsafeRawBufferPointer) -> Bool {
+        func append(_ piece: UnsafeRawBufferPointer) -> Bool {
             if let receive, (200..<300).contains(rk_curl_status(easy)) {
                 isEnough = !receive(piece)
                 return !isEnough
@@ -94,7 +94,7 @@ final class TransferHandle: @unchecked Sendable {
                 guard let bytes, let context else { return 0 }
                 let response = Unmanaged<Outcome>.fromOpaque(context).takeUnretainedValue()
                 let piece = UnsafeRawBufferPointer(start: bytes, count: size * count)
-                return response.take(piece) ? piece.count : 0
+                return response.append(piece) ? piece.count : 0
             },
         ]
         for code in codes where code != CURLE_OK { throw failure(code, request) }

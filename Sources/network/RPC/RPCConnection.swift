@@ -71,11 +71,11 @@ public final class RPCConnection {
     /// The received bytes of a frame that is not complete yet.
     private var input: Bytes = []
     /// The roles that `FramePermissions` checks frames against, or nil if they are not checked.
-    private var way: (from: Hello.Role, to: Hello.Role)?
+    private var roles: (from: Hello.Role, to: Hello.Role)?
     /// The peer's newest verified certificate; see `CertificateUpdate`.
     public private(set) var certificate: Certificate?
     /// This side's certificate in DER, as last presented to the peer.
-    private var shown: Bytes?
+    private var presentedCertificate: Bytes?
     private var exchange = Exchange.none
     /// The TLS context that this side used or tried when it dialled, or nil for plaintext.
     private(set) var context: TLSContext?
@@ -102,7 +102,7 @@ public final class RPCConnection {
         tcp.delegate = self
         // Always accept plaintext here, so that a refusal can be explained in a goodbye.
         if let security = transport.security { tcp.accept(security.accepting, plain: true) }
-        shown = transport.security?.own?.chain.first?.der
+        presentedCertificate = transport.security?.own?.chain.first?.der
         configure()
         helloTimer = transport.loop.schedule(after: transport.helloTimeout) { [weak self] in
             self?.close(
@@ -125,7 +125,7 @@ public final class RPCConnection {
         context = wanted === self.avoided ? nil : wanted
         tcp = TCPConnection.connect(
             loop: transport.loop, to: address, timeout: timeout, security: context, delegate: nil)
-        shown = transport.security?.own?.chain.first?.der
+        presentedCertificate = transport.security?.own?.chain.first?.der
         tcp.delegate = self
         configure()
         sendHello()
@@ -274,7 +274,7 @@ public final class RPCConnection {
             return ask(for: context)
         }
         do throws(DatabaseError) { try identify(peer) } catch { return refuse(error) }
-        if peer.role.isDaemon { showCertificate() }
+        if peer.role.isDaemon { presentCertificate() }
     }
 
     private func identify(_ greeting: Hello) throws(DatabaseError) {
@@ -298,7 +298,7 @@ public final class RPCConnection {
                         : "give \(greeting.name) a token in join.token (create one with kvctl join-token create)")
             )
         }
-        way = speaker == .nobody ? nil : (greeting.role, hello.role)
+        roles = speaker == .nobody ? nil : (greeting.role, hello.role)
     }
 
     // MARK: Going over to TLS
@@ -310,7 +310,7 @@ public final class RPCConnection {
         flush()
         exchange = .asked(context)
         self.context = context
-        shown = transport.security?.own?.chain.first?.der
+        presentedCertificate = transport.security?.own?.chain.first?.der
     }
 
     private func receive(wishForTLS isWanted: Bool) throws(DatabaseError) {
@@ -332,7 +332,7 @@ public final class RPCConnection {
             flush()
             guard let context else { return }
             exchange = .agreed
-            shown = transport.security?.own?.chain.first?.der
+            presentedCertificate = transport.security?.own?.chain.first?.der
             tcp.accept(context, plain: false)
         case .none, .agreed:
             throw DatabaseError(.malformed, "protocol error: unexpected request to start TLS")
@@ -346,11 +346,12 @@ public final class RPCConnection {
 
     // MARK: New certificates
 
-    private func showCertificate() {
-        guard let own = transport.security?.own, let newest = own.chain.first?.der, shown != nil,
-            newest != shown, let binding = tcp.binding
+    private func presentCertificate() {
+        guard let own = transport.security?.own, let newest = own.chain.first?.der,
+            presentedCertificate != nil,
+            newest != presentedCertificate, let binding = tcp.binding
         else { return }
-        shown = newest
+        presentedCertificate = newest
         let news = CertificateUpdate(chain: own.chain.map(\.der), signature: own.key.sign(binding))
         send(.renewed) { news.encode(into: &$0) }
     }
@@ -395,7 +396,7 @@ extension RPCConnection: TCPConnectionDelegate {
             if input.isEmpty {
                 let consumed = try consume(bytes)
                 if consumed < bytes.count {
-                    keep(UnsafeRawBufferPointer(rebasing: bytes[consumed...]))
+                    register(UnsafeRawBufferPointer(rebasing: bytes[consumed...]))
                 }
             } else {
                 input.append(contentsOf: bytes)
@@ -443,7 +444,7 @@ extension RPCConnection: TCPConnectionDelegate {
         input = buffer
     }
 
-    private func keep(_ rest: UnsafeRawBufferPointer) {
+    private func register(_ rest: UnsafeRawBufferPointer) {
         if let expected = Frame.expectedByteCount(rest), expected <= Limits.frameBytesMax {
             input.reserveCapacity(expected)
         }
@@ -516,7 +517,7 @@ extension RPCConnection: TCPConnectionDelegate {
                 isUnauthenticated = false
                 transport.didAuthenticate(self)
             }
-            transport.keep(self)
+            transport.register(self)
             delegate?.connectionDidOpen(self)
             // The connection may have been dialled just before TLS became required.
             if isDialled, !tcp.isSecure { review() }
@@ -552,10 +553,10 @@ extension RPCConnection: TCPConnectionDelegate {
                     .malformed,
                     "protocol error: received a \(kind) message before hello (the handshake)")
             }
-            if let way, !FramePermissions.allow(kind, from: way.from, to: way.to) {
+            if let roles, !FramePermissions.allow(kind, from: roles.from, to: roles.to) {
                 throw DatabaseError(
                     .refused,
-                    "permission denied: a message of type \(kind) from \(way.from) to \(way.to) is not allowed"
+                    "permission denied: a message of type \(kind) from \(roles.from) to \(roles.to) is not allowed"
                 )
             }
             try delegate?.connection(self, didReceive: kind, body: body)

@@ -39,7 +39,7 @@ public final class RPCTransport {
         for connection in Array(open.values) { connection.review() }
     }
 
-    func keep(_ connection: RPCConnection) { open[ObjectIdentifier(connection)] = connection }
+    func register(_ connection: RPCConnection) { open[ObjectIdentifier(connection)] = connection }
 
     func forget(_ connection: RPCConnection) {
         open[ObjectIdentifier(connection)] = nil

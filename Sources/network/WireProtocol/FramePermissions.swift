@@ -9,35 +9,35 @@ public enum FramePermissions {
     public typealias Role = Hello.Role
 
     public static func allow(_ kind: FrameKind, from sender: Role, to receiver: Role) -> Bool {
-        let way = (sender, receiver)
+        let direction = (sender, receiver)
         return switch kind {
         case .hello, .goodbye, .ping, .pong, .secure, .renewed: true
-        case .requests, .writeInquiry, .hubInput: way == (.router, .node)
-        case .responses, .requestCosts, .writeFates, .hubEvent: way == (.node, .router)
+        case .requests, .writeInquiry, .hubInput: direction == (.router, .node)
+        case .responses, .requestCosts, .writeFates, .hubEvent: direction == (.node, .router)
         // Tools that are connected to a node hear what it tells routers.
         case .leaderNotice, .finished:
             sender == .node && (receiver == .router || receiver == .operatorTool)
         // Each speaks on the connections that it dialled.
         case .peerMessages, .snapshotChunk, .snapshotAck:
-            way == (.node, .node) || way == (.controller, .controller)
-        case .shardRead, .shardRecords, .backupProgress: way == (.node, .node)
-        case .pullRequest, .pullAnswer, .transferNotice, .strain: way == (.node, .node)
+            direction == (.node, .node) || direction == (.controller, .controller)
+        case .shardRead, .shardRecords, .backupProgress: direction == (.node, .node)
+        case .pullRequest, .pullAnswer, .transferNotice, .strain: direction == (.node, .node)
         case .quorumRequests: receiver == .node && (sender == .router || sender == .node)
         case .quorumAnswers: sender == .node && (receiver == .router || receiver == .node)
-        case .register, .nodeHeartbeat, .commandOutcomes: way == (.node, .controller)
-        case .registered, .nodeCommands: way == (.controller, .node)
+        case .register, .nodeHeartbeat, .commandOutcomes: direction == (.node, .controller)
+        case .registered, .nodeCommands: direction == (.controller, .node)
         case .watchMap, .unreachable, .telemetry:
             receiver == .controller && (sender == .node || sender == .router)
         case .mapUpdate: sender == .controller && (receiver == .node || receiver == .router)
         case .tableRequest, .clientHeat, .quotaUsage, .transactionLinks:
-            way == (.router, .controller)
-        case .tableResponse, .quotaShares: way == (.controller, .router)
+            direction == (.router, .controller)
+        case .tableResponse, .quotaShares: direction == (.controller, .router)
         case .standing, .security: sender == .controller && receiver.isDaemon
-        case .introduction, .introduced: way == (.controller, .controller)
-        case .adminRequest: way == (.operatorTool, .controller)
-        case .adminPiece, .adminResponse: way == (.controller, .operatorTool)
-        case .holdingsRequest, .scrubRequest: way == (.operatorTool, .node)
-        case .holdings, .scrubStatus: way == (.node, .operatorTool)
+        case .introduction, .introduced: direction == (.controller, .controller)
+        case .adminRequest: direction == (.operatorTool, .controller)
+        case .adminPiece, .adminResponse: direction == (.controller, .operatorTool)
+        case .holdingsRequest, .scrubRequest: direction == (.operatorTool, .node)
+        case .holdings, .scrubStatus: direction == (.node, .operatorTool)
         // A peer that has a certificate also asks for its next one.
         case .admission: receiver == .controller
         case .admitted: sender == .controller

@@ -49,7 +49,7 @@ public struct AntiEntropyWorker: Sendable {
         case compare([ReplicaID])
     }
 
-    private struct Question {
+    private struct PendingRequest {
         var number: UInt64
         var replica: ReplicaID
         var content: QuorumRequest.Content
@@ -70,16 +70,16 @@ public struct AntiEntropyWorker: Sendable {
         /// The bulk copy that precedes the first comparison with a joining owner.
         var copy: RangeCopy?
         var comparison: RangeComparison?
-        var questions: [Question] = []
+        var pendingRequests: [PendingRequest] = []
         /// The keys that wait for repair, with the versions (`marks`) that a hint replica holds for
         /// them.
         var due: [HintedKey] = []
         var repairing: [KeyRepair] = []
         /// The last key that the hint replica examined. Nil before the first request and at the
         /// end.
-        var lastKept: Bytes?
+        var lastHintKey: Bytes?
         /// Whether the hint replica has listed all its hinted keys.
-        var hasAllKept = false
+        var hasAllHints = false
 
         /// The replicas whose responses the job still lacks.
         var missing: [ReplicaID] {
@@ -122,8 +122,8 @@ public struct AntiEntropyWorker: Sendable {
     /// The approximate size of a page of copied records.
     public var pageBytes = 64 << 10
     /// Whether the rate limit has paused the worker, which then needs a `tick` when the pause ends.
-    public var isResting: Bool { restingSince != nil }
-    private var restingSince: Instant?
+    public var isResting: Bool { throttledSince != nil }
+    private var throttledSince: Instant?
 
     public init(
         of range: KeyRange, _ shard: ShardID, policy: QuorumPolicy, placement: QuorumPlacement,
@@ -152,7 +152,7 @@ public struct AntiEntropyWorker: Sendable {
         self.placement = placement
         rounds.place(placement, interrupted: compared != nil)
         job = nil
-        restingSince = nil
+        throttledSince = nil
         opened = []
         hintReplicaQueue = placement.hintReplicas
         uncopied = range
@@ -185,12 +185,12 @@ public struct AntiEntropyWorker: Sendable {
     public mutating func tick(
         newestDelete: Sequencer, now: Instant, into effects: inout [Effect]
     ) {
-        endRest(now: now)
+        endThrottling(now: now)
         if now - sampled.at >= tuning.deleteAge {
             oldDelete = sampled.delete
             sampled = (now, newestDelete)
         }
-        if let job, now - job.progressAt > tuning.silenceMax { giveUp(job, now: now) }
+        if let job, now - job.progressAt > tuning.silenceMax { abandon(job, now: now) }
         if job == nil { begin(now: now) }
         guard job != nil else { return }
         for key in (job?.repairing ?? []).map(\.kept.key) {
@@ -205,13 +205,13 @@ public struct AntiEntropyWorker: Sendable {
     public mutating func receive(
         _ response: QuorumReply, now: Instant, into effects: inout [Effect]
     ) {
-        guard let index = job?.questions.firstIndex(where: { $0.number == response.number }),
-            let question = job?.questions[index]
+        guard let index = job?.pendingRequests.firstIndex(where: { $0.number == response.number }),
+            let question = job?.pendingRequests[index]
         else { return }
         switch (question.content, response.content) {
         case (.key, .key(let reply)):
-            job?.questions.remove(at: index)
-            hear(reply, to: question, now: now, into: &effects)
+            job?.pendingRequests.remove(at: index)
+            receiveRepairReply(reply, to: question, now: now, into: &effects)
         case (.copies, .key(.stored)):
             forget(question, now: now)
             job?.copy?.stored()
@@ -237,15 +237,15 @@ public struct AntiEntropyWorker: Sendable {
         case (.kept, .kept(let keys, let end)):
             forget(question, now: now)
             job?.due += keys
-            job?.lastKept = end
-            job?.hasAllKept = end == nil
+            job?.lastHintKey = end
+            job?.hasAllHints = end == nil
         default: return
         }
         proceed(now: now, into: &effects)
     }
 
-    private mutating func forget(_ question: Question, now: Instant) {
-        job?.questions.removeAll {
+    private mutating func forget(_ question: PendingRequest, now: Instant) {
+        job?.pendingRequests.removeAll {
             $0.replica == question.replica && $0.content == question.content
         }
         job?.progressAt = now
@@ -302,7 +302,7 @@ public struct AntiEntropyWorker: Sendable {
         }
     }
 
-    private mutating func giveUp(_ given: Job, now: Instant) {
+    private mutating func abandon(_ given: Job, now: Instant) {
         job = nil
         if case .compare = given.purpose { rounds.fail(for: given.missing, now: now) }
     }
@@ -323,13 +323,13 @@ public struct AntiEntropyWorker: Sendable {
 
     /// Sends the job's next requests, and repairs the keys that are due.
     private mutating func proceed(now: Instant, into effects: inout [Effect]) {
-        endRest(now: now)
+        endThrottling(now: now)
         while let job {
             repair(now: now, into: &effects)
             guard self.job?.repairing.isEmpty == true, self.job?.due.isEmpty == true else { return }
             if case .deliver(let hintReplica) = job.purpose {
-                guard !job.hasAllKept else { return end(job.purpose, into: &effects) }
-                return ask(.kept(after: job.lastKept), [hintReplica], now: now, into: &effects)
+                guard !job.hasAllHints else { return end(job.purpose, into: &effects) }
+                return ask(.kept(after: job.lastHintKey), [hintReplica], now: now, into: &effects)
             }
             guard let round = job.round, let step = round.step else {
                 return end(job.purpose, into: &effects)
@@ -337,7 +337,7 @@ public struct AntiEntropyWorker: Sendable {
             guard step == .compare else {
                 return ask(.step(step), round.waiting, now: now, into: &effects)
             }
-            guard mayGoOn(now: now) else { return }
+            guard mayContinue(now: now) else { return }
             if let joiningOwner = placement.joiningOwner,
                 let (content, replicas) = self.job?.copy?.question(
                     to: joiningOwner, bytesMax: pageBytes)
@@ -356,19 +356,19 @@ public struct AntiEntropyWorker: Sendable {
     }
 
     /// Whether the worker may continue now. Client requests take priority.
-    private mutating func mayGoOn(now: Instant) -> Bool {
+    private mutating func mayContinue(now: Instant) -> Bool {
         guard now < restsUntil else { return true }
-        restingSince = restingSince ?? now
+        throttledSince = throttledSince ?? now
         return false
     }
 
     /// Ends a pause for the rate limit. The pause does not count towards the replicas' timeout. Nor
     /// does it reset the timeout, since other work on the disk may cause one pause after another.
-    private mutating func endRest(now: Instant) {
-        if let restingSince, let progressAt = job?.progressAt {
-            job?.progressAt = min(now, progressAt + (now - restingSince))
+    private mutating func endThrottling(now: Instant) {
+        if let throttledSince, let progressAt = job?.progressAt {
+            job?.progressAt = min(now, progressAt + (now - throttledSince))
         }
-        restingSince = nil
+        throttledSince = nil
     }
 
     private mutating func ask(
@@ -376,7 +376,7 @@ public struct AntiEntropyWorker: Sendable {
         into effects: inout [Effect]
     ) {
         for replica in replicas {
-            let last = job?.questions.last { $0.replica == replica && $0.content == content }
+            let last = job?.pendingRequests.last { $0.replica == replica && $0.content == content }
             if let last, now - last.askedAt < tuning.patience { continue }
             send(content, to: replica, now: now, into: &effects)
         }
@@ -387,8 +387,8 @@ public struct AntiEntropyWorker: Sendable {
         now: Instant, into effects: inout [Effect]
     ) {
         lastNumber += 1
-        job?.questions.append(
-            Question(
+        job?.pendingRequests.append(
+            PendingRequest(
                 number: lastNumber, replica: replica, content: content, askedAt: now, repairing: key
             ))
         effects.append(
@@ -402,7 +402,7 @@ public struct AntiEntropyWorker: Sendable {
 
     private mutating func repair(now: Instant, into effects: inout [Effect]) {
         while job?.repairing.count ?? .max < tuning.repairingMax, job?.due.isEmpty == false,
-            mayGoOn(now: now), let next = job?.due.popLast()
+            mayContinue(now: now), let next = job?.due.popLast()
         {
             var members = job?.comparison?.members ?? placement.owners
             if case .deliver(let hintReplica) = job?.purpose { members.append(hintReplica) }
@@ -416,8 +416,8 @@ public struct AntiEntropyWorker: Sendable {
         }
     }
 
-    private mutating func hear(
-        _ reply: KeyReply, to question: Question, now: Instant, into effects: inout [Effect]
+    private mutating func receiveRepairReply(
+        _ reply: KeyReply, to question: PendingRequest, now: Instant, into effects: inout [Effect]
     ) {
         guard let key = question.repairing else { return }
         let epoch = placement.epoch
@@ -446,7 +446,7 @@ public struct AntiEntropyWorker: Sendable {
             case .finished(.repaired): didRepair(key, now: now, into: &effects)
             // A replica is unavailable, so try again later.
             case .finished:
-                if let job { giveUp(job, now: now) }
+                if let job { abandon(job, now: now) }
                 return
             }
         }
@@ -456,7 +456,7 @@ public struct AntiEntropyWorker: Sendable {
         guard let index = job?.repairing.firstIndex(where: { $0.kept.key == key }),
             let kept = job?.repairing.remove(at: index).kept
         else { return }
-        job?.questions.removeAll { $0.repairing == key }
+        job?.pendingRequests.removeAll { $0.repairing == key }
         job?.comparison?.didRepair(key)
         job?.progressAt = now
         guard case .deliver(let hintReplica) = job?.purpose else {

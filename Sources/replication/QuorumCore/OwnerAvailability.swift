@@ -15,7 +15,7 @@ struct OwnerAvailability: Sendable {
     }
 
     /// How many request timeouts an owner may remain in another epoch before it is unavailable.
-    private static let epochPatience: UInt64 = 5
+    private static let epochTimeouts: UInt64 = 5
 
     private let policy: QuorumPolicy
     private let patience: Nanoseconds
@@ -47,7 +47,7 @@ struct OwnerAvailability: Sendable {
     mutating func didRefuse(at replica: ReplicaID, hasOtherEpoch: Bool, now: Instant) {
         guard let index = index(of: replica) else { return }
         pending[index].hasRefused = true
-        if !hasOtherEpoch || now - pending[index].since >= patience * Self.epochPatience {
+        if !hasOtherEpoch || now - pending[index].since >= patience * Self.epochTimeouts {
             pending[index].isUnavailable = true
         }
     }

@@ -55,7 +55,7 @@ public struct QuorumOperation: Sendable {
         case over
     }
 
-    private struct Answer {
+    private struct Response {
         var replica: ReplicaID
         var holding: Holding
         var sealed: Sequencer
@@ -74,7 +74,7 @@ public struct QuorumOperation: Sendable {
     private var attempts = 0
     /// When to retry the silent replicas, and to ask further ones as well.
     public private(set) var wakeAt: Instant
-    private var responses: [Answer] = []
+    private var responses: [Response] = []
     private var availability: OwnerAvailability
     private var record: QuorumRecord?
     /// The write's sequencer, or nil until it has one.
@@ -83,11 +83,11 @@ public struct QuorumOperation: Sendable {
     public private(set) var hadValue = false
     /// The owner that was asked to apply the put and has not responded. No other is asked
     /// meanwhile, because a late duplicate would bring back a value that was replaced since.
-    private var putter: ReplicaID?
-    private var putsAsked = 0
+    private var putOwner: ReplicaID?
+    private var putAttempts = 0
     /// The replicas that have `record`, or a newer version, on disk in this epoch.
     private var holders: [ReplicaID] = []
-    private var isAnswered = false
+    private var hasResponded = false
     /// The replicas that have no space for the record, and the error from one of them.
     private var full: [ReplicaID] = []
     public private(set) var lackOfSpace: DatabaseError?
@@ -154,7 +154,7 @@ public struct QuorumOperation: Sendable {
         holders = []
         full = []
         availability.reset()
-        if isAnswered {
+        if hasResponded {
             phase = .over
         } else if case .repair = goal {
             finish(.unavailable, into: &effects)
@@ -178,14 +178,14 @@ public struct QuorumOperation: Sendable {
             reply = .notTaken
             lackOfSpace = error
             if !full.contains(replica) { full.append(replica) }
-            if let outcome = outcomeWithoutRoom(error, at: replica) {
+            if let outcome = outcomeWithoutSpace(error, at: replica) {
                 finish(outcome, into: &effects)
                 phase = .over
                 return
             }
         }
-        if putter == replica, phase == .asking {
-            hearPut(reply, epoch: epoch, now: now, into: &effects)
+        if putOwner == replica, phase == .asking {
+            receivePutReply(reply, epoch: epoch, now: now, into: &effects)
             return
         }
         guard epoch == placement.epoch else { return }
@@ -194,7 +194,7 @@ public struct QuorumOperation: Sendable {
             availability.didSucceed(at: replica)
             guard !responses.contains(where: { $0.replica == replica }) else { return }
             responses.append(
-                Answer(replica: replica, holding: holding, sealed: sealed, isBare: isBare))
+                Response(replica: replica, holding: holding, sealed: sealed, isBare: isBare))
             decide(clock: &clock, now: now, into: &effects)
         case (.storing, .stored):
             availability.didSucceed(at: replica)
@@ -218,29 +218,29 @@ public struct QuorumOperation: Sendable {
 
     // MARK: Asking
 
-    private mutating func hearPut(
+    private mutating func receivePutReply(
         _ reply: KeyReply, epoch: Epoch, now: Instant, into effects: inout [Effect]
     ) {
         switch reply {
         case .put(let record, let sequencer):
             self.sequencer = sequencer
             hadValue = knewValues || record.values.contains { $0.sequencer != sequencer }
-            if epoch == placement.epoch, let putter {
-                store(record, heldBy: [putter], now: now, into: &effects)
+            if epoch == placement.epoch, let putOwner {
+                store(record, heldBy: [putOwner], now: now, into: &effects)
             } else {
                 enter(.asking, now: now, into: &effects)
             }
         case .notTaken:
-            putter = nil
+            putOwner = nil
             // Try each owner once, and then all of them again after the timeout.
-            if putsAsked % placement.readers.count != 0 { send(now: now, into: &effects) }
+            if putAttempts % placement.readers.count != 0 { send(now: now, into: &effects) }
             return
         case .refused(let error):
             finish(.refused(error), into: &effects)
             phase = .over
         case .holding, .stored: return
         }
-        putter = nil
+        putOwner = nil
     }
 
     private mutating func decide(
@@ -338,7 +338,7 @@ public struct QuorumOperation: Sendable {
                 finish(.written(sequencer), into: &effects)
             }
             let isKept = placement.hintReplicas.contains { holders.contains($0) }
-            if hasAll || (isAnswered && isKept) { phase = .over }
+            if hasAll || (hasResponded && isKept) { phase = .over }
         case .repair:
             guard hasAll else { return }
             finish(.repaired, into: &effects)
@@ -360,9 +360,9 @@ public struct QuorumOperation: Sendable {
 
     /// Returns the outcome of a write after `replica` reported a full disk, or nil as long as
     /// enough other replicas may have space.
-    private func outcomeWithoutRoom(_ error: DatabaseError, at replica: ReplicaID) -> Outcome? {
+    private func outcomeWithoutSpace(_ error: DatabaseError, at replica: ReplicaID) -> Outcome? {
         switch (goal, phase) {
-        case (.put, .asking) where putter == replica:
+        case (.put, .asking) where putOwner == replica:
             return placement.readers.allSatisfy(full.contains) ? .refused(error) : nil
         case (.write, .storing), (.put, .storing):
             let able = placement.members.filter { holders.contains($0) || !full.contains($0) }
@@ -390,13 +390,13 @@ public struct QuorumOperation: Sendable {
         switch goal {
         case .read, .repair: false
         case .write: phase == .storing
-        case .put: putter != nil || sequencer != nil
+        case .put: putOwner != nil || sequencer != nil
         }
     }
 
     private mutating func finish(_ outcome: Outcome, into effects: inout [Effect]) {
-        guard !isAnswered else { return }
-        isAnswered = true
+        guard !hasResponded else { return }
+        hasResponded = true
         effects.append(.finished(outcome))
     }
 
@@ -413,14 +413,14 @@ public struct QuorumOperation: Sendable {
         wakeAt = min(now + patience, deadline)
         if phase == .asking {
             if case .put(let value, let context) = goal, sequencer == nil {
-                guard putter == nil else { return }
-                let owner = putCandidates[putsAsked % placement.readers.count]
-                putter = owner
-                putsAsked += 1
+                guard putOwner == nil else { return }
+                let owner = putCandidates[putAttempts % placement.readers.count]
+                putOwner = owner
+                putAttempts += 1
                 effects.append(.send(.put(value, context: context), to: owner))
                 return
             }
-            for (request, replica) in questions(toOwnersOnly: asksOwnersOnly)
+            for (request, replica) in readRequests(toOwnersOnly: asksOwnersOnly)
             where !responses.contains(where: { $0.replica == replica }) {
                 availability.didSend(to: replica, now: now)
                 effects.append(.send(request, to: replica))
@@ -456,7 +456,7 @@ public struct QuorumOperation: Sendable {
 
     /// Returns the read requests to send: to a quorum of the nearest owners at first, and to all of
     /// them on a retry.
-    private func questions(toOwnersOnly: Bool) -> [(KeyRequest, ReplicaID)] {
+    private func readRequests(toOwnersOnly: Bool) -> [(KeyRequest, ReplicaID)] {
         if case .repair(let members) = goal {
             return members.map { (.ask(withValues: true), $0) }
         }

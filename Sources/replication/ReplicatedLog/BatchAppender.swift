@@ -59,8 +59,8 @@ final class BatchAppender {
 
     /// Restores deleted segment files, as `HeldSegments.restoreDeleted` does. Writing may continue
     /// after an error.
-    func putBack() throws(DatabaseError) -> [UInt64] {
-        let numbers = try segments.putBack()
+    func restoreDeleted() throws(DatabaseError) -> [UInt64] {
+        let numbers = try segments.restoreDeleted()
         if numbers.last == segment { (touchedEnd, staleEnd) = (offset, 0) }
         return numbers
     }
@@ -89,7 +89,7 @@ final class BatchAppender {
             flags: hasStateTable ? BatchHeader.hasStateTable : 0, number: nextBatch, logID: logID,
             segment: segment, bodyBytes: UInt32(body), bodyChecksum: checksum, records: records
         ).encode(into: headerBytes)
-        let ahead = zerosBehind(batchBytes: padded)
+        let ahead = zerosAfter(batchBytes: padded)
         if ahead > 0 { parts.append(iovec(iov_base: padding.baseAddress, iov_len: ahead)) }
         try writeParts(bytes: padded + ahead)
         touchedEnd = max(touchedEnd, offset + padded + ahead)
@@ -97,7 +97,7 @@ final class BatchAppender {
     }
 
     /// Returns how many zeros to write after the batch at `offset`. They never extend the file.
-    private func zerosBehind(batchBytes: Int) -> Int {
+    private func zerosAfter(batchBytes: Int) -> Int {
         let end = offset + batchBytes
         if end < staleEnd {
             // Pad to the end of a block, so that none has to be read, and by a sector at least, so

@@ -63,10 +63,10 @@ struct HeldSegments {
         return fstat(file, &status) == 0 && status.st_nlink == 0
     }
 
-    var areInPlace: Bool { renamed.isEmpty && !held.contains { isLost($0.number) } }
+    var areAllPresent: Bool { renamed.isEmpty && !held.contains { isLost($0.number) } }
 
     /// Rewrites the segments that were deleted or replaced by an empty file. Returns their numbers.
-    mutating func putBack() throws(DatabaseError) -> [UInt64] {
+    mutating func restoreDeleted() throws(DatabaseError) -> [UInt64] {
         let lost = held.indices.filter { isLost(held[$0].number) }
         if !lost.isEmpty { try replace(lost) }
         try check(directory.operations.synchronizeDirectory(directory.path), "sync", directory.path)

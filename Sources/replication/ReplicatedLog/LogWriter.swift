@@ -18,7 +18,7 @@ struct Submission {
     /// The segments that can be deleted once this submission is durable.
     var obsolete: ClosedRange<UInt64>?
     /// When the submission was queued for the writer.
-    var handed = Instant.origin
+    var queuedAt = Instant.origin
 }
 
 final class LogWriter: @unchecked Sendable {
@@ -49,8 +49,8 @@ final class LogWriter: @unchecked Sendable {
     private let spareFreeBytesMin: Int
     private let waitsForSpace: Bool
     private static let pauseMicroseconds: useconds_t = 50_000
-    private var taken: [Submission] = []
-    private var takenAt = Instant.origin
+    private var batch: [Submission] = []
+    private var batchStartedAt = Instant.origin
     /// The segments that are no longer needed, but not deleted yet.
     private var obsolete: ClosedRange<UInt64>?
     /// When the writer next checks that its files exist.
@@ -81,7 +81,9 @@ final class LogWriter: @unchecked Sendable {
     private func wait(after error: DatabaseError) -> Bool {
         guard waitsForSpace, error.fault?.isPassing == true else { return false }
         // The files are not restored here, because a batch may be half written.
-        if Instant.monotonic >= lossWarningDue, !appender.segments.areInPlace { warnOfLoss(error) }
+        if Instant.monotonic >= lossWarningDue, !appender.segments.areAllPresent {
+            warnOfLoss(error)
+        }
         let isStopping = monitor.locked {
             writeLatency.obstacle = error
             return stopping
@@ -107,7 +109,7 @@ final class LogWriter: @unchecked Sendable {
 
     /// Queues a submission for the writer thread. Returns an empty buffer for the next one, and the
     /// approximate size of `segment`, the newest, once the queue is written.
-    func hand(
+    func enqueue(
         _ submission: Submission, segment: UInt64
     ) throws(DatabaseError) -> (empty: LogBuffer, segmentBytes: Int) {
         // Wake the thread after unlocking, or it would only wake to wait for the lock.
@@ -115,7 +117,7 @@ final class LogWriter: @unchecked Sendable {
         return try monitor.locked { () throws(DatabaseError) in
             if let failure { throw failure }
             queue.append(submission)
-            queue[queue.count - 1].handed = Instant.monotonic
+            queue[queue.count - 1].queuedAt = Instant.monotonic
             statistics.queuedBytes += submission.buffer.count
             let written = segment == durableSegment ? durableOffset : LogFormat.alignment
             return (free.popLast() ?? LogBuffer(), written + statistics.queuedBytes)
@@ -126,7 +128,7 @@ final class LogWriter: @unchecked Sendable {
     var hasSpace: Bool { monitor.locked { queue.count < Self.queueLengthMax } }
     var currentFailure: DatabaseError? { monitor.locked { failure } }
     var currentStatistics: LogStatistics { monitor.locked { statistics } }
-    var currentPace: LogWriteLatency { monitor.locked { writeLatency } }
+    var currentLatency: LogWriteLatency { monitor.locked { writeLatency } }
     func takeWarning() -> String? { monitor.locked { exchange(&warning, with: nil) } }
     var scrub: LogScrub {
         LogScrub(directory: directory, logID: appender.logID) { [self] in
@@ -156,9 +158,9 @@ final class LogWriter: @unchecked Sendable {
     // MARK: The thread
 
     private func run() {
-        while takeQueued() {
+        while dequeueBatch() {
             do throws(DatabaseError) {
-                try writeTaken()
+                try writeBatch()
             } catch {
                 // Final: the state of the file is unknown from here on (a failed sync may have
                 // dropped the pages), so nothing is written or reported durable ever again.
@@ -169,7 +171,7 @@ final class LogWriter: @unchecked Sendable {
                     queue.removeAll()
                     return onDurable
                 }
-                taken.removeAll()
+                batch.removeAll()
                 report?(.failure(error))
             }
         }
@@ -183,8 +185,8 @@ final class LogWriter: @unchecked Sendable {
     /// Returns only if the log's files exist, so that nothing is reported durable that a restart would not find.
     /// While they cannot be restored for lack of space or descriptors, it waits.
     private func requireFiles() throws(DatabaseError) {
-        guard takenAt >= filesDue || appender.segments.isNewestDeleted else { return }
-        filesDue = takenAt + .seconds(1)
+        guard batchStartedAt >= filesDue || appender.segments.isNewestDeleted else { return }
+        filesDue = batchStartedAt + .seconds(1)
         while true {
             do throws(DatabaseError) {
                 return try restoreFiles()
@@ -197,8 +199,9 @@ final class LogWriter: @unchecked Sendable {
     }
 
     private func restoreFiles() throws(DatabaseError) {
-        guard !appender.segments.areInPlace else { return }
-        let names = try appender.putBack().map { directory.path(of: $0) }.joined(separator: ", ")
+        guard !appender.segments.areAllPresent else { return }
+        let names = try appender.restoreDeleted().map { directory.path(of: $0) }.joined(
+            separator: ", ")
         monitor.locked {
             warning = "log files were deleted while in use and have been restored: " + names
         }
@@ -216,7 +219,7 @@ final class LogWriter: @unchecked Sendable {
 
     /// Waits for submissions and takes as many as one batch may hold, or none for a probe; false when
     /// stopped.
-    private func takeQueued() -> Bool {
+    private func dequeueBatch() -> Bool {
         monitor.locked {
             while queue.isEmpty {
                 if stopping { return false }
@@ -235,12 +238,12 @@ final class LogWriter: @unchecked Sendable {
                 bytes += submission.buffer.count
                 count += 1
             }
-            taken.append(contentsOf: queue[..<count])
+            batch.append(contentsOf: queue[..<count])
             queue.removeFirst(count)
             let now = Instant.monotonic
             statistics.writeStartedAt = now
             writeLatency.startedAt = now
-            takenAt = now
+            batchStartedAt = now
             return true
         }
     }
@@ -255,8 +258,8 @@ final class LogWriter: @unchecked Sendable {
         statistics.writeStartedAt = nil
     }
 
-    private func writeTaken() throws(DatabaseError) {
-        guard let first = taken.first, let last = taken.last else {
+    private func writeBatch() throws(DatabaseError) {
+        guard let first = batch.first, let last = batch.last else {
             try appender.writeProbe()
             try requireFiles()
             return monitor.locked {
@@ -268,17 +271,17 @@ final class LogWriter: @unchecked Sendable {
             try appender.roll()
             monitor.locked { statistics.segmentsCreated += 1 }
         }
-        let written = try appender.write(taken)
+        let written = try appender.write(batch)
         let began = Instant.monotonic
-        let waited = takenAt - first.handed
+        let waited = batchStartedAt - first.queuedAt
         try appender.synchronize()
         let took = Instant.monotonic - began
         appender.advance(past: written)
         try requireFiles()
         try appender.markSynced()
-        let (report, tell) = finish(written: written, syncTook: took)
+        let (report, reportTimes) = finish(written: written, syncTook: took)
         report?(.success(last.number))
-        tell?(waited, took)
+        reportTimes?(waited, took)
         if let more = first.obsolete {
             obsolete = (obsolete ?? more).lowerBound...more.upperBound
             appender.close(through: more.upperBound)
@@ -312,13 +315,13 @@ final class LogWriter: @unchecked Sendable {
             durableOffset = appender.offset
             writeLatency.endsWithProbe = false
             statistics.batches += 1
-            statistics.submissions += UInt64(taken.count)
+            statistics.submissions += UInt64(batch.count)
             statistics.bytes += UInt64(written)
             statistics.syncNanoseconds += syncTook.count
             let bucket = 63 - max(1, syncTook.count).leadingZeroBitCount
             statistics.syncHistogram[min(bucket, statistics.syncHistogram.count - 1)] += 1
             end()
-            for submission in taken {
+            for submission in batch {
                 statistics.records += UInt64(submission.buffer.records)
                 statistics.queuedBytes -= submission.buffer.count
                 if free.count < Self.freeBuffersMax,
@@ -328,7 +331,7 @@ final class LogWriter: @unchecked Sendable {
                     free.append(submission.buffer)
                 }
             }
-            taken.removeAll(keepingCapacity: true)
+            batch.removeAll(keepingCapacity: true)
             return (onDurable, onWritten)
         }
     }

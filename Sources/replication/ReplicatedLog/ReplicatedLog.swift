@@ -200,7 +200,7 @@ public final class ReplicatedLog {
     public func submit() throws(DatabaseError) -> UInt64? {
         if let failure = writer.currentFailure { throw failure }
         guard !pending.isEmpty, writer.hasSpace else { return nil }
-        return try handOver()
+        return try submitPending()
     }
 
     /// Whether records are staged that were not submitted yet.
@@ -255,7 +255,7 @@ public final class ReplicatedLog {
 
     public var failure: DatabaseError? { writer.currentFailure }
     public var statistics: LogStatistics { writer.currentStatistics }
-    public var writeLatency: LogWriteLatency { writer.currentPace }
+    public var writeLatency: LogWriteLatency { writer.currentLatency }
 
     /// Returns a warning for operators once: recovery discarded a batch, or log files were deleted.
     public func takeWarning() -> String? { recoveryWarning.take() ?? writer.takeWarning() }
@@ -295,7 +295,7 @@ public final class ReplicatedLog {
     private func beginRecords() {
         precondition(!isClosed)
         if pending.count >= options.batchBytesMax, writer.hasSpace, writer.currentFailure == nil {
-            _ = try? handOver()
+            _ = try? submitPending()
         }
         guard pending.isEmpty, segments[segments.count - 1].bytes >= options.segmentBytes
         else { return }
@@ -319,13 +319,13 @@ public final class ReplicatedLog {
         segments.removeFirst(free)
     }
 
-    private func handOver() throws(DatabaseError) -> UInt64 {
+    private func submitPending() throws(DatabaseError) -> UInt64 {
         lastNumber += 1
         let submission = Submission(
             number: lastNumber, buffer: pending, startsSegment: pendingStartsSegment,
             obsolete: pendingObsolete)
         let newest = segments.count - 1
-        (pending, segments[newest].bytes) = try writer.hand(
+        (pending, segments[newest].bytes) = try writer.enqueue(
             submission, segment: segments[newest].number)
         pendingStartsSegment = false
         pendingObsolete = nil

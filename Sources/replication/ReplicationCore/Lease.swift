@@ -41,7 +41,7 @@ struct Lease: Sendable {
     /// Returns whether the heartbeats sent now ask for a brief lease.
     mutating func ask(at now: Instant, _ tuning: Tuning) -> Bool {
         recordLateness(at: now, tuning)
-        guard now - troubledAt >= tuning.briefLeasePatience else { return false }
+        guard now - troubledAt >= tuning.briefLeaseDelay else { return false }
         briefAt = now
         return true
     }
@@ -71,7 +71,7 @@ extension Replica {
     }
 
     /// Whether no other leader can exist, and this one has applied all earlier acknowledged writes.
-    func isUnrivalled(at now: Instant) -> Bool {
+    func holdsLease(at now: Instant) -> Bool {
         guard isSettled, let lease = leadership?.lease, !lease.isForfeited, let basis = lease.basis
         else { return false }
         return now < min(basis, now) + lease.length(tuning)

@@ -51,10 +51,10 @@ public struct Membership: Hashable, Sendable, ByteCodable {
 
     public func node(of replica: ReplicaID) -> NodeID? {
         // Asked for each message: without a list of all.
-        let isMeant = { (member: Member) in member.replica == replica }
+        let matches = { (member: Member) in member.replica == replica }
         let member =
-            voters.first(where: isMeant) ?? outgoing.first(where: isMeant)
-            ?? learners.first(where: isMeant)
+            voters.first(where: matches) ?? outgoing.first(where: matches)
+            ?? learners.first(where: matches)
         return member?.node
     }
 }

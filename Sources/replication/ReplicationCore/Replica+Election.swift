@@ -9,7 +9,7 @@ struct Ballot: Sendable {
     let replica: ReplicaID
     var state: State = .open
     /// When to send or resend the vote request.
-    var askAt: Instant
+    var requestAt: Instant
 }
 
 struct VoteRequest {
@@ -60,13 +60,13 @@ extension Replica {
             becomeFollower(term: hardState.term, leader: .none, now: now, into: &effects)
         } else {
             maybeStartNominated(now: now, into: &effects)
-            askForVotes(now: now, into: &effects)
+            requestVotes(now: now, into: &effects)
         }
     }
 
     private mutating func preCampaign(now: Instant, into effects: inout Effects) {
         startElection(as: .preCandidate, now: now, into: &effects)
-        askForVotes(now: now, into: &effects)
+        requestVotes(now: now, into: &effects)
         maybeWin(now: now, into: &effects)
     }
 
@@ -83,7 +83,7 @@ extension Replica {
         nomination = nil
         startElection(as: .candidate, now: now, into: &effects)
         candidacy = reason
-        askForVotes(now: now, into: &effects)
+        requestVotes(now: now, into: &effects)
     }
 
     private mutating func startElection(
@@ -96,20 +96,20 @@ extension Replica {
         ballots.removeAll(keepingCapacity: true)
         for member in membership.all
         where member.replica != id && membership.isVoter(member.replica) {
-            ballots.append(Ballot(replica: member.replica, askAt: now))
+            ballots.append(Ballot(replica: member.replica, requestAt: now))
         }
     }
 
     /// Sends the vote requests that are due. A real request leaves only once this replica's term,
     /// its vote and all entries up to its last position are durable.
-    private mutating func askForVotes(now: Instant, into effects: inout Effects) {
+    private mutating func requestVotes(now: Instant, into effects: inout Effects) {
         let isPreVote = role == .preCandidate
         let request = Message.voteRequest(
             term: isPreVote ? hardState.term.next() : hardState.term, lastPosition: log.last,
             isPreVote: isPreVote, leaseReleased: !isPreVote && candidacy == .transfer)
         for index in ballots.indices
-        where ballots[index].state == .open && now >= ballots[index].askAt {
-            ballots[index].askAt = now + tuning.voteRetryInterval
+        where ballots[index].state == .open && now >= ballots[index].requestAt {
+            ballots[index].requestAt = now + tuning.voteRetryInterval
             if isPreVote {
                 effects.messages.append((ballots[index].replica, request))
             } else {
@@ -135,7 +135,9 @@ extension Replica {
             maybeWin(now: now, into: &effects)
         } else if response.retryAfter > .zero {
             // The voter's term may be lower: bound by its promise it did not take up ours.
-            if ballots[index].state == .open { ballots[index].askAt = now + response.retryAfter }
+            if ballots[index].state == .open {
+                ballots[index].requestAt = now + response.retryAfter
+            }
         } else if response.term == hardState.term, ballots[index].state == .open {
             ballots[index].state = .refused
             let canWin = Quorum.isReached(membership) { replica in

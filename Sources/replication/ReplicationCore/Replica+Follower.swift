@@ -21,7 +21,7 @@ extension Replica {
             effects.messages.append((from, refusal))
             return
         }
-        guard take(entries) else { return }
+        guard appendFromLeader(entries) else { return }
         matched = max(matched, min(previous.index.advanced(by: entries.count), log.lastIndex))
         commit = max(commit, min(leaderCommit, matched))
         sendWhenDurable(
@@ -32,7 +32,7 @@ extension Replica {
     /// Appends the entries that the log lacks, and replaces conflicting ones. Returns false if they
     /// conflict with a committed entry or a membership does not decode; the whole message must then
     /// be ignored.
-    private mutating func take(_ entries: [LogEntry]) -> Bool {
+    private mutating func appendFromLeader(_ entries: [LogEntry]) -> Bool {
         var index = 0
         while index < entries.count, entries[index].index <= log.lastIndex {
             let entry = entries[index]
@@ -164,7 +164,7 @@ extension Replica {
         }
         if floor < limit {
             var keptBytes = log.payloadBytes(from: floor.next(), through: limit)
-            let promised = keptForSnapshots(now)
+            let promised = retainedForSnapshots(now)
             while floor < limit, keptBytes > tuning.retainedBytesMax {
                 // Or the next snapshot would be needed as soon as this one has arrived.
                 if let promised, floor >= promised, keptBytes <= tuning.restoreBytesMax { break }
@@ -179,12 +179,12 @@ extension Replica {
 
     /// The lowest index above which the followers that are getting a snapshot will need entries;
     /// nil if no responsive follower is getting one.
-    private func keptForSnapshots(_ now: Instant) -> LogIndex? {
+    private func retainedForSnapshots(_ now: Instant) -> LogIndex? {
         guard let leadership else { return nil }
         return leadership.followers.compactMap { follower in
             guard let from = follower.keptFrom else { return nil }
             let heard = max(follower.acknowledgedAt ?? .origin, follower.activeAt)
-            return now - heard <= tuning.restorePatience ? max(from, follower.match) : nil
+            return now - heard <= tuning.restoreTimeout ? max(from, follower.match) : nil
         }.min()
     }
 }

@@ -77,11 +77,11 @@ extension Replica {
 
     mutating func sendHeartbeats(now: Instant, into effects: inout Effects) {
         let commit = answerable
-        let isUnrivalled = isUnrivalled(at: now)
+        let holdsLease = holdsLease(at: now)
         // This leader has applied every write that it may have acknowledged so far.
-        if isUnrivalled { stateAge.learn(now, upTo: applied, applied: applied) }
+        if holdsLease { stateAge.learn(now, upTo: applied, applied: applied) }
         leadership?.sendHeartbeats(
-            commit: commit, returnsStamps: isUnrivalled, tuning: tuning, now: now, into: &effects)
+            commit: commit, returnsStamps: holdsLease, tuning: tuning, now: now, into: &effects)
         leadership?.finishReads(memberships.current, into: &effects)
     }
 
@@ -131,14 +131,14 @@ extension Replica {
     // MARK: Proposals
 
     /// Whether this replica leads, is not transferring, and is below the uncommitted bytes limit.
-    var takesProposals: Bool {
+    var acceptsProposals: Bool {
         guard let bytes = leadership?.uncommittedBytes else { return false }
         return leadership?.transfer == nil && bytes < tuning.uncommittedBytesMax
     }
 
     mutating func propose(_ payloads: [Bytes], now: Instant, into effects: inout Effects) {
         guard !payloads.isEmpty else { return }
-        guard takesProposals else {
+        guard acceptsProposals else {
             effects.proposalsRefused = true
             return
         }
@@ -187,7 +187,7 @@ extension Replica {
             // Commit may have ended the leadership or the follower's membership.
             guard let index = leadership?.position(of: from) else { return }
             sendAppends(to: index, now: now, into: &effects)
-            maybeHandOver(now: now, into: &effects)
+            maybeCompleteTransfer(now: now, into: &effects)
         } else if leadership?.followers[index].refused(hint, of: log, retention.spilled, now: now)
             ?? false
         {

@@ -30,7 +30,7 @@ extension Replica {
             membership.voters.contains(where: { $0.replica == target })
         else { return }
         leadership?.transfer = Transfer(target: target, tuning: tuning, now: now)
-        maybeHandOver(now: now, into: &effects)
+        maybeCompleteTransfer(now: now, into: &effects)
     }
 
     /// Transfers to the most up-to-date voter once a membership without this leader is committed.
@@ -38,17 +38,17 @@ extension Replica {
         leadership?.transfer = Transfer(target: nil, tuning: tuning, now: now)
         // Tells followers that their own removal or promotion is committed.
         sendHeartbeats(now: now, into: &effects)
-        maybeHandOver(now: now, into: &effects)
+        maybeCompleteTransfer(now: now, into: &effects)
     }
 
     /// Completes a transfer once proposals have drained or timed out and the target has the whole
     /// log. The lease is first given up for the rest of the term, because the target may then win
     /// without waiting for it.
-    mutating func maybeHandOver(now: Instant, into effects: inout Effects) {
+    mutating func maybeCompleteTransfer(now: Instant, into effects: inout Effects) {
         guard let transfer = leadership?.transfer, isDrained || now >= transfer.drainDeadline
         else { return }
         guard let target = transfer.target else {
-            return handOverToFurthest(now: now, into: &effects)
+            return transferToFurthest(now: now, into: &effects)
         }
         guard leadership?.match(of: target) == log.lastIndex else { return }
         leadership?.lease.isForfeited = true
@@ -60,7 +60,7 @@ extension Replica {
         applied == log.lastIndex && storedByAll >= leadership?.awaitedByAll ?? .none
     }
 
-    private mutating func handOverToFurthest(now: Instant, into effects: inout Effects) {
+    private mutating func transferToFurthest(now: Instant, into effects: inout Effects) {
         var successor: FollowerProgress?
         for follower in leadership?.followers ?? []
         where membership.isVoter(follower.member.replica) {
@@ -75,9 +75,9 @@ extension Replica {
 
     mutating func tickTransfer(now: Instant, into effects: inout Effects) {
         guard let pending = leadership?.transfer, let due = leadership?.heartbeatDue else { return }
-        // One without a target always ends in `maybeHandOver`.
+        // One without a target always ends in `maybeCompleteTransfer`.
         if now < pending.deadline || pending.target == nil {
-            if now >= due { maybeHandOver(now: now, into: &effects) }
+            if now >= due { maybeCompleteTransfer(now: now, into: &effects) }
             return
         }
         leadership?.transfer = nil

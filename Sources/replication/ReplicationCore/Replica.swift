@@ -175,7 +175,7 @@ public struct Replica: Sendable {
             applied = max(applied, min(index, delivered))
             stateAge.didApply(applied)
             if leadership?.transfer != nil, leadership?.lease.isForfeited == false {
-                maybeHandOver(now: now, into: &effects)
+                maybeCompleteTransfer(now: now, into: &effects)
             }
         case .compact(let index):
             compact(upTo: index, now: now, into: &effects)
@@ -201,7 +201,7 @@ public struct Replica: Sendable {
         flush(into: &effects)
         deadline = nextDeadline
         mandate = LeaderLeaseState(
-            canPropose: isSettled && takesProposals,
+            canPropose: isSettled && acceptsProposals,
             lease: isSettled ? leadership?.lease : nil, tuning: tuning,
             provenAt: stateAge.provenAt)
     }
@@ -260,7 +260,7 @@ public struct Replica: Sendable {
             return leadership?.deadline ?? .distantFuture
         case .candidate, .preCandidate:
             let retry = ballots.reduce(Instant.distantFuture) {
-                $1.state == .open ? min($0, $1.askAt) : $0
+                $1.state == .open ? min($0, $1.requestAt) : $0
             }
             return min(electionDeadline, retry, nominationDue)
         case .follower:

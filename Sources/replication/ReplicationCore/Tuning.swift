@@ -12,7 +12,7 @@ public struct Tuning: Hashable, Sendable {
     /// The lease that a leader uses while heartbeats return promptly. At most `leaseDuration`.
     public var briefLeaseDuration: Nanoseconds = .milliseconds(100)
     /// How long heartbeats must have returned promptly before brief leases are used.
-    public var briefLeasePatience: Nanoseconds = .seconds(1)
+    public var briefLeaseDelay: Nanoseconds = .seconds(1)
     /// The most that two monotonic clocks may drift apart, in thousandths.
     public var clockDriftPermille: UInt64 = 20
     /// The time without a leader or nomination, plus up to as much again at random, after which a
@@ -48,7 +48,7 @@ public struct Tuning: Hashable, Sendable {
     public var restoreBytesMax = 256 << 20
     /// The time without responses after which a follower that receives a snapshot loses its extra
     /// log retention.
-    public var restorePatience: Nanoseconds = .seconds(10)
+    public var restoreTimeout: Nanoseconds = .seconds(10)
     /// The size at which a file of spilled entries is closed. It must be above zero.
     public var spillSegmentBytes = 16 << 20
     /// An unchanged `Message.retain` is repeated at this interval, in case it was lost.

@@ -164,8 +164,8 @@ final class TreeStore: BaseStore, @unchecked Sendable {
         statistics.liveBytes = tree.usedBytes
         statistics.diskBytes = tree.allocatedBytes
         // A small map that is hardly used must not limit the disk's other engine.
-        let room = tree.mapBytes - min(tree.mapBytes, statistics.liveBytes)
-        if room < statistics.liveBytes { statistics.spaceBytes = room }
+        let headroom = tree.mapBytes - min(tree.mapBytes, statistics.liveBytes)
+        if headroom < statistics.liveBytes { statistics.spaceBytes = headroom }
         statistics.scrubBytes = tree.fileBytes + tree.usedBytes
         return statistics
     }

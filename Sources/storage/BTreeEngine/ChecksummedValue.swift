@@ -23,10 +23,10 @@ enum ChecksummedValue {
     /// Writes `content` and its checksum to `destination`, which is `checksumBytes` longer.
     static func write(
         _ content: UnsafeRawBufferPointer, of name: UnsafeRawBufferPointer,
-        to place: UnsafeMutableRawBufferPointer
+        to destination: UnsafeMutableRawBufferPointer
     ) {
-        place.copyMemory(from: content)
-        place.storeBytes(
+        destination.copyMemory(from: content)
+        destination.storeBytes(
             of: checksum(content, of: name).littleEndian, toByteOffset: content.count,
             as: UInt32.self)
     }

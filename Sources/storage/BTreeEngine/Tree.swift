@@ -197,7 +197,7 @@ final class Tree: @unchecked Sendable {
             mdb_env_close(environment)
             throw error(code, "open", path)
         }
-        guard !TreeFile(environment).isCutShort() else {
+        guard !TreeFile(environment).isTruncated() else {
             mdb_env_close(environment)
             throw DatabaseError(
                 .damaged,

@@ -11,7 +11,7 @@ struct TreeFile {
 
     /// Whether the file was truncated. An intact one may also end early, since pages that a
     /// transaction allocated and freed are never written.
-    func isCutShort() -> Bool {
+    func isTruncated() -> Bool {
         var (info, tree, file) = (MDB_envinfo(), MDB_stat(), stat())
         var descriptor: Int32 = -1
         guard mdb_env_info(environment, &info) == 0, mdb_env_stat(environment, &tree) == 0,

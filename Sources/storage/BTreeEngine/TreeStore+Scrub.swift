@@ -67,7 +67,7 @@ extension Tree {
         defer { mdb_cursor_close(cursor) }
         var last = name
         var bytes = 0
-        var code = name.isEmpty ? first(cursor) : name.withUnsafeBytes { seekBehind(cursor, $0) }
+        var code = name.isEmpty ? first(cursor) : name.withUnsafeBytes { seekAfter(cursor, $0) }
         while code == 0 {
             guard bytes < bytesMax else { return (bytes, last) }
             var found = MDB_val()

@@ -160,7 +160,7 @@ extension Tree {
                     code = copy.withUnsafeBytes { store(kept, $0, transaction) }
                 }
                 if code != 0 { break }
-                code = copy.withUnsafeBytes { seekBehind(cursor, $0) }
+                code = copy.withUnsafeBytes { seekAfter(cursor, $0) }
             } else {
                 code = mdb_cursor_del(cursor, 0)
                 // The cursor is now on the next record, or past the last one of a page.
@@ -171,7 +171,7 @@ extension Tree {
         if code != MDB_NOTFOUND { try check(code, "write to") }
     }
 
-    func seekBehind(_ cursor: OpaquePointer, _ name: UnsafeRawBufferPointer) -> Int32 {
+    func seekAfter(_ cursor: OpaquePointer, _ name: UnsafeRawBufferPointer) -> Int32 {
         var found = MDB_val(name)
         var data = MDB_val()
         var code = mdb_cursor_get(cursor, &found, &data, MDB_SET_RANGE)
@@ -214,8 +214,8 @@ extension Tree {
         data.mv_size = value.count + ChecksummedValue.checksumBytes
         let code = mdb_put(transaction, database, &name, &data, UInt32(MDB_RESERVE))
         guard code == 0 else { return code }
-        let place = UnsafeMutableRawBufferPointer(start: data.mv_data, count: data.mv_size)
-        ChecksummedValue.write(value, of: key, to: place)
+        let destination = UnsafeMutableRawBufferPointer(start: data.mv_data, count: data.mv_size)
+        ChecksummedValue.write(value, of: key, to: destination)
         return 0
     }
 

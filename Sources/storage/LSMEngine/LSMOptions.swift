@@ -83,7 +83,7 @@ public struct LSMOptions: Sendable {
     public var levelZeroStopFiles = 60
     /// The rate limiters of background writes. Nil writes at full speed.
     public var pacers: LSMPacers?
-    /// Whether a thread samples RocksDB's figures, so that `statistics` and `isStalled` never wait
+    /// Whether a thread samples RocksDB's figures, so that `statistics` and `isHeldUp` never wait
     /// for RocksDB. Those figures are then as old as the previous call.
     public var samplesStatistics = false
 

@@ -48,7 +48,7 @@ extension LSMStore {
         let names: [UnsafePointer<CChar>?] = settings.map { UnsafePointer(strdup($0.key)) }
         let values: [UnsafePointer<CChar>?] = settings.map { UnsafePointer(strdup("\($0.value)")) }
         defer { for text in names + values { free(UnsafeMutablePointer(mutating: text)) } }
-        try patiently { () throws(DatabaseError) in
+        try waitingForResources { () throws(DatabaseError) in
             try Self.checked("change settings of", path) {
                 rocksdb_set_options(database, Int32(settings.count), names, values, &$0)
             }

@@ -18,7 +18,7 @@ extension LSMStore {
     func discard(
         from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer
     ) throws(DatabaseError) {
-        try patiently { () throws(DatabaseError) in
+        try waitingForResources { () throws(DatabaseError) in
             try Self.checked("drop files of", path) {
                 rangekeeper_delete_files_in_range(
                     UnsafeMutableRawPointer(database), from.characters, from.count, to.characters,
@@ -60,7 +60,7 @@ extension LSMStore {
         wait(.seconds(5)) { !hasSnapshot(before: deletion) }
         let failed = rangekeeper_patience_failed_compactions(patience)
         rangekeeper_patience_set_urgent(patience, 1)
-        patiently { compact(ranges) }
+        waitingForResources { compact(ranges) }
         rangekeeper_patience_set_urgent(patience, 0)
         try removeReplacedFiles()
         resample()

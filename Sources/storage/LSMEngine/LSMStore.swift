@@ -68,7 +68,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         self.pacedFiles = pacedFiles
         self.sampler = sampler
         readOptions = Self.makeReadOptions()
-        sampler?.take { self.measure() }
+        sampler?.ingest { self.measure() }
     }
 
     func close() {
@@ -137,7 +137,9 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         guard let file = try makeTable(of: records, deleting: deleted, waitsForSpace: waitsForSpace)
         else { return }
         func ingest() throws(DatabaseError) {
-            try patiently { () throws(DatabaseError) in try take(file, hidesFromSnapshots: true) }
+            try waitingForResources { () throws(DatabaseError) in
+                try ingest(file, hidesFromSnapshots: true)
+            }
         }
         guard !deleted.isEmpty else { return try ingest() }
         try discardFiles(in: deleted, deletedBy: writes, after: ingest)
@@ -159,7 +161,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         guard bytes >= Self.splitSliceBytesMin, let span = slice.span, !hasOldSnapshot,
             !FileSystemSize.lacks(Self.splitFreeBytesMin, at: path), !mayHaveRecords(in: span)
         else { return }
-        patiently {
+        waitingForResources {
             span.start.withUnsafeBytes { key in
                 rangekeeper_split_table(
                     UnsafeMutableRawPointer(database), key.characters, key.count,
@@ -183,7 +185,9 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         else { return }
         // Hiding a file takes a sequence number, and RocksDB rewrites each file of the last level that has one.
         let hides = hasOldSnapshot
-        try patiently { () throws(DatabaseError) in try take(file, hidesFromSnapshots: hides) }
+        try waitingForResources { () throws(DatabaseError) in
+            try ingest(file, hidesFromSnapshots: hides)
+        }
     }
 
     /// Whether deleting the range may have an effect. A needless deletion would keep later slices from the last level.
@@ -209,7 +213,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         // Never written over: it may be a second name of a file that RocksDB has.
         unlink(file)
         do throws(DatabaseError) {
-            try patiently(waitsForSpace) { () throws(DatabaseError) in
+            try waitingForResources(waitsForSpace) { () throws(DatabaseError) in
                 try writeTable(records, deleted, file)
             }
         } catch {
@@ -231,7 +235,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
 
     /// Ingests a finished table file into RocksDB. One that overlaps stored keys is always hidden
     /// from open snapshots.
-    private func take(_ file: String, hidesFromSnapshots: Bool) throws(DatabaseError) {
+    private func ingest(_ file: String, hidesFromSnapshots: Bool) throws(DatabaseError) {
         // The first file gets place 1 in RocksDB's order, as any beside a snapshot. Else it would get place 0, and
         // compactions drop records of that place beside a snapshot of it, which they take for none.
         let isFirst = rocksdb_get_latest_sequence_number(database) == 0
@@ -292,7 +296,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
 
     /// Makes the writes of `body` wait for disk space and descriptors. Any change to the manifest
     /// needs this, because RocksDB would treat such a lack as permanent.
-    func patiently<Failure>(
+    func waitingForResources<Failure>(
         _ waits: Bool = true, _ body: () throws(Failure) -> Void
     ) throws(Failure) {
         rangekeeper_patience_has_thread(waits ? 1 : 0)

@@ -35,11 +35,11 @@ final class StatisticsSampler: Sendable {
     /// Has the thread take a sample, unless one is requested already.
     func request(_ measure: @escaping Measure) {
         guard !state.withLock({ exchange(&$0.isRequested, with: true) }) else { return }
-        worker.submit { [self] in take(measure) }
+        worker.submit { [self] in measureNow(measure) }
     }
 
     /// Takes a sample on the calling thread.
-    func take(_ measure: Measure) {
+    func measureNow(_ measure: Measure) {
         let began = ContinuousClock.now
         let sample = measure()
         let lifetime = began.duration(to: .now) * Self.costFactor

@@ -15,9 +15,9 @@ extension StorageFault {
 
     /// Classifies an error by its message, for libraries that provide nothing else.
     public init(words: String) {
-        let passing = [ENOSPC, EDQUOT, EMFILE, ENFILE, ENOMEM].first {
+        let transient = [ENOSPC, EDQUOT, EMFILE, ENFILE, ENOMEM].first {
             words.contains(String(cString: strerror($0)))
         }
-        self = passing.map { StorageFault(errno: $0) } ?? .broken
+        self = transient.map { StorageFault(errno: $0) } ?? .broken
     }
 }

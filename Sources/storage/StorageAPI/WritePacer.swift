@@ -15,21 +15,21 @@ public final class WritePacer: Sendable {
     private static let grownStepBytesMax = 4 << 20
     /// The longest pauses for a sync and for CPU time. A paused writer notices a new limit after
     /// their sum at the latest.
-    private static let restMax = Duration.milliseconds(20)
-    private static let cpuRestMax = Duration.milliseconds(50)
+    private static let pauseMax = Duration.milliseconds(20)
+    private static let cpuPauseMax = Duration.milliseconds(50)
 
-    private struct Pace {
+    private struct Limit {
         var stepBytes: Int
         var restPercent: Int
         var expiry: ContinuousClock.Instant
     }
 
     private struct State {
-        var pace: Pace?
+        var limit: Limit?
         var lastSync = Duration.zero
         var syncCount = 0
 
-        var validPace: Pace? { pace.flatMap { .now < $0.expiry ? $0 : nil } }
+        var validLimit: Limit? { limit.flatMap { .now < $0.expiry ? $0 : nil } }
     }
 
     private let state = Mutex(State())
@@ -40,19 +40,19 @@ public final class WritePacer: Sendable {
     /// may itself be waiting for a limited writer.
     public func set(stepBytes: Int, restPercent: Int, lifetime: Duration = .milliseconds(250)) {
         precondition(stepBytes > 0 && restPercent >= 0)
-        let pace = Pace(stepBytes: stepBytes, restPercent: restPercent, expiry: .now + lifetime)
-        state.withLock { $0.pace = pace }
+        let limit = Limit(stepBytes: stepBytes, restPercent: restPercent, expiry: .now + lifetime)
+        state.withLock { $0.limit = limit }
     }
 
     /// Removes the limit, so that writers run at full speed until the next `set`.
-    public func clear() { state.withLock { $0.pace = nil } }
+    public func clear() { state.withLock { $0.limit = nil } }
 
     /// How much to write before the next sync; nil at full speed.
     public var stepBytes: Int? {
         state.withLock { state in
-            guard let pace = state.validPace else { return nil }
+            guard let limit = state.validLimit else { return nil }
             let needed = Int(state.lastSync / .seconds(1) * Self.bytesPerSecondMin)
-            return max(pace.stepBytes, min(needed, Self.grownStepBytesMax))
+            return max(limit.stepBytes, min(needed, Self.grownStepBytesMax))
         }
     }
 
@@ -74,12 +74,12 @@ public final class WritePacer: Sendable {
         -> Duration
     {
         state.withLock { state in
-            guard let pace = state.validPace else { return .zero }
+            guard let limit = state.validLimit else { return .zero }
             state.lastSync = duration
             state.syncCount += 1
             let allowed = Duration.seconds(Double(bytes) / Self.bytesPerSecondMin) - duration
-            return max(.zero, min(duration * pace.restPercent / 100, allowed, Self.restMax))
-                + min(cpuTime * pace.restPercent / 100, Self.cpuRestMax)
+            return max(.zero, min(duration * limit.restPercent / 100, allowed, Self.pauseMax))
+                + min(cpuTime * limit.restPercent / 100, Self.cpuPauseMax)
         }
     }
 }

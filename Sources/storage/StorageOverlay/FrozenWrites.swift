@@ -62,7 +62,7 @@ public final class RecentCursor: ChangeCursor {
             }
         }
         for index in stride(from: count / 2 - 1, through: 0, by: -1) { sink(from: index) }
-        lookAtFirst()
+        loadFirst()
     }
 
     deinit { heads.deallocate() }
@@ -71,7 +71,7 @@ public final class RecentCursor: ChangeCursor {
     public func next() {
         let former = key
         repeat { advanceFirst() } while count > 0 && compareBytes(heads[0].key, former) == 0
-        lookAtFirst()
+        loadFirst()
     }
 
     /// Returns a recently deleted range that contains `key`, a key of the store below.
@@ -83,7 +83,7 @@ public final class RecentCursor: ChangeCursor {
         return nil
     }
 
-    private func lookAtFirst() {
+    private func loadFirst() {
         guard count > 0 else { return }
         key = heads[0].key
         isInDeletedRange = deletesRanges && isDeletedLater()

@@ -10,7 +10,7 @@ struct LayeredScan {
 
     /// The key of the first record found, and the number of tombstones before it.
     private(set) var first: Bytes?
-    private(set) var deletedInFront = 0
+    private(set) var deletedBeforeFirst = 0
     /// The last key that was looked at before the scan gave up.
     private(set) var stop: Bytes?
 
@@ -36,12 +36,12 @@ struct LayeredScan {
     ) throws(DatabaseError) {
         let recent = RecentCursor(layers, from: from)
         var deleted = 0
-        defer { if first == nil { deletedInFront = deleted + base.deletedCount } }
+        defer { if first == nil { deletedBeforeFirst = deleted + base.deletedCount } }
         /// Passes a record to the caller. Returns false if the scan ends here.
-        func give(_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Bool {
+        func emit(_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Bool {
             if first == nil {
                 first = Bytes(key)
-                deletedInFront = deleted + base.deletedCount
+                deletedBeforeFirst = deleted + base.deletedCount
             }
             return body(key, value)
         }
@@ -62,12 +62,12 @@ struct LayeredScan {
                     try end.withRawBytes { (end) throws(DatabaseError) in try base.seek(end) }
                     continue
                 }
-                guard give(key, base.value) else { return }
+                guard emit(key, base.value) else { return }
             } else {
                 // What lies between is not known.
                 if let stop = base.stop, compareBytes(stop, key) < 0 { break }
                 if let value = recent.value {
-                    guard give(key, value) else { return }
+                    guard emit(key, value) else { return }
                 } else {
                     deleted += 1
                 }

@@ -95,10 +95,10 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
         let memoryBytes = try outcome.get()
         cache?.follow(batch, isLent: view != nil)
         ahead?.follow(batch)
-        if memoryBytes > bounds.bytesMax { try makeRoom() }
+        if memoryBytes > bounds.bytesMax { try flushToFit() }
     }
 
-    private func makeRoom() throws(DatabaseError) {
+    private func flushToFit() throws(DatabaseError) {
         // If the store has no space either, the wait could be unbounded.
         guard !lacksSpace else { return }
         layers.withLock { $0.stalls.begin(base.obstacle ?? .memtables) }
@@ -306,9 +306,9 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
         }
     }
 
-    public final var wantsReadAhead: Bool { ahead?.pace.isWanted ?? false }
+    public final var wantsReadAhead: Bool { ahead?.policy.isWanted ?? false }
 
-    public final var readAheadCount: Int { ahead?.pace.keyCount ?? 0 }
+    public final var readAheadCount: Int { ahead?.policy.keyCount ?? 0 }
 
     public final func readAhead(_ wanted: WantedKeys) -> Int {
         // Inside of a read the store may lend the owner a state from before the keys left the recent writes.
@@ -346,7 +346,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
             return scan
         }
         let end = scan.first ?? scan.stop.map { $0 + [0] } ?? to.map { Bytes($0) }
-        emptySpans.record(KeyRange(start: start, end: end), deleted: scan.deletedInFront)
+        emptySpans.record(KeyRange(start: start, end: end), deleted: scan.deletedBeforeFirst)
         return scan.stop
     }
 

@@ -71,9 +71,9 @@ final class OverlaidSnapshot: EngineSnapshot {
         try checkScan(from: from, to: to)
         guard let stop = scan.stop, stop != given else { return scan.stop }
         // RocksDB also passes over what was written since, and may give up between that and the record as it was.
-        let goesOn = try stop.withRawBytes { (key) throws(DatabaseError) in
+        let continues = try stop.withRawBytes { (key) throws(DatabaseError) in
             try get(key) { value in value.map { body(key, $0) } ?? true }
         }
-        return goesOn ? stop : nil
+        return continues ? stop : nil
     }
 }

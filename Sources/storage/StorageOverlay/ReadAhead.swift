@@ -11,7 +11,7 @@ final class ReadAhead {
     /// While a helper reads a key, the owner looks up at most this many others, to bound its turn.
     private static let laterKeysMax = 4
 
-    @exclusivity(unchecked) private(set) var pace: ReadAheadPolicy
+    @exclusivity(unchecked) private(set) var policy: ReadAheadPolicy
     private let helpers: Helpers
     private let base: any BaseStore
     @exclusivity(unchecked) private var last: (round: ReadRound, threads: Int)?
@@ -20,16 +20,16 @@ final class ReadAhead {
 
     init(_ helpers: Helpers, in base: any BaseStore) {
         (self.helpers, self.base) = (helpers, base)
-        pace = ReadAheadPolicy(processors: helpers.processors)
+        policy = ReadAheadPolicy(processors: helpers.processors)
     }
 
     /// Ends the last round, and begins another one if that pays. Returns how many keys it has.
     func begin(_ wanted: WantedKeys, below recent: RecentLayers, _ cache: RecordCache?) -> Int {
         let former = last?.round
         endRound()
-        pace.didGather()
+        policy.didGather()
         let lacking = Self.keys(of: wanted, unlessIn: recent, cache)
-        let threads = min(pace.threads(for: lacking.count), helpers.countMax + 1)
+        let threads = min(policy.threads(for: lacking.count), helpers.countMax + 1)
         guard threads > 1 else { return 0 }
         let round = ReadRound(lacking, of: wanted, after: former)
         (last, longest) = ((round, threads), .zero)
@@ -71,14 +71,14 @@ final class ReadAhead {
         while laterKeys < Self.laterKeysMax, lookUp.isUnderWay, round.lookUpNext(in: base) {
             laterKeys += 1
         }
-        if pace.waitsForHelpers { lookUp.wait() }
+        if policy.waitsForHelpers { lookUp.wait() }
         guard let finding = lookUp.take() else { return nil }
         didLookUp(taking: finding.time)
         return finding
     }
 
     func didLookUp(taking time: Nanoseconds) {
-        pace.didLookUp(taking: time)
+        policy.didLookUp(taking: time)
         longest = max(longest, time)
     }
 
@@ -86,7 +86,7 @@ final class ReadAhead {
     func follow(_ batch: EngineBatch) {
         guard let round = last?.round else { return }
         // No next round would give its memory back.
-        guard pace.isWanted else { return endRound() }
+        guard policy.isWanted else { return endRound() }
         batch.forEachOperation { operation in
             switch operation {
             case .put(let key, _), .delete(let key): _ = round.lookUp(of: HashedKey(key))?.take()
@@ -106,6 +106,6 @@ final class ReadAhead {
     func endRound() {
         guard let (round, threads) = last.take() else { return }
         round.end()
-        pace.didShare(among: threads, longestLookUp: longest)
+        policy.didShare(among: threads, longestLookUp: longest)
     }
 }

@@ -34,17 +34,18 @@ struct RecentRecord: @unchecked Sendable {
         order: UInt32, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer?,
         in memory: inout RecordMemory
     ) {
-        let place = memory.allocate(Self.headBytes + key.count + (value?.count ?? 0))
-        place.storeBytes(of: order, as: UInt32.self)
-        place.storeBytes(of: UInt32(key.count), toByteOffset: 4, as: UInt32.self)
-        place.storeBytes(
+        let destination = memory.allocate(Self.headBytes + key.count + (value?.count ?? 0))
+        destination.storeBytes(of: order, as: UInt32.self)
+        destination.storeBytes(of: UInt32(key.count), toByteOffset: 4, as: UInt32.self)
+        destination.storeBytes(
             of: value.map { UInt32($0.count) } ?? Self.isDeletion, toByteOffset: 8,
             as: UInt32.self)
-        (place + Self.headBytes).copyMemory(from: key.baseAddress!, byteCount: key.count)
+        (destination + Self.headBytes).copyMemory(from: key.baseAddress!, byteCount: key.count)
         if let value, let bytes = value.baseAddress {
-            (place + Self.headBytes + key.count).copyMemory(from: bytes, byteCount: value.count)
+            (destination + Self.headBytes + key.count).copyMemory(
+                from: bytes, byteCount: value.count)
         }
-        address = UnsafeRawPointer(place)
+        address = UnsafeRawPointer(destination)
     }
 }
 

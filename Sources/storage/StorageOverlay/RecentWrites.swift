@@ -100,7 +100,7 @@ public final class RecentWrites: @unchecked Sendable {
                 deleted.insert(KeyRange(start: Bytes(from), end: Bytes(to)), order: order)
             }
         }
-        enterAdded()
+        insertAdded()
     }
 
     private func add(_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer?) {
@@ -108,11 +108,11 @@ public final class RecentWrites: @unchecked Sendable {
         let hashed = HashedKey(key)
         prefetch(hashed)
         added.append((record, hashed.hash))
-        if added.count == Self.addedMax { enterAdded() }
+        if added.count == Self.addedMax { insertAdded() }
     }
 
     /// Inserts the added records. Prefetching their slots together hides most of the cache misses.
-    private func enterAdded() {
+    private func insertAdded() {
         for (_, hash) in added {
             let slot = slots[hash & (slots.count - 1)]
             if slot.hash == hash, let former = slot.record { rangekeeper_prefetch(former.address) }

@@ -32,8 +32,8 @@ final class SortedRun: @unchecked Sendable {
             var (b, bEnd) = (right.start, right.end)
             while a < aEnd, b < bEnd {
                 let order = compareBytes(a.pointee.key, b.pointee.key)
-                let takesLeft = order < 0 || (order == 0 && a.pointee.order > b.pointee.order)
-                (records.baseAddress! + count).initialize(to: takesLeft ? a.pointee : b.pointee)
+                let prefersLeft = order < 0 || (order == 0 && a.pointee.order > b.pointee.order)
+                (records.baseAddress! + count).initialize(to: prefersLeft ? a.pointee : b.pointee)
                 count += 1
                 if order <= 0 { a += 1 }
                 if order >= 0 { b += 1 }
@@ -123,7 +123,7 @@ private struct RecordSorter {
             entries.sort(by: Entry.isWhollyBefore)
             for (index, entry) in entries.enumerated()
             where index == 0 || compareBytes(entries[index - 1].record.key, entry.record.key) != 0 {
-                take(entry)
+                emit(entry)
             }
             return
         }
@@ -142,13 +142,13 @@ private struct RecordSorter {
                 sort(UnsafeMutableBufferPointer(rebasing: entries[start..<end]), word: word + 1)
             } else {
                 // They have the same key, and the newest is in front.
-                take(first)
+                emit(first)
             }
             start = end
         }
     }
 
-    private mutating func take(_ entry: Entry) {
+    private mutating func emit(_ entry: Entry) {
         (target + count).initialize(to: entry.record)
         count += 1
     }

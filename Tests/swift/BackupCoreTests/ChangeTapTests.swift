@@ -195,7 +195,7 @@ private struct StoringNodes {
     private mutating func notify(_ node: Int) {
         for (group, position) in nodes[node].tap.progress {
             let index = Int(group.rawValue) - 1
-            if position.isBehind(assignments[index].stored) { assignments[index].stored = position }
+            if position.isAfter(assignments[index].stored) { assignments[index].stored = position }
             for other in nodes.indices where other != node && random.chance(2, in: 3) {
                 nodes[other].tap.didStore(group, through: position)
             }
@@ -297,7 +297,7 @@ private struct StoringNodes {
             var at = 0
             while at < logs[index].count {
                 let end = position(index, at)
-                let next = stored[index].filter { $0.goesOn(from: end) }.map(\.through).max()
+                let next = stored[index].filter { $0.continues(from: end) }.map(\.through).max()
                 if let next {
                     at = Int(next.rawValue)
                     continue

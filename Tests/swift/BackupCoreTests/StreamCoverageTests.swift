@@ -85,7 +85,8 @@ private struct Streams {
         streams.run(2, 0, 70)
         streams.run(3, 0, 30)
         let found = streams.copies(70)
-        #expect(found.hasEveryWrite && found.copies.map(\.isOfMoment) == [true, true, false])
+        #expect(
+            found.hasEveryWrite && found.copies.map(\.isAtRecoveryPoint) == [true, true, false])
         #expect(!streams.copies(71).isEnough && streams.copies(71).mayGrow)
         #expect(streams.span == [1, 70])
     }

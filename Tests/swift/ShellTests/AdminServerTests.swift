@@ -171,7 +171,7 @@ private final class HalfOpenRequest {
         let waiting = Mutex<[AdminReply]>([])
         let server = try AdminServer(
             address: .loopback, handlers: ["/hello": { _ in .text("hello\n") }],
-            patientActions: [
+            deferredActions: [
                 "/later": { request, reply in
                     waiting.withLock { $0.append(reply) }
                     if request.body == Bytes("now".utf8) { reply.send(.text("at once")) }

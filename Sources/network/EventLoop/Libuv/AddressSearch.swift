@@ -8,7 +8,7 @@ import KVBase
 /// silence. The first socket that connects is kept, and the others are closed.
 final class AddressSearch {
     /// How long to wait for one address before the next is tried in parallel.
-    private static let patience = Nanoseconds.milliseconds(250)
+    private static let attemptDelay = Nanoseconds.milliseconds(250)
 
     private let driver: UVLoop
     private var rest: ArraySlice<sockaddr_storage>
@@ -49,7 +49,8 @@ final class AddressSearch {
             }
             attempts.append(attempt)
             if !rest.isEmpty {
-                timer = driver.loop.schedule(after: Self.patience) { [weak self] in self?.tryNext()
+                timer = driver.loop.schedule(after: Self.attemptDelay) { [weak self] in
+                    self?.tryNext()
                 }
             }
             return
