@@ -1,5 +1,6 @@
 // A thread that runs an event loop.
 
+import EventLoop
 import KVBase
 import Threads
 
