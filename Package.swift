@@ -462,6 +462,7 @@ package.targets += tests([
     ],
     "BackupCoreTests": [
         "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "BackupCore", "ValueCore",
+        "SimulationKit",
     ],
     "RouterCoreTests": ["KVBase", "ShardCore", "ValueCore", "NodeCore", "RouterCore"],
     "ControllerCoreTests": [
@@ -528,7 +529,7 @@ package.targets += tests([
     ],
     "RestoreCoreTests": [
         "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "BackupCore", "ControllerCore",
-        "RestoreCore", "TestKit",
+        "RestoreCore", "TestKit", "SimulationKit",
     ],
     "ClusterReportsTests": [
         "KVBase", "ShardCore", "BalanceCore", "ControllerCore", "TelemetryCore", "HealthCore",

@@ -140,7 +140,7 @@ public final class DataArchive: Sendable {
     }
 
     /// Runs `body`, and remembers if the object is damaged, so that the next plan avoids it.
-    func noting<Result>(
+    func recordingDamage<Result>(
         _ name: String, _ body: () throws(DatabaseError) -> Result
     ) throws(DatabaseError) -> Result {
         do throws(DatabaseError) {

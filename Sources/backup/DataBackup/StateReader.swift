@@ -66,7 +66,7 @@ public struct StateReader {
                 continue
             }
             if rows == nil { rows = try nextPage(in: pass) }
-            if var rows = rows.emitRecord() {
+            if var rows = rows.take() {
                 let isStopped = try archive.recordingDamage(plan.pieces[piece - 1].page?.name ?? "")
                 {
                     () throws(DatabaseError) in

@@ -65,7 +65,7 @@ extension Settings {
         return own
     }
 
-    private func keep<Value: Equatable & Sendable>(
+    private func choose<Value: Equatable & Sendable>(
         _ name: String, _ value: Value, _ before: Value, _ isKnown: (Value) -> Bool,
         written: (Value) -> String
     ) -> Kept<Value> {

@@ -188,6 +188,4 @@ public final class MetricsRegistry: Sendable {
         preconditionFailure(
             "metric \(name) is already registered with these labels and a different type")
     }
-
-    public var familyNames: [String] { families.withLock { $0.map(\.name) } }
 }

@@ -80,15 +80,10 @@ public enum ProcessMetrics {
     /// unit hides /proc/stat.
     static func startTimeSeconds() -> Double? {
         guard let fields = stat(), let ticks = Double(fields[19]) else { return nil }
+        func clock(_ id: clockid_t) -> Double { Double(Instant(systemClock: id).nanoseconds) / 1e9 }
         let sinceBoot = clock(CLOCK_BOOTTIME)
         let age = sinceBoot - ticks / Double(sysconf(Int32(_SC_CLK_TCK)))
         return clock(CLOCK_REALTIME) - age
-    }
-
-    private static func clock(_ id: Int32) -> Double {
-        var time = timespec()
-        clock_gettime(id, &time)
-        return Double(time.tv_sec) + Double(time.tv_nsec) / 1e9
     }
 
     /// The fields of /proc/self/stat from the third one on: the second one, the program's name, may

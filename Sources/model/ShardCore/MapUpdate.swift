@@ -34,22 +34,12 @@ public struct MapUpdate: Hashable, Sendable {
 
     /// Divides the update into pieces that fit frames.
     public func pieces(bytesMax: Int = Limits.pieceBytesMax) -> [MapUpdate] {
-        var cuts: [Int] = []
-        var bytes = 0
-        for (index, change) in changes.enumerated() {
-            let size = change.encodedBytesMax
-            if bytes > 0, bytes + size > bytesMax {
-                cuts.append(index)
-                bytes = 0
-            }
-            bytes += size
-        }
-        if cuts.isEmpty { return [self] }
-        return zip([0] + cuts, cuts + [changes.count]).enumerated().map { number, range in
-            MapUpdate(
-                isFull: isFull, from: from, to: to, piece: UInt32(number),
-                isLast: range.1 == changes.count, changes: Array(changes[range.0..<range.1]))
-        }
+        var pieces: [MapUpdate] = []
+        var divider = MapPieces(isFull: isFull, from: from, to: to, bytesMax: bytesMax)
+        for change in changes { divider.add(change) { pieces.append($0) } }
+        if pieces.isEmpty { return [self] }
+        divider.end { pieces.append($0) }
+        return pieces
     }
 
     public func encode(into writer: inout ByteWriter) {
@@ -95,16 +85,19 @@ extension MapUpdate {
     }
 }
 
-/// Divides a whole map into frame-sized pieces as its records are added, so that it is never in
-/// memory at once.
+/// Divides an update into frame-sized pieces as its changes are added, so that a whole map is never
+/// in memory at once.
 public struct MapPieces {
     private var piece: MapUpdate
     private var bytes = 0
     private let bytesMax: Int
 
-    /// Starts the pieces of the whole map at revision `to`.
-    public init(to: Revision, bytesMax: Int = Limits.pieceBytesMax) {
-        piece = MapUpdate(isFull: true, from: .none, to: to, isLast: false, changes: [])
+    /// Starts the pieces of an update to revision `to`, by default of the whole map.
+    public init(
+        isFull: Bool = true, from: Revision = .none, to: Revision,
+        bytesMax: Int = Limits.pieceBytesMax
+    ) {
+        piece = MapUpdate(isFull: isFull, from: from, to: to, isLast: false, changes: [])
         self.bytesMax = bytesMax
     }
 

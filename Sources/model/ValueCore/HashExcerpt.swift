@@ -73,6 +73,6 @@ extension StoredValue {
             end = min(end, field.value.deadline)
         }
         if deadline != .never { writer.write(hash.deadline.milliseconds) }
-        return HashExcerpt(body: writer.isRequested(), end: end)
+        return HashExcerpt(body: writer.take(), end: end)
     }
 }

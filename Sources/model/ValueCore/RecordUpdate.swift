@@ -32,16 +32,6 @@ public struct RecordUpdate {
         self.gone = gone
     }
 
-    /// Whether applying the update requires reading the current record. Any update does if the key
-    /// may name a table.
-    public var needsPresent: Bool {
-        switch action {
-        case .value(let update): update.needsPresent
-        case .replace(_, let options): !options.isEmpty
-        case .fields, .claim, .release, .expire: true
-        }
-    }
-
     /// Applies the update to `record`, or to nil if there is none, identically on every replica. An
     /// error leaves it unchanged. `.malformed` means local damage; any other error is the response.
     public func apply(

@@ -96,16 +96,6 @@ public struct ValueUpdate {
         }
     }
 
-    /// Whether the update needs the current value. Otherwise that matters only to a response that
-    /// reports whether there was one.
-    public var needsPresent: Bool {
-        switch change {
-        case .set: lifetime == .kept || !options.isEmpty
-        case .remove: !options.isEmpty
-        case .keep, .add, .addDecimal, .append, .overwrite: true
-        }
-    }
-
     public var removes: Bool {
         if case .remove = change { true } else { false }
     }

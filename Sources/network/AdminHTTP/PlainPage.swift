@@ -126,9 +126,13 @@ public struct PlainPage {
             case ..<7_200: "\(seconds / 60) min"
             default: "\(seconds / 3_600) h"
             }
+        return "since \(time(ago: age)) (\(length) ago)"
+    }
+
+    private static func time(ago age: Nanoseconds) -> String {
         let then = Nanoseconds(EventLoop.wallClockNanoseconds()) - age
-        let time = Timestamp(milliseconds: then.count / 1_000_000).utc
-        return "since \(time.prefix(10)) \(time.dropFirst(11).prefix(8)) UTC (\(length) ago)"
+        let text = Timestamp(milliseconds: then.count / 1_000_000).utc
+        return "\(text.prefix(10)) \(text.dropFirst(11).prefix(8)) UTC"
     }
 }
 

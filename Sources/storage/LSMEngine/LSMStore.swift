@@ -68,7 +68,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         self.pacedFiles = pacedFiles
         self.sampler = sampler
         readOptions = Self.makeReadOptions()
-        sampler?.ingest { self.measure() }
+        sampler?.measureNow { self.measure() }
     }
 
     func close() {
@@ -138,7 +138,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         else { return }
         func ingest() throws(DatabaseError) {
             try waitingForResources { () throws(DatabaseError) in
-                try ingest(file, hidesFromSnapshots: true)
+                try ingestFile(file, hidesFromSnapshots: true)
             }
         }
         guard !deleted.isEmpty else { return try ingest() }
@@ -186,7 +186,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         // Hiding a file takes a sequence number, and RocksDB rewrites each file of the last level that has one.
         let hides = hasOldSnapshot
         try waitingForResources { () throws(DatabaseError) in
-            try ingest(file, hidesFromSnapshots: hides)
+            try ingestFile(file, hidesFromSnapshots: hides)
         }
     }
 
@@ -235,7 +235,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
 
     /// Ingests a finished table file into RocksDB. One that overlaps stored keys is always hidden
     /// from open snapshots.
-    private func ingest(_ file: String, hidesFromSnapshots: Bool) throws(DatabaseError) {
+    private func ingestFile(_ file: String, hidesFromSnapshots: Bool) throws(DatabaseError) {
         // The first file gets place 1 in RocksDB's order, as any beside a snapshot. Else it would get place 0, and
         // compactions drop records of that place beside a snapshot of it, which they take for none.
         let isFirst = rocksdb_get_latest_sequence_number(database) == 0

@@ -4,6 +4,7 @@ import KVBase
 import QuorumCore
 import ReplicationCore
 import ShardCore
+import SimulationKit
 import Testing
 
 @testable import BackupCore

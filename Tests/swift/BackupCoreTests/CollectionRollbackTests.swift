@@ -2,6 +2,7 @@
 
 import KVBase
 import ShardCore
+import SimulationKit
 import Testing
 import ValueCore
 

@@ -1,6 +1,7 @@
 import KVBase
 import ReplicationCore
 import ShardCore
+import SimulationKit
 import Testing
 
 @testable import BackupCore

@@ -3,6 +3,7 @@
 import KVBase
 import ReplicationCore
 import ShardCore
+import SimulationKit
 import Testing
 
 @testable import BackupCore

@@ -5,6 +5,7 @@ import ControllerCore
 import KVBase
 import ReplicationCore
 import ShardCore
+import SimulationKit
 import Testing
 
 @testable import RestoreCore

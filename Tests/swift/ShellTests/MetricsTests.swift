@@ -50,7 +50,7 @@ private func text(_ registry: MetricsRegistry) -> String {
         let registry = MetricsRegistry()
         let one = registry.counter("kv_a_total", "A.")
         #expect(one === registry.counter("kv_a_total", "A."))
-        #expect(registry.familyNames == ["kv_a_total"])
+        #expect(registry.currentFamilies.map(\.name) == ["kv_a_total"])
     }
 
     @Test(arguments: [DurationHistogram.Scale.requests, .upkeep, .operations])
