@@ -180,7 +180,7 @@ package.targets += [
     shell("daemon/Configuration", ["KVBase", "SettingsCore"]),
     core("daemon/TelemetryCore", ["KVBase"]),
     shell("daemon/Metrics", ["KVBase", "Threads"]),
-    shell("daemon/SystemdSupport", ["KVBase", "CSystemd"]),
+    shell("daemon/SystemdSupport", ["KVBase", "Threads", "CSystemd"]),
     shell(
         "daemon/Daemon",
         [
@@ -372,7 +372,7 @@ package.targets += [
 
 // kvctl and kvbench.
 package.targets += [
-    part("cli/Quantities", []),
+    part("cli/Quantities", ["KVBase"]),
     part("cli/RecordFiles", ["KVBase"]),
     shell(
         "cli/OperatorClient",
@@ -466,6 +466,7 @@ package.targets += tests([
     ],
     "BackupCoreTests": [
         "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "BackupCore", "ValueCore",
+        "SimulationKit",
     ],
     "RouterCoreTests": [
         "PubSubCore", "KVBase", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore", "NodeCore",
@@ -533,7 +534,7 @@ package.targets += tests([
     ],
     "RestoreCoreTests": [
         "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "BackupCore", "ControllerCore",
-        "RestoreCore", "TestKit",
+        "RestoreCore", "TestKit", "SimulationKit",
     ],
     "ClusterReportsTests": [
         "KVBase", "ShardCore", "BalanceCore", "ControllerCore", "TelemetryCore", "HealthCore",

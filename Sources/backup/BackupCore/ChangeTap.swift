@@ -17,13 +17,15 @@ public struct ChangeTap: Sendable {
         public var nodeBytes: Int
         /// The limit on spooled bytes that wait for upload. 0 turns spooling off.
         public var spoolBytes: UInt64
-        /// The uncompressed size limit of an object, which only a single larger piece exceeds.
+        /// The uncompressed size limit of an object. Only a single larger piece of changes may
+        /// exceed it.
         public var objectBytes = 16 << 20
         /// With this many bytes pending, an upload starts without waiting for the interval.
         public var eagerBytes = 4 << 20
         /// The time between the starts of two uploads, unless the controller sets a longer one.
         public var interval = Nanoseconds.seconds(1)
-        /// Older changes are spooled, because the log must be kept while they are only in memory.
+        /// Changes older than this are spooled to disk, because the Raft log cannot be truncated
+        /// while they are only in memory.
         public var memoryTime = Nanoseconds.seconds(60)
 
         private static let nodeBytesMax: UInt64 = 1 << 30
@@ -49,9 +51,9 @@ public struct ChangeTap: Sendable {
         public var byteCount: Int { parts.reduce(0) { $0 + $1.changes.byteCount } }
     }
 
-    /// An object on disk that waits until it is stored.
+    /// A backup object that is spooled on the local disk until it is uploaded.
     public struct SpooledObject: Sendable {
-        /// Increases from one object to the next.
+        /// The object's sequence number in the spool.
         public var number: UInt64
         public var bytes: UInt64
         public var runs: [GroupRun]
@@ -66,8 +68,9 @@ public struct ChangeTap: Sendable {
     private static let pieceBytes = 1 << 20
     private static let retryMax = Nanoseconds.seconds(30)
     private static let spoolRetry = Nanoseconds.seconds(10)
-    /// A node that lacks changes uploads nothing for this long, so that another can take over.
-    private static let lackPatience = Nanoseconds.seconds(5)
+    /// How long an assigned node that lacks earlier changes waits before it uploads, so that a node
+    /// that has them can take over.
+    private static let takeoverDelay = Nanoseconds.seconds(5)
 
     public let bounds: Bounds
     private var groups = SortedRecords<GroupID, HeldChanges>()
@@ -76,8 +79,9 @@ public struct ChangeTap: Sendable {
     private var spool: [UInt64: SpooledObject] = [:]
     private var longerInterval: Nanoseconds?
     private var isSending = false
-    /// Alternates between memory and spool, so that spooled objects do not starve under load.
-    private var isSpoolsTurn = false
+    /// Whether the next upload comes from the spool. Uploads alternate between memory and spool, so
+    /// that spooled objects do not starve under load.
+    private var prefersSpool = false
     private var lastSent = Instant.origin
     private var sendNotBefore = Instant.origin
     private var failures: UInt64 = 0
@@ -98,23 +102,25 @@ public struct ChangeTap: Sendable {
     public mutating func begin(_ group: GroupID, at position: LogPosition) {
         var held = groups[group] ?? beginning(of: group, from: position)
         // The changes that the last process spooled may reach further than its engine.
-        if position.isBehind(held.end) { held.begin(at: position) }
+        if position.isAfter(held.end) { held.begin(at: position) }
         groups.set(held, for: group)
     }
 
-    /// As `begin`, for a running replica whose cluster has just reached the format version of backups.
+    /// Like `begin`, for a running replica whose cluster has just reached the first format version
+    /// with backups.
     public mutating func beginFirstCapture(_ group: GroupID, at position: LogPosition) {
         begin(group, at: position)
         groups.update(group) { $0.isFirstCapture = true }
     }
 
-    /// The last entry of the group whose changes are held or known to be stored; nil when nothing is known of it.
+    /// The group's last log entry whose changes are buffered or known to be uploaded; nil for an
+    /// unknown group.
     public func end(of group: GroupID) -> LogPosition? { groups[group]?.end }
 
     /// Forgets a removed replica. The changes that this node must upload for it are still uploaded.
     public mutating func forget(_ group: GroupID) {
         guard let held = groups[group] else { return }
-        if held.assignment != nil, held.isJoined, !held.pieces.isEmpty {
+        if held.assignment != nil, held.isContiguous, !held.pieces.isEmpty {
             groups.update(group) { $0.isGone = true }
         } else {
             groups.remove(group)
@@ -139,31 +145,35 @@ public struct ChangeTap: Sendable {
 
     // MARK: Coming
 
-    /// Holds what a replica applied. `write` adds the changes, unless they are already known.
+    /// Buffers the changes of a `run` that a replica applied. `write` adds them, and is not called
+    /// if they are already buffered or uploaded.
     public mutating func hold(
         _ run: GroupRun, at now: Instant, _ write: (inout ChangeList) -> Void
     ) {
-        // One that is gone has come back as another replica.
+        // If the group's replica was removed, this is a new replica of it.
         if groups[run.group].map(\.isGone) ?? true {
             groups.set(beginning(of: run.group, from: run.before), for: run.group)
         }
         groups.update(run.group) { held in
-            guard held.take(run, at: now, pieceBytes: Self.pieceBytes) == .taken else { return }
+            guard held.append(run, at: now, pieceBytes: Self.pieceBytes) == .appended else {
+                return
+            }
             held.add(write)
         }
     }
 
-    /// Adopts the objects that an earlier process spooled. `takeNeedless` returns uploaded ones.
+    /// Adopts the objects that an earlier process spooled. `takeNeedless` returns those
+    /// that are already uploaded.
     public mutating func recover(_ objects: [SpooledObject], at now: Instant) {
         for object in objects { spool[object.number] = object }
         let runs = objects.flatMap { object in object.runs.map { (run: $0, object: object.number) }
         }
-        // Numbers go by names, and these by a clock.
-        for (run, object) in runs.sorted(by: { $1.run.before.isBehind($0.run.before) }) {
+        // Sort by log position, since object numbers follow a clock.
+        for (run, object) in runs.sorted(by: { $1.run.before.isAfter($0.run.before) }) {
             if groups[run.group] == nil {
                 groups.set(beginning(of: run.group, from: run.before), for: run.group)
             }
-            groups.update(run.group) { _ = $0.take(run, spooled: object, at: now) }
+            groups.update(run.group) { _ = $0.append(run, spooled: object, at: now) }
         }
     }
 
@@ -177,22 +187,23 @@ public struct ChangeTap: Sendable {
     /// Returns the next upload. Call `didSend` for it before asking for another.
     public mutating func nextToSend(at now: Instant) -> Shipment? {
         guard !isSending, now >= sendNotBefore else { return nil }
-        for held in groups.elements where held.lacks || held.lacksSince != nil {
-            groups.update(held.group) { $0.recordLack(at: now) }
+        for held in groups.elements where held.lacksChanges || held.missingChangesSince != nil {
+            groups.update(held.group) { $0.recordMissingChanges(at: now) }
         }
         let due = groups.elements.filter { !$0.pieces.isEmpty && Self.mayStore($0, at: now) }
-        let waiting = isSpoolsTurn ? oldestSpooled(of: due) : nil
+        let waiting = prefersSpool ? oldestSpooled(of: due) : nil
         guard let shipment = waiting ?? newest(of: due, at: now) ?? oldestSpooled(of: due) else {
             return nil
         }
-        isSpoolsTurn = shipment.spooled == nil
+        prefersSpool = shipment.spooled == nil
         isSending = true
         return shipment
     }
 
     private static func mayStore(_ held: HeldChanges, at now: Instant) -> Bool {
         guard held.assignment != nil else { return false }
-        return !held.lacks || held.lacksSince.map { now - $0 >= lackPatience } == true
+        return !held.lacksChanges
+            || held.missingChangesSince.map { now - $0 >= takeoverDelay } == true
     }
 
     /// Builds an upload from memory, for the groups that have nothing older on disk.
@@ -219,7 +230,8 @@ public struct ChangeTap: Sendable {
         }
     }
 
-    /// Collects the pieces in memory that precede the spooled ones, up to the size of an object.
+    /// Builds an object from the first pieces of the `chosen` groups that are in memory, up to its
+    /// size limit.
     private mutating func load(_ chosen: [GroupID]) -> Shipment {
         var shipment = Shipment()
         var bytes = 0
@@ -255,7 +267,7 @@ public struct ChangeTap: Sendable {
             groups.update(part.run.group) { held in
                 // An object on disk also carries runs of groups that are not due. If one that lies behind a hole counted
                 // as stored, the nodes that have the missing changes would drop them.
-                guard Self.mayStore(held, at: now) || part.run.goesOn(from: held.stored) else {
+                guard Self.mayStore(held, at: now) || part.run.continues(from: held.stored) else {
                     return
                 }
                 held.didStore(part.run.end, by: part.run)
@@ -267,8 +279,8 @@ public struct ChangeTap: Sendable {
 
     /// Returns what to spool now to keep memory and log within their bounds; call it until it
     /// returns nil. `stored` must be durable first, since the spool continues from there.
-    /// `isEnding` means that the process is exiting. `urgent` lists changes that are due whatever
-    /// their age.
+    /// `isEnding` means that the process is exiting. Changes before a group's index in `urgent` are
+    /// due whatever their age.
     public mutating func nextToSpool(
         at now: Instant, isEnding: Bool = false, urgent: [GroupID: LogIndex] = [:]
     ) -> Shipment? {
@@ -277,24 +289,24 @@ public struct ChangeTap: Sendable {
         for held in groups.elements {
             if held.isGone, held.pieces.isEmpty {
                 groups.remove(held.group)
-            } else if !held.isJoined {
+            } else if !held.isContiguous {
                 // No recovery point is lost: these are held only until the backup can begin.
-                groups.update(held.group) { $0.letGo(before: old) }
+                groups.update(held.group) { $0.drop(before: old) }
             }
         }
-        let room =
+        let freeBytes =
             now >= spoolNotBefore ? bounds.spoolBytes - min(bounds.spoolBytes, spooledBytes) : 0
         var chosen: [HeldChanges] = []
         var total = heldBytes
         let largest = groups.elements.map { (held: $0, bytes: $0.byteCount) }
             .sorted { ($1.bytes, $0.held.group) < ($0.bytes, $1.held.group) }
         for (held, bytes) in largest {
-            // An object has more than its bound when a single piece has.
+            // An object exceeds its size limit if a single piece does.
             let next = held.pieces.first { $0.spooled == nil }?.changes.byteCount ?? 0
-            let hasSpace = room >= UInt64(max(next, bounds.objectBytes))
+            let hasSpace = freeBytes >= UInt64(max(next, bounds.objectBytes))
             if bytes > bounds.groupBytes || total > bounds.nodeBytes && bytes > 0 {
                 total -= bytes
-                guard hasSpace, held.isJoined else {
+                guard hasSpace, held.isContiguous else {
                     groups.update(held.group) { $0.begin(at: held.end) }
                     continue
                 }
@@ -336,16 +348,16 @@ public struct ChangeTap: Sendable {
     public mutating func takeNeedless() -> [UInt64] {
         guard !spool.isEmpty else { return [] }
         let needed = Set(groups.elements.flatMap { $0.pieces.compactMap(\.spooled) })
-        let needless = spool.keys.filter { !needed.contains($0) }.sorted()
-        for number in needless { spool[number] = nil }
-        return needless
+        let obsolete = spool.keys.filter { !needed.contains($0) }.sorted()
+        for number in obsolete { spool[number] = nil }
+        return obsolete
     }
 
     /// Whether `stored` must be made durable now, because it has closed a gap in front of some group's changes. If all
     /// nodes forgot that in a crash, the controller could not tell which of them has the missing changes.
     public mutating func takeHasJoined() -> Bool {
-        let joined = groups.elements.filter(\.hasJoinedLately).map(\.group)
-        for group in joined { groups.update(group) { $0.hasJoinedLately = false } }
+        let joined = groups.elements.filter(\.becameContiguous).map(\.group)
+        for group in joined { groups.update(group) { $0.becameContiguous = false } }
         return !joined.isEmpty
     }
 
@@ -365,13 +377,14 @@ public struct ChangeTap: Sendable {
             .map { ($0.group, $0.stored) }
     }
 
-    /// Log entries after these positions are the only durable copy of their changes. Earlier ones
-    /// may be truncated once `stored` is durable.
+    /// For each group, the position after which the Raft log is the only durable copy of its
+    /// changes. Earlier entries may be truncated once `stored` is durable.
     public func neededLog(at now: Instant) -> [GroupID: LogPosition] {
         var needed: [GroupID: LogPosition] = [:]
         for held in groups.elements {
-            // What the disk has not taken by then is given up, not the log's bound. Changes count even if they are not
-            // known to join the stored ones, because a crash can lose that knowledge on all nodes.
+            // Changes that could not be spooled by then are given up, so that the log stays
+            // bounded. Changes count even if they are not known to follow the uploaded ones,
+            // because a crash can lose that knowledge on all nodes.
             let first = held.pieces.first {
                 $0.spooled == nil && now - $0.since < bounds.memoryTime * 2
             }
@@ -380,7 +393,8 @@ public struct ChangeTap: Sendable {
         return needed
     }
 
-    /// `problem` is why the last upload failed. Without an assignment, no upload would clear it.
+    /// Returns the backup status for a heartbeat. `problem` is why the last upload failed; it is
+    /// omitted without an assignment, since no upload would clear it.
     public func report(_ problem: String, at now: Instant) -> BackupReport {
         BackupReport(
             assignments: groups.elements.compactMap { held in
@@ -391,7 +405,7 @@ public struct ChangeTap: Sendable {
                         lag: held.pieces.first.map { now - $0.since } ?? .zero, gap: held.gap)
                 }
             },
-            lacking: groups.elements.filter { !$0.isJoined }.map(\.group),
+            lacking: groups.elements.filter { !$0.isContiguous }.map(\.group),
             problem: groups.elements.contains { $0.assignment != nil } ? problem : "",
             heldBytes: UInt64(heldBytes), spooledBytes: spooledBytes)
     }

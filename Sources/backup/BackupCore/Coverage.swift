@@ -1,4 +1,5 @@
-// Which states a backup can give, and of what it puts them together. Nothing is trusted that does not join.
+// Finds which states a backup can restore, and from which objects. Only changes that connect to a
+// known state without a gap are used.
 
 import KVBase
 import ReplicationCore
@@ -6,7 +7,7 @@ import ShardCore
 
 /// Finds which states of a table an `Archive` can restore, without reading any record.
 public struct Coverage {
-    /// A state of a range from which changes can be followed.
+    /// A known state of a key range, to which later changes can be applied.
     struct Base {
         var range: KeyRange
         var start: WalkStart
@@ -27,7 +28,8 @@ public struct Coverage {
     let flushes: [TableID: [RangeEvent]]
     private(set) var skipsGaps: Bool
 
-    /// `skipsGaps`: plans use whatever is readable, instead of stopping at the first missing change.
+    /// With `skipsGaps`, plans use whatever is readable, instead of stopping at the first missing
+    /// change.
     public init(_ archive: Archive, skipsGaps: Bool = false) {
         self.archive = archive
         self.skipsGaps = skipsGaps
@@ -98,7 +100,7 @@ public struct Coverage {
     public func plan(
         _ table: TableID, _ range: KeyRange = .all, at recoveryPoint: Sequencer?
     ) throws(CoverageGap) -> RestorePlan {
-        let (plan, gaps) = survey(table, range, at: recoveryPoint)
+        let (plan, gaps) = evaluate(table, range, at: recoveryPoint)
         if let gap = gaps.first { throw gap }
         guard let plan else {
             throw CoverageGap(table: table, range: range, reason: .noPage, known: nil, next: nil)
@@ -113,12 +115,12 @@ public struct Coverage {
         func search(
             _ step: ([CoverageGap]) -> Sequencer?
         ) -> Sequencer? {
-            var place = recoveryPoint
+            var point = recoveryPoint
             for _ in 0..<Self.triesMax {
-                let gaps = survey(table, range, at: place).gaps
-                if gaps.isEmpty { return place == recoveryPoint ? nil : place }
-                guard let next = step(gaps), next != place else { return nil }
-                place = next
+                let gaps = evaluate(table, range, at: point).gaps
+                if gaps.isEmpty { return point == recoveryPoint ? nil : point }
+                guard let next = step(gaps), next != point else { return nil }
+                point = next
             }
             return nil
         }
@@ -145,35 +147,36 @@ public struct Coverage {
         for (interval, bases) in basesByInterval(of: table, in: range) {
             let usable = bases.filter { $0.isUsable && $0.start.floor <= recoveryPoint }
             guard var last = usable.first else { return nil }
-            var trail = Trail()
+            var cache = WalkCache()
             func end(from base: Base) -> Walk {
                 logs.walk(
-                    interval.start, of: table, from: base.start, until: recoveryPoint, along: &trail
+                    interval.start, of: table, from: base.start, until: recoveryPoint, along: &cache
                 )
             }
-            var way = end(from: last)
+            var chain = end(from: last)
             for older in usable.dropFirst() {
-                guard awaitsLog, way.obstacle?.mayClose == true, way.known == last.start.floor
+                guard awaitsLog, chain.obstacle?.mayClose == true, chain.known == last.start.floor
                 else { break }
-                let olderWay = end(from: older)
-                guard olderWay.obstacle?.mayClose == true else { break }
-                (last, way) = (older, olderWay)
+                let olderChain = end(from: older)
+                guard olderChain.obstacle?.mayClose == true else { break }
+                (last, chain) = (older, olderChain)
             }
-            // The oldest one whose way leads as far.
-            let first = usable.last { end(from: $0).known == way.known } ?? last
+            // Find the oldest base whose chain reaches as far.
+            let first = usable.last { end(from: $0).known == chain.known } ?? last
             oldest = max(oldest, first.start.floor)
-            newest = min(newest, way.known)
+            newest = min(newest, chain.known)
         }
         return oldest <= newest && newest < .highest ? oldest...newest : nil
     }
 
-    /// Bounds the search across consecutive gaps. A backup with more of them is hardly usable.
+    /// The most consecutive gaps that a search for a restorable time crosses. A backup with more of
+    /// them is hardly usable.
     static let triesMax = 64
 
     // MARK: Helpers
 
     /// Returns the restore plan, or else every gap in the range.
-    func survey(
+    func evaluate(
         _ table: TableID, _ range: KeyRange, at recoveryPoint: Sequencer?
     ) -> (plan: RestorePlan?, gaps: [CoverageGap]) {
         let recoveryPoint = skipsGaps ? recoveryPoint ?? archive.newest : recoveryPoint
@@ -215,7 +218,8 @@ public struct Coverage {
 
     var tables: [TableID] { bases.keys.sorted() }
 
-    /// The last stored flush of any of these keys in a period, whether or not a chain leads to it.
+    /// Returns the last backed-up flush of any of these keys in a period, whether or not a chain of
+    /// changes leads to it.
     func lastFlush(
         of table: TableID, _ range: KeyRange, after floor: Sequencer,
         until recoveryPoint: Sequencer = .highest
@@ -253,8 +257,9 @@ public struct Coverage {
         }
     }
 
-    /// `bases` is sorted newest first. The newest usable one reaches as far as any, because an
-    /// older one would have to pass through the same log.
+    /// Returns the base and the changes that restore `interval` at `recoveryPoint`, or the gap that
+    /// prevents it. `bases` is sorted newest first. The newest usable one reaches as far as any,
+    /// because an older one would have to pass through the same log.
     func state(
         of interval: KeyRange, _ table: TableID, _ bases: [Base], at recoveryPoint: Sequencer?
     ) -> Result<(base: Base, walk: Walk), CoverageGap> {
@@ -269,7 +274,8 @@ public struct Coverage {
         guard let obstacle = walk.obstacle else { return .success((base, walk)) }
         var isDropped = false
         if case .dropped = obstacle { isDropped = true }
-        // The newest state is what there is, unless there is none.
+        // Without a recovery point, the end of the chain is the newest state, unless the table was
+        // dropped.
         if recoveryPoint == nil, !isDropped { return .success((base, walk)) }
         return .failure(
             CoverageGap(
@@ -284,7 +290,7 @@ public struct Coverage {
         let recoveryPoint = pieces.map(\.recoveryPoint).max() ?? .zero
         return sets.sorted().flatMap { set in
             archive.sets[set].parts.filter { part in
-                // A key of a part that is missing goes another way.
+                // Keys of a missing part are restored from other objects.
                 part.table == table && part.range.overlaps(range) && part.last > floor
                     && part.first <= recoveryPoint && archive.isUsable(part.name)
             }

@@ -8,8 +8,8 @@ import KVBase
 import ShardCore
 
 extension Coverage {
-    /// The plan for a table at a requested point, or with nil at the latest one. Unlike a plan for a table ID, it
-    /// divides no program and no collection.
+    /// Plans the restore of a table at `recoveryPoint`, or for nil at the latest one. Unlike a plan
+    /// for a table ID, it never restores only part of a program's writes or of a collection.
     public func plan(
         restoring table: Table, _ range: KeyRange = .all, at recoveryPoint: Sequencer?
     ) throws(CoverageGap) -> RestorePlan {
@@ -42,7 +42,7 @@ extension Coverage {
             points.set(event.sequencer.previous, in: event.range)
         }
         // The stored log may end within the timestamp, after the entry that is wanted.
-        for gap in survey(table.id, .all, at: end).gaps {
+        for gap in evaluate(table.id, .all, at: end).gaps {
             guard let known = gap.known, known >= sequencer else { continue }
             for shard in table.partitioning.virtualRanges
             where shard.overlaps(gap.range) && known < points.earliest(in: shard) {
@@ -62,7 +62,7 @@ extension Coverage {
         // Only keys that different groups owned at the same time prove that `_keys` was split. The ends of two
         // chains may also lie before and after a move.
         let simultaneous =
-            survey(table.id, whole, at: latest.recoveryPoints.lowerBound).plan ?? latest
+            evaluate(table.id, whole, at: latest.recoveryPoints.lowerBound).plan ?? latest
         var ranges: [KeyRange] = []
         var owner: GroupID?
         for piece in simultaneous.pieces {
@@ -75,7 +75,8 @@ extension Coverage {
         return ranges
     }
 
-    /// Backup pages are uploaded independently of the log, so after a crash some are newer than its end. Their keys
+    /// Returns the latest point to which all keys of `shard` can be restored. Backup pages are
+    /// uploaded independently of the log, so after a crash some are newer than its end. Their keys
     /// then return to that end, by way of older pages.
     private func latestCommonPoint(
         of shard: KeyRange, in latest: RestorePlan
@@ -84,7 +85,7 @@ extension Coverage {
         var point = ends.min() ?? latest.recoveryPoints.lowerBound
         guard ends.count > 1 else { return point }
         while true {
-            let gaps = survey(latest.table, shard, at: point).gaps
+            let gaps = evaluate(latest.table, shard, at: point).gaps
             guard let earliest = gaps.min(by: { $0.known ?? .zero < $1.known ?? .zero }) else {
                 return point
             }

@@ -7,7 +7,7 @@ import ReplicationCore
 struct WalkStart: Hashable {
     var group: GroupID
     var position: LogPosition
-    /// Changes up to here are known.
+    /// The sequencer up to which the starting state includes all changes.
     var floor: Sequencer
     /// The index in `Archive.sets` of the set that describes the start, or nil for a page.
     var set: Int?
@@ -15,30 +15,31 @@ struct WalkStart: Hashable {
 
 /// The result of following a key's changes through the stored logs.
 struct Walk {
-    /// All changes of the key up to here are in `sets`, or were known at the start.
+    /// All changes of the key up to this sequencer are in `sets`, or in the starting state.
     var known: Sequencer
-    /// The group that owned the key at `known`. Unreliable along a `Trail`.
+    /// The group that owned the key at `known`. It is not reliable if the walk used a `WalkCache`.
     var owner: GroupID
-    /// Indices into `Archive.sets`.
+    /// The change sets that hold the key's changes, as indices into `Archive.sets`.
     var sets: [Int] = []
     /// What stopped the walk, or nil if it reached the recovery point.
     var obstacle: CoverageGap.Reason?
     /// The first known time after the obstacle, if there is one.
     var next: Sequencer?
-    /// The last flush of the key on the way. Unreliable along a `Trail`.
+    /// The last flush of the key that the walk passed. It is not reliable if the walk used a
+    /// `WalkCache`.
     var flush: Sequencer?
 }
 
 /// Memoizes walks of one key to one recovery point. Walks that reach the same log position end
 /// alike, so the rest is searched only once.
-struct Trail {
-    fileprivate struct Place: Hashable {
+struct WalkCache {
+    fileprivate struct Position: Hashable {
         var group: GroupID
         var position: LogPosition
     }
 
     /// The result from each visited position, without its sets.
-    fileprivate var ends: [Place: Walk] = [:]
+    fileprivate var ends: [Position: Walk] = [:]
 }
 
 /// Indexes the stored runs of all groups by position, and activations by their floor.
@@ -65,8 +66,8 @@ struct LogIndexes {
     }
 
     /// The unusable objects whose contents are unknown.
-    private let strangers: [String]
-    /// Parts of sets that cannot be used. Most sets have none.
+    private let unknownObjects: [String]
+    /// The unusable parts, by index of their set and by table. Most sets have none.
     private var lost: [Int: [TableID: [ChangePart]]] = [:]
     /// The runs of each group, sorted by `before`.
     private var runs: [GroupID: [Stored]] = [:]
@@ -77,7 +78,7 @@ struct LogIndexes {
     private var holeEnds: [GroupID: Sequencer] = [:]
 
     init(_ archive: Archive) {
-        strangers = archive.strangers
+        unknownObjects = archive.unknownObjects
         let superseded = archive.superseded
         for (index, set) in archive.sets.enumerated() where !superseded.contains(set.name) {
             let lost = set.parts.filter { !archive.isUsable($0.name) }
@@ -119,10 +120,10 @@ struct LogIndexes {
         holeEnds[group] ?? .zero > recoveryPoint
     }
 
-    /// Whether the start is above all changes that its group lost. Otherwise those would be
-    /// mistaken for later changes of the same log.
+    /// Whether the starting state is newer than all changes that its group discarded in a quorum
+    /// recovery. Otherwise those would be mistaken for later changes of the same log.
     func isAboveLostChanges(_ start: WalkStart) -> Bool {
-        start.floor >= forks[start.group]?.lostMark(before: start.position.term) ?? .zero
+        start.floor >= forks[start.group]?.lostWatermark(before: start.position.term) ?? .zero
     }
 
     /// Returns an unusable object of the set that the key needs. Changes up to `known`, and after
@@ -141,23 +142,14 @@ struct LogIndexes {
         case obstacle(CoverageGap.Reason, next: Sequencer?)
     }
 
-    /// The run that leads furthest from a position, for a state as of `recoveryPoint`.
+    /// Returns the run that leads furthest from `position` toward `recoveryPoint`, or the reason
+    /// why none does.
     private func next(
         _ group: GroupID, _ position: LogPosition, _ key: Bytes, _ table: TableID,
         behind known: Sequencer, until recoveryPoint: Sequencer
     ) -> Step {
         let stored = runs[group] ?? []
-        // Find the first run that begins after the position.
-        var (low, high) = (0, stored.count)
-        while low < high {
-            let middle = (low + high) / 2
-            if stored[middle].run.before.index <= position.index {
-                low = middle + 1
-            } else {
-                high = middle
-            }
-        }
-        let behind = low
+        let behind = stored.partitioningIndex { $0.run.before.index > position.index }
         var best: Stored?
         var span: Sequencer?
         var lost: [String] = []
@@ -166,7 +158,7 @@ struct LogIndexes {
         while index > 0, stored[index - 1].reach > position.index {
             index -= 1
             let run = stored[index].run
-            guard run.goesOn(from: position), best.map({ run.isBetter(than: $0.run) }) ?? true
+            guard run.continues(from: position), best.map({ run.isBetter(than: $0.run) }) ?? true
             else {
                 continue
             }
@@ -190,35 +182,39 @@ struct LogIndexes {
         if let span { return .obstacle(.span(group, until: span), next: span) }
         if isForked { return .obstacle(.revived(group), next: nil) }
         if behind < stored.count {
-            // One of those of which nothing is known may be what is missing.
-            guard strangers.isEmpty else { return .obstacle(.unusable(strangers), next: nil) }
+            // An unreadable object with unknown contents may hold the missing entries.
+            guard unknownObjects.isEmpty else {
+                return .obstacle(.unusable(unknownObjects), next: nil)
+            }
             let later = stored[behind].run.before.index
             return .obstacle(.hole(group, position.index, later), next: nil)
         }
         return .obstacle(.ends(group, position.index), next: nil)
     }
 
-    /// Omits the sets that an earlier walk on the same trail returned.
+    /// Like the other `walk`, but stops where it meets an earlier walk in `cache`, and omits the
+    /// sets that that one returned.
     func walk(
         _ key: Bytes, of table: TableID, from start: WalkStart, until recoveryPoint: Sequencer,
-        along trail: inout Trail
+        along cache: inout WalkCache
     ) -> Walk {
-        var passed: [Trail.Place] = []
+        var passed: [WalkCache.Position] = []
         var walk = walk(key, of: table, from: start, until: recoveryPoint) { group, position in
-            let place = Trail.Place(group: group, position: position)
-            if let end = trail.ends[place] { return end }
-            passed.append(place)
+            let entry = WalkCache.Position(group: group, position: position)
+            if let end = cache.ends[entry] { return end }
+            passed.append(entry)
             return nil
         }
         let sets = walk.sets
         walk.sets = []
-        for place in passed { trail.ends[place] = walk }
+        for entry in passed { cache.ends[entry] = walk }
         walk.sets = sets
         return walk
     }
 
-    /// `recoveryPoint` must not be below the start's floor. `known` returns the result of a walk from a
-    /// given entry, if that is already known.
+    /// Follows the changes of `key` from `start` to `recoveryPoint`, which must not be below the
+    /// start's floor. `known` returns the result of a walk from a given entry, if that is already
+    /// known.
     func walk(
         _ key: Bytes, of table: TableID, from start: WalkStart, until recoveryPoint: Sequencer,
         known: (GroupID, LogPosition) -> Walk? = { _, _ in nil }
@@ -227,9 +223,9 @@ struct LogIndexes {
         var walk = Walk(known: start.floor, owner: start.group, sets: start.set.map { [$0] } ?? [])
         var (group, position) = (start.group, start.position)
         /// The group to which the keys were fenced, until their activation has been found.
-        var heir: GroupID?
-        following: while heir != nil || walk.known < recoveryPoint {
-            if heir == nil, let end = known(group, position) {
+        var moveTarget: GroupID?
+        following: while moveTarget != nil || walk.known < recoveryPoint {
+            if moveTarget == nil, let end = known(group, position) {
                 walk.known = max(walk.known, end.known)
                 (walk.obstacle, walk.next) = (end.obstacle, end.next)
                 return walk
@@ -238,7 +234,7 @@ struct LogIndexes {
             switch next(group, position, key, table, behind: walk.known, until: recoveryPoint) {
             case .run(let found): stored = found
             case .obstacle(let reason, let next):
-                (walk.obstacle, walk.next) = (heir.map { .handover($0) } ?? reason, next)
+                (walk.obstacle, walk.next) = (moveTarget.map { .handover($0) } ?? reason, next)
                 switch reason {
                 // The missing entries may have rolled the move back.
                 case .hole, .unusable: walk.obstacle = reason
@@ -249,19 +245,19 @@ struct LogIndexes {
             walk.sets.append(stored.set)
             for event in stored.events[table] ?? []
             where event.index > position.index && event.range.contains(key) {
-                // Nothing was written between the fence and what comes now.
-                if event.sequencer > recoveryPoint, heir == nil || event.takesBack {
+                // Nothing was written between the fence and this event.
+                if event.sequencer > recoveryPoint, moveTarget == nil || event.isRollback {
                     walk.known = recoveryPoint
                     return walk
                 }
                 switch event.kind {
                 case .created, .placed: continue
-                case .flushed: if heir == nil { walk.flush = event.sequencer }
+                case .flushed: if moveTarget == nil { walk.flush = event.sequencer }
                 case .adopted:
                     walk.obstacle = .revived(group)
                     return walk
                 case .dropped:
-                    if heir != nil { continue }
+                    if moveTarget != nil { continue }
                     walk.known = event.sequencer.previous
                     walk.obstacle = .dropped(event.sequencer)
                     return walk
@@ -283,19 +279,20 @@ struct LogIndexes {
                         walk.owner = group
                         continue following
                     }
-                    heir = target
+                    moveTarget = target
                 case .activated:
-                    guard heir != nil, event.takesBack else {
-                        // It was elsewhere meanwhile, and of that nothing is stored.
+                    guard moveTarget != nil, event.isRollback else {
+                        // The key was in another group meanwhile, whose changes are not backed up.
                         walk.obstacle =
-                            heir.map { .handover($0) } ?? .hole(group, position.index, event.index)
+                            moveTarget.map { .handover($0) }
+                            ?? .hole(group, position.index, event.index)
                         return walk
                     }
-                    heir = nil
+                    moveTarget = nil
                 }
             }
             position = stored.run.end
-            if heir == nil { walk.known = max(walk.known, stored.run.mark) }
+            if moveTarget == nil { walk.known = max(walk.known, stored.run.mark) }
         }
         walk.known = min(walk.known, recoveryPoint)
         return walk
@@ -303,8 +300,8 @@ struct LogIndexes {
 }
 
 extension GroupRun {
-    /// A run without a watermark adds no recovery point and may cross a fork, so it serves only to
-    /// reach the next run.
+    /// Whether a walk should prefer this run to `other`. A run without a watermark adds no recovery
+    /// point and may cross a fork, so it serves only to reach the next run.
     fileprivate func isBetter(than other: GroupRun) -> Bool {
         if other.mark == .zero { return mark != .zero || through < other.through }
         return mark != .zero && through > other.through
@@ -312,7 +309,7 @@ extension GroupRun {
 }
 
 extension RangeEvent {
-    fileprivate var takesBack: Bool {
+    fileprivate var isRollback: Bool {
         if case .activated(from: .none, _) = kind { return true }
         return false
     }

@@ -7,7 +7,7 @@ import ShardCore
 public struct MetadataTables: Hashable, Sendable {
     /// All tables, whatever their state.
     public var tables: [Table]
-    /// Tables from this ID on were created later.
+    /// The next table ID to be issued; tables with this or a higher ID were created after `asOf`.
     public var nextID: TableID
     public var asOf: Sequencer
 
@@ -18,22 +18,21 @@ public struct MetadataTables: Hashable, Sendable {
     }
 
     public func encode(into writer: inout ByteWriter) {
-        writer.write(list: tables) { writer, table in table.encode(into: &writer) }
+        writer.write(list: tables)
         writer.write(nextID)
         writer.write(asOf)
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
-        tables = try reader.readList(elementBytesMin: 13) { (reader) throws(DatabaseError) in
-            try Table(from: &reader)
-        }
+        tables = try reader.readList(elementBytesMin: 13)
         nextID = try reader.read()
         asOf = try reader.readSequencer()
     }
 }
 
 extension Archive {
-    /// Corrects `tables(at: recoveryPoint)`. The result holds only for that point, and must not be stored.
+    /// Corrects the result of `tables(at: recoveryPoint)` with the metadata. The archive is then
+    /// valid only for that point, and must not be stored.
     public mutating func adopt(_ metadata: MetadataTables, at recoveryPoint: Sequencer?) {
         let end = recoveryPoint ?? .highest
         let changes = tables.flatMap { [$0.since, $0.until ?? .zero] } + [oldest ?? .zero]

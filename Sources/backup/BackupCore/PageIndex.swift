@@ -8,7 +8,8 @@ import ShardCore
 /// A page is copied again once its changes exceed its object's size. A backup therefore stores at
 /// most about two bytes per byte written, and a restore reads at most about twice the data.
 public struct PageIndex: Sendable {
-    /// Fewer changed bytes are quick to read, so a small shard is not copied after every write.
+    /// A page is not copied again for fewer changed bytes than this. They are quick to read, and a
+    /// small shard would otherwise be copied after every write.
     public static let changedBytesMin: UInt64 = 4 << 20
 
     /// The keys that one page covers, less those that newer pages cover.
@@ -34,7 +35,7 @@ public struct PageIndex: Sendable {
         insert(Piece(range: range, bytes: 0), table)
     }
 
-    /// Marks a range as due, because none of its pages leads to the present.
+    /// Marks a range to be copied again, because none of its pages connects to the current changes.
     public mutating func renew(_ range: KeyRange, of table: TableID) {
         insert(Piece(range: range, bytes: 0, changed: .max), table)
     }
@@ -61,7 +62,7 @@ public struct PageIndex: Sendable {
     /// passed newest first.
     public mutating func learn(_ page: StoredPage, in range: KeyRange) {
         for hole in holes(in: range, of: page.header.table) {
-            let part = hole.common(with: page.header.range)
+            let part = hole.intersection(page.header.range)
             if !part.isEmpty { insert(Piece(range: part, bytes: page.bytes), page.header.table) }
         }
     }
@@ -76,32 +77,28 @@ public struct PageIndex: Sendable {
 
     private func position(of key: UnsafeRawBufferPointer, in table: TableID) -> Int? {
         guard let list = pieces[table] else { return nil }
-        let index = Self.firstPlace(in: list, notBelow: key)
+        let index = Self.firstIndex(in: list, notBelow: key)
         return index < list.count && list[index].range.contains(key) ? index : nil
     }
 
     /// Returns the index of the first piece that does not end before the key.
-    private static func firstPlace(in list: [Piece], notBelow key: UnsafeRawBufferPointer) -> Int {
-        var (low, high) = (0, list.count)
-        while low < high {
-            let middle = (low + high) / 2
-            let isBelow =
-                list[middle].range.end?.withUnsafeBytes { compareBytes($0, key) <= 0 } ?? false
-            if isBelow { low = middle + 1 } else { high = middle }
+    private static func firstIndex(in list: [Piece], notBelow key: UnsafeRawBufferPointer) -> Int {
+        list.partitioningIndex { piece in
+            piece.range.end?.withUnsafeBytes { compareBytes($0, key) > 0 } ?? true
         }
-        return low
     }
 
     private func pieces(of table: TableID, in range: KeyRange) -> some Sequence<Piece> {
         let list = pieces[table] ?? []
-        let first = range.start.withUnsafeBytes { Self.firstPlace(in: list, notBelow: $0) }
+        let first = range.start.withUnsafeBytes { Self.firstIndex(in: list, notBelow: $0) }
         return list[first...].prefix { $0.range.overlaps(range) }
     }
 
-    /// The keys of which no page is known.
+    /// Returns the parts of `range` for which no page is known.
     public func holes(in range: KeyRange, of table: TableID) -> [KeyRange] {
         pieces(of: table, in: range).reduce([range]) { rest, piece in
-            // Pieces come in order: what lies in front of one is done with.
+            // Pieces come in key order, so only the last remaining range can overlap the next
+            // piece.
             rest.dropLast() + (rest.last?.without(piece.range) ?? [])
         }
     }
@@ -130,13 +127,6 @@ public struct PageIndex: Sendable {
 }
 
 extension KeyRange {
-    /// The intersection of the two ranges.
-    func common(with other: KeyRange) -> KeyRange {
-        KeyRange(
-            start: compareBytes(start, other.start) < 0 ? other.start : start,
-            end: [end, other.end].compactMap { $0 }.min { compareBytes($0, $1) < 0 })
-    }
-
     /// Returns the parts of this range that `other` does not cover, in order.
     func without(_ other: KeyRange) -> [KeyRange] {
         guard overlaps(other) else { return [self] }

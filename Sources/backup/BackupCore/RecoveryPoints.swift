@@ -11,12 +11,12 @@ public struct RecoveryPoints: Hashable, Sendable {
     /// Adjacent ranges of routed keys, in order, which cover all keys.
     private(set) var parts: [Part]
 
-    /// The same point for all keys.
+    /// Uses the same recovery point for all keys.
     public init(_ point: Sequencer) { parts = [Part(range: .all, point: point)] }
 
     public var earliest: Sequencer { parts.reduce(.highest) { min($0, $1.point) } }
 
-    /// Precondition: the range is not empty.
+    /// The earliest recovery point in `range`, which must not be empty.
     func earliest(in range: KeyRange) -> Sequencer {
         parts.reduce(.highest) { $1.range.overlaps(range) ? min($0, $1.point) : $0 }
     }
@@ -38,16 +38,16 @@ public struct RecoveryPoints: Hashable, Sendable {
 }
 
 extension Coverage {
-    /// The state of a range of routed keys, each at its own point.
+    /// Plans the restore of a range of routed keys, each to its own recovery point.
     public func plan(
         _ table: TableID, _ range: KeyRange = .all, at points: RecoveryPoints
     ) throws(CoverageGap) -> RestorePlan {
         let parts = points.parts.filter { $0.range.overlaps(range) }
         guard let first = parts.first else { return try plan(table, range, at: points.earliest) }
-        var whole = try plan(table, first.range.common(with: range), at: first.point)
+        var whole = try plan(table, first.range.intersection(range), at: first.point)
         var known = Set(whole.changes)
         for part in parts.dropFirst() {
-            let next = try plan(table, part.range.common(with: range), at: part.point)
+            let next = try plan(table, part.range.intersection(range), at: part.point)
             whole.pieces += next.pieces
             whole.changes += next.changes.filter { known.insert($0).inserted }
         }

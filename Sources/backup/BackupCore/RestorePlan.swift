@@ -7,16 +7,17 @@ public struct RestorePlan: Hashable, Sendable {
     /// A key range that is restored from one page and later changes.
     public struct Piece: Hashable, Sendable {
         public var range: KeyRange
-        /// Nil if the range began without records.
+        /// The page to start from; nil if the range began without records.
         public var page: StoredPage?
-        /// Changes up to here are in the page, and are left out.
+        /// Changes up to this sequencer are already in the page, and are skipped.
         public var floor: Sequencer
         /// The recovery point of this piece.
         public var recoveryPoint: Sequencer
-        /// The group that owned the keys then, or last before a gap that is skipped; `.none` if that is unknown.
+        /// The group that owned the keys at the recovery point, or last before a gap that is
+        /// skipped; `.none` if that is unknown.
         public var owner: GroupID
 
-        /// Without the page and the changes that precede a flush.
+        /// Returns the piece without the page and the changes that precede `flush`.
         func starting(at flush: Sequencer?) -> Piece {
             guard let flush else { return self }
             return Piece(
@@ -46,11 +47,12 @@ public struct RestorePlan: Hashable, Sendable {
         let rest = KeyRange(start: start, end: nil)
         var plan = self
         plan.pieces = pieces.filter { $0.range.overlaps(rest) }
-        if let first = plan.pieces.first { plan.pieces[0].range = first.range.common(with: rest) }
+        if let first = plan.pieces.first { plan.pieces[0].range = first.range.intersection(rest) }
         return plan
     }
 
-    /// The pieces that have keys of the range. There may be many thousands.
+    /// Returns the pieces that overlap `range`, by binary search, since there may be many
+    /// thousands.
     public func pieces(in range: KeyRange) -> ArraySlice<Piece> {
         pieces[(pieces.lastIndex(startingUpTo: range.start) ?? 0)...].prefix {
             $0.range.overlaps(range)
@@ -67,15 +69,7 @@ public struct RestorePlan: Hashable, Sendable {
 extension [RestorePlan.Piece] {
     /// The last piece that begins at or before `key`, by binary search. Precondition: the pieces are in order of keys.
     func lastIndex(startingUpTo key: Bytes) -> Int? {
-        var (low, high) = (0, count)
-        while low < high {
-            let middle = (low + high) / 2
-            if compareBytes(self[middle].range.start, key) <= 0 {
-                low = middle + 1
-            } else {
-                high = middle
-            }
-        }
-        return low > 0 ? low - 1 : nil
+        let next = partitioningIndex { compareBytes($0.range.start, key) > 0 }
+        return next > 0 ? next - 1 : nil
     }
 }

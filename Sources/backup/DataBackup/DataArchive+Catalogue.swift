@@ -1,4 +1,5 @@
-// What the backup holds: from the newest catalogue, and from what later objects say of themselves.
+// Loads and stores the backup's description: the newest catalogue, plus the descriptions in later
+// objects.
 
 import BackupCore
 import KVBase
@@ -83,13 +84,11 @@ extension DataArchive {
         }
         // The newest by name is the last one that was stored, whatever the clocks say.
         let id = newID(.catalogue, after: former.last?.time ?? 0)
-        var description = ByteWriter()
-        archive.encode(into: &description)
         var writer = ObjectWriter(id, encryption, version: ObjectVersion(archive))
-        try storeSurely(id.name, try writer.finish(description.take()))
+        try store.putVerified(id.name, try writer.finish(archive.encoded()))
         memory.withLock { $0.catalogue = id.name }
         for old in former.dropLast(Self.cataloguesMax - 1) {
-            // A bucket that refuses one keeps the later ones as well.
+            // A bucket that refuses one deletion would refuse the later ones too.
             guard (try? store.delete(old.name)) != nil else { break }
         }
     }
@@ -115,23 +114,21 @@ extension DataArchive {
     ) throws(DatabaseError) -> (Archive, damaged: Set<String>) {
         var damaged: Set<String> = []
         // A catalogue that cannot be read now may still be intact.
-        var isPassing = false
+        var isTransient = false
         let newest = listed.last { $0.kind == .catalogue }?.name ?? ""
         for id in listed.reversed() where id.kind == .catalogue {
             do throws(DatabaseError) {
-                var archive = try object(id.name, in: store).describe {
-                    (reader) throws(DatabaseError) in try Archive(from: &reader)
-                }
-                archive.catalogue = isPassing ? id.name : newest
+                var archive = try object(id.name, in: store).describe(as: Archive.self)
+                archive.catalogue = isTransient ? id.name : newest
                 return (archive, damaged)
             } catch {
                 guard error.code == .storageFailed else { throw error }
-                isPassing = isPassing || error.fault != .damaged
+                isTransient = isTransient || error.fault != .damaged
                 damaged.insert(id.name)
             }
         }
         var archive = Archive()
-        if !isPassing { archive.catalogue = newest }
+        if !isTransient { archive.catalogue = newest }
         return (archive, damaged)
     }
 
@@ -166,7 +163,7 @@ extension DataArchive {
             memory.withLock { $0.pages[name] = page }
             return .page(page)
         }
-        let set = try Self.changeSet(object)
+        let set = try object.describe(as: ChangeSet.self)
         memory.withLock { $0.sets[name] = set }
         return .set(set)
     }

@@ -6,43 +6,45 @@ import ObjectStore
 import ShardCore
 
 public struct DataVerification: Sendable {
-    /// Intact objects, and their size.
+    /// The number of intact objects, and their total size.
     public var objects: Int
     public var bytes: UInt64
     /// Objects that are missing or damaged. A restore may not need them.
     public var findings: [(name: String, problem: String)]
     /// The assessment of a restore of the newest state.
     public var assessment: RestoreAssessment
-    /// Why that restore would be incomplete.
+    /// Why a restore of the newest state would be incomplete.
     public var problems: [(name: String, problem: String)]
 }
 
 extension DataArchive {
-    /// A listing is not atomic, so one of a backup that is being written can show a false break.
+    /// How often the backup is listed before a break is believed. A listing is not atomic, so one
+    /// of a backup that is being written can show a false break.
     private static let listingsMax = 3
 
-    /// Reads every object that a restore needs, and alternatives to those that are unusable.
+    /// Assesses a restore by reading every object that it needs, and alternatives to those that are
+    /// unusable.
     ///
-    /// `select` may add tables that are known from elsewhere. `goOn` is told the progress in objects,
+    /// `select` may add tables that are known from elsewhere. `progress` gets counts of objects,
     /// and cancels by throwing.
     public func assess(
         at recoveryPoint: Sequencer?,
         select: (inout Archive) -> RestoreScope = { _ in .cluster(hasMetadata: false) },
-        _ goOn: (_ done: Int, _ total: Int) throws(DatabaseError) -> Void
+        _ progress: (_ done: Int, _ total: Int) throws(DatabaseError) -> Void
     ) throws(DatabaseError) -> RestoreAssessment {
         var checks = ObjectChecks(self)
-        try checks.read(knownDamage.sorted(), goOn)
-        return try assess(at: recoveryPoint, &checks, select, goOn)
+        try checks.read(knownDamage.sorted(), progress)
+        return try assess(at: recoveryPoint, &checks, select, progress)
     }
 
     /// Like `assess` for the newest state, but reads all objects.
     public func verify(
         select: (inout Archive) -> RestoreScope = { _ in .runningCluster },
-        _ goOn: (_ done: Int, _ total: Int) throws(DatabaseError) -> Void
+        _ progress: (_ done: Int, _ total: Int) throws(DatabaseError) -> Void
     ) throws(DatabaseError) -> DataVerification {
         var checks = ObjectChecks(self)
-        try checks.read(try store.list(prefix: ObjectID.prefix(of: encryption.cluster)), goOn)
-        let assessment = try assess(at: nil, &checks, select, goOn)
+        try checks.read(try store.list(prefix: ObjectID.prefix(of: encryption.cluster)), progress)
+        let assessment = try assess(at: nil, &checks, select, progress)
         var problems = checks.problems
         for name in assessment.archive.unusable.intersection(assessment.archive.names)
         where problems[name] == nil {
@@ -54,16 +56,17 @@ extension DataArchive {
             assessment: assessment, problems: assessment.problems)
     }
 
-    /// Also checks the table names, as the restore of a lost cluster does. `now`: milliseconds since 1970.
+    /// Like `verify`, but also checks the table names, as the restore of a lost cluster does. `now`
+    /// is in milliseconds since 1970.
     public func verifyOffline(
         _ metadata: MetadataTables?, now: UInt64,
-        _ goOn: (_ done: Int, _ total: Int) throws(DatabaseError) -> Void
+        _ progress: (_ done: Int, _ total: Int) throws(DatabaseError) -> Void
     ) throws(DatabaseError) -> DataVerification {
         var result = try verify(
             select: { known in
                 if let metadata { known.adopt(metadata, at: nil) }
                 return .cluster(hasMetadata: metadata != nil)
-            }, goOn)
+            }, progress)
         let assessment = result.assessment
         let keyspace = assessment.tables.first { $0.table.name == Table.keyspace }.flatMap {
             try? Coverage(assessment.archive).plan(restoring: $0.table, at: nil)
@@ -83,14 +86,14 @@ extension DataArchive {
     private func assess(
         at recoveryPoint: Sequencer?, _ checks: inout ObjectChecks,
         _ select: (inout Archive) -> RestoreScope,
-        _ goOn: (_ done: Int, _ total: Int) throws(DatabaseError) -> Void
+        _ progress: (_ done: Int, _ total: Int) throws(DatabaseError) -> Void
     ) throws(DatabaseError) -> RestoreAssessment {
         var listings = 0
         while true {
             var known = try load()
             listings += 1
             let (scope, names) = (select(&known), known.names)
-            try checks.read([known.catalogue], goOn)
+            try checks.read([known.catalogue], progress)
             var assessment: RestoreAssessment
             var failures: Int
             repeat {
@@ -99,7 +102,7 @@ extension DataArchive {
                 known.unusable.formUnion(checks.problems.keys)
                 assessment = RestoreAssessment(
                     known, at: recoveryPoint, scope: scope, listing: ListingFacts(known))
-                try checks.read(assessment.inputs, goOn)
+                try checks.read(assessment.inputs, progress)
             } while checks.unusable.count > failures
             if assessment.isComplete || listings == Self.listingsMax { return assessment }
         }

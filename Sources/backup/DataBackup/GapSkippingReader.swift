@@ -11,8 +11,9 @@ public struct GapSkippingReader {
     private var rollback: CollectionRollback
     private var versions: VersionReader
 
-    /// Reads all of the shard once, which also finds any damaged object before a record depends on it.
-    /// `plan`: of the whole shard, skipping gaps. `start`: the first routed key to return. `poll` cancels by throwing.
+    /// Reads all of the shard once, which also finds any damaged object before a record depends on
+    /// it. `plan` covers the whole shard, skipping gaps. `start` is the first routed key to return.
+    /// `poll` cancels by throwing.
     public init(
         _ archive: DataArchive, _ plan: RestorePlan, _ shardBreak: ShardBreak, from start: Bytes,
         poll: () throws(DatabaseError) -> Void
@@ -54,7 +55,7 @@ private struct VersionReader {
         var reader: StateReader?
         var records: ArraySlice<RecordChange> = []
 
-        mutating func fill() throws(DatabaseError) {
+        mutating func fetch() throws(DatabaseError) {
             guard records.isEmpty else { return }
             records = try reader?.next(Self.batchBytes)[...] ?? []
             if records.isEmpty { reader = nil }
@@ -70,8 +71,8 @@ private struct VersionReader {
     }
 
     mutating func next() throws(DatabaseError) -> RecordVersions? {
-        try earlier.fill()
-        try later.fill()
+        try earlier.fetch()
+        try later.fetch()
         let order: Int
         switch (earlier.records.first, later.records.first) {
         case (nil, nil): return nil

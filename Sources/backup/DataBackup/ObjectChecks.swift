@@ -7,7 +7,8 @@ import ObjectStore
 import Synchronization
 
 struct ObjectChecks {
-    /// Objects in memory at once. Pages and parts have up to 32 MiB, the others mostly a few KiB.
+    /// How many objects are in memory at once. Pages and parts have up to 32 MiB, the others mostly
+    /// a few KiB.
     private static let largeAtOnce = 4
     private static let smallAtOnce = 16
 
@@ -17,18 +18,19 @@ struct ObjectChecks {
     private(set) var bytes: UInt64 = 0
     /// By name, why an existing object cannot be used.
     private(set) var problems: [String: String] = [:]
-    /// These, and the objects that were deleted after they were listed.
+    /// The objects in `problems`, and those that were deleted after they were listed.
     private(set) var unusable: Set<String> = []
 
     init(_ archive: DataArchive) { self.archive = archive }
 
-    /// Skips objects that were read before. Throws if the store fails rather than an object.
+    /// Reads and checks the objects `names`, except those read before. Throws if the store fails
+    /// rather than an object.
     mutating func read(
-        _ names: [String], _ goOn: (_ done: Int, _ total: Int) throws(DatabaseError) -> Void
+        _ names: [String], _ progress: (_ done: Int, _ total: Int) throws(DatabaseError) -> Void
     ) throws(DatabaseError) {
         let ids = names.filter { !seen.contains($0) }.compactMap { ObjectID($0) }
         let (archive, total) = (archive, seen.count + ids.count)
-        try goOn(seen.count, total)
+        try progress(seen.count, total)
         for isLarge in [false, true] {
             try archive.store.pool.forEach(
                 ids.filter { ($0.kind == .page || $0.kind == .part) == isLarge },
@@ -37,7 +39,7 @@ struct ObjectChecks {
                 try Self.check(id.name, in: archive)
             } consume: { (id, result) throws(DatabaseError) in
                 try record(result, of: id.name)
-                try goOn(seen.count, total)
+                try progress(seen.count, total)
             }
         }
     }
@@ -60,7 +62,7 @@ struct ObjectChecks {
         }
     }
 
-    /// Returns the object's size.
+    /// Reads and checks a whole object, and returns its size.
     private static func check(_ name: String, in archive: DataArchive) throws(DatabaseError)
         -> UInt64
     {
@@ -69,18 +71,14 @@ struct ObjectChecks {
             let object = try StoredObject(name, archive.encryption) { (part) in
                 Bytes(bytes[part.range(in: bytes.count)])
             }
-            guard object.bytes == UInt64(bytes.count), object.beginsRight(bytes) else {
+            guard object.bytes == UInt64(bytes.count), object.hasValidMagic(bytes) else {
                 throw StoredObject.damaged(name, "the object's header is invalid")
             }
             try verifyRows(of: object)
             return object.bytes
         }
-        do throws(DatabaseError) {
-            return try attempt()
-        } catch {
-            // It may have been damaged in transit.
-            guard error.fault == .damaged else { throw error }
-            return try archive.noting(name, attempt)
+        return try archive.recordingDamage(name) { () throws(DatabaseError) in
+            try retryingDamage(attempt)
         }
     }
 
@@ -109,15 +107,13 @@ struct ObjectChecks {
             }
             expected = header.records
         case .changes:
-            expected = try DataArchive.changeSet(object).parts.reduce(0) { $0 + $1.changes }
+            expected = try object.describe(as: ChangeSet.self).parts.reduce(0) { $0 + $1.changes }
         case .fold:
-            _ = try DataArchive.changeSet(object)
+            _ = try object.describe(as: ChangeSet.self)
             expected = 0
         case .part: expected = count
         case .catalogue:
-            _ = try object.describe { (reader) throws(DatabaseError) in
-                try Archive(from: &reader)
-            }
+            _ = try object.describe(as: Archive.self)
             expected = 0
         }
         guard count == expected else {

@@ -25,7 +25,8 @@ public struct PageWriter {
     public var byteCount: Int { object.byteCount }
     public var records: UInt64 { digest.records }
 
-    /// Precondition: keys ascend, and there are no tombstones. `body` starts with the flags byte.
+    /// Appends a record, whose `body` starts with the flags byte. Precondition: keys ascend, and
+    /// there are no tombstones.
     public mutating func add(
         _ routedKey: UnsafeRawBufferPointer, _ sequencer: Sequencer, _ body: UnsafeRawBufferPointer
     ) throws(DatabaseError) {
@@ -51,9 +52,7 @@ public struct PageWriter {
         header.range.end = end
         header.records = digest.records
         header.digest = digest.value
-        var description = ByteWriter()
-        header.encode(into: &description)
-        let bytes = try object.finish(description.take())
+        let bytes = try object.finish(header.encoded())
         let page = StoredPage(
             name: object.id.name, bytes: UInt64(bytes.count), header: header)
         return (bytes, page)

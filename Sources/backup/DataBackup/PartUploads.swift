@@ -24,14 +24,14 @@ struct PartUploads {
         (pending, pendingBytes) = ([], 0)
         sent += objects.map(\.name)
         try archive.store.pool.forEach(objects) { (object) throws(DatabaseError) in
-            try archive.storeSurely(object.name, object.bytes)
+            try archive.store.putVerified(object.name, object.bytes)
         } consume: { (_, result) throws(DatabaseError) in
             try result.get()
         }
     }
 
-    /// After a failure: nothing refers to these parts, and a full destination needs the space. What
-    /// stays is deleted a day later.
+    /// Deletes the uploaded parts after a failure, since nothing refers to them and a full
+    /// destination needs the space. Any that remain are deleted a day later.
     func discard() {
         let store = archive.store
         try? store.pool.forEach(sent) { (name) throws(DatabaseError) in

@@ -16,13 +16,14 @@ public struct StateReader {
     private let plan: RestorePlan
     private let bytesMax: Int
     private var merge = StateMerge([])
-    /// Keys of the pass under way; nil before the first.
+    /// The key range of the current pass; nil before the first.
     private var pass: KeyRange?
     /// The index of the plan's next piece, and the rows of the previous one.
     private var piece = 0
     private var rows: RowCursor?
     private var isDone = false
-    /// Merged but not returned yet: all changes between two records of pages come at once.
+    /// Records that are merged but not returned yet, since all changes between two records of a
+    /// page are merged at once.
     private var surplus: ArraySlice<RecordChange> = []
 
     public init(_ archive: DataArchive, _ plan: RestorePlan) {
@@ -50,15 +51,15 @@ public struct StateReader {
         var bytes = 0
         var surplus = exchange(&self.surplus, with: [])
         defer { self.surplus = surplus.isEmpty ? [] : surplus }
-        func takeRow(_ row: ChangeList.Change) {
+        func emitRow(_ row: ChangeList.Change) {
             guard bytes < bytesMax else { return surplus.append(RecordChange(copying: row)) }
             emit(row)
             bytes += row.byteCount
         }
-        func take(_ record: RecordChange) {
-            if bytes < bytesMax { record.withUnsafeChange(takeRow) } else { surplus.append(record) }
+        func emitRecord(_ record: RecordChange) {
+            if bytes < bytesMax { record.withUnsafeChange(emitRow) } else { surplus.append(record) }
         }
-        while bytes < bytesMax, let record = surplus.popFirst() { take(record) }
+        while bytes < bytesMax, let record = surplus.popFirst() { emitRecord(record) }
         while bytes < bytesMax, !isDone {
             guard let pass else {
                 try begin(at: nil)
@@ -66,17 +67,18 @@ public struct StateReader {
             }
             if rows == nil { rows = try nextPage(in: pass) }
             if var rows = rows.take() {
-                let isStopped = try archive.noting(plan.pieces[piece - 1].page?.name ?? "") {
+                let isStopped = try archive.recordingDamage(plan.pieces[piece - 1].page?.name ?? "")
+                {
                     () throws(DatabaseError) in
                     try rows.read { row in
-                        if merge.advance(to: row.key, take) { takeRow(row) }
+                        if merge.advance(to: row.key, emitRecord) { emitRow(row) }
                         return bytes < bytesMax
                     }
                 }
                 if isStopped { self.rows = rows }
                 continue
             }
-            merge.finish(take)
+            merge.finish(emitRecord)
             let last = plan.pieces.last?.range.end
             if let end = pass.end, end != last {
                 try begin(at: end)
@@ -104,7 +106,7 @@ public struct StateReader {
                 try archive.reading(part.name) { $0 }
             } consume: { (part, object) throws(DatabaseError) in
                 guard part.range.overlaps(newest.range) else { return }
-                try archive.noting(part.name) { () throws(DatabaseError) in
+                try archive.recordingDamage(part.name) { () throws(DatabaseError) in
                     var rows = RowCursor(
                         try object.get(), table, newest.range, fetchBytes: Self.fetchBytes)
                     while let change = try rows.next() { newest.add(change) }
@@ -123,10 +125,7 @@ public struct StateReader {
             let next = plan.pieces[piece]
             piece += 1
             guard let page = next.page, next.range.overlaps(pass) else { continue }
-            let range = KeyRange(
-                start: compareBytes(next.range.start, pass.start) < 0
-                    ? pass.start : next.range.start,
-                end: [next.range.end, pass.end].compactMap { $0 }.min { compareBytes($0, $1) < 0 })
+            let range = next.range.intersection(pass)
             return try archive.reading(page.name) { (object) throws(DatabaseError) in
                 RowCursor(object, plan.table, range, fetchBytes: Self.fetchBytes)
             }

@@ -5,33 +5,35 @@ import Glibc
 import KVBase
 import ObjectStore
 
-/// The backups at the value of `backup.destination` (both), `backup.to` or `data-backup.to`.
+/// The locations of the metadata and data backups at a destination. `backup.destination` holds
+/// both, and `backup.to` or `data-backup.to` one.
 public struct BackupLocations: Hashable, Sendable {
     public var metadata: String?
     public var data: String?
 
-    /// Only lists objects. A location without any backup counts as an empty metadata backup, and one
-    /// that has lost half of a `BackupLayout` still has both, so that reading them reports the loss.
+    /// Finds the backups at `location` by listing objects. A location without any backup counts as
+    /// an empty metadata backup, and one that has lost half of a `BackupLayout` still has both, so
+    /// that reading them reports the loss.
     public init(at location: String, credentials: String?) throws(DatabaseError) {
         // Each new store may run a credential_process.
         var stores: [String: any ObjectStore] = [:]
-        func names(in place: String, prefix: String = "") throws(DatabaseError) -> [String] {
-            if !place.hasPrefix("s3://"), access(place + "/", F_OK) != 0,
+        func names(in path: String, prefix: String = "") throws(DatabaseError) -> [String] {
+            if !path.hasPrefix("s3://"), access(path + "/", F_OK) != 0,
                 errno == ENOENT || errno == ENOTDIR
             {
                 return []
             }
-            if let store = stores[place] { return try store.list(prefix: prefix, after: "") }
-            let store = try ObjectStoreLocation.open(place, credentials: credentials)
-            stores[place] = store
+            if let store = stores[path] { return try store.list(prefix: prefix, after: "") }
+            let store = try ObjectStoreLocation.open(path, credentials: credentials)
+            stores[path] = store
             return try store.list(prefix: prefix, after: "")
         }
-        func lastMetadataWrite(in place: String) throws(DatabaseError) -> UInt64? {
-            let found = try names(in: place, prefix: "snapshot-") + names(in: place, prefix: "log-")
+        func lastMetadataWrite(in path: String) throws(DatabaseError) -> UInt64? {
+            let found = try names(in: path, prefix: "snapshot-") + names(in: path, prefix: "log-")
             return found.compactMap { BackupName($0)?.at }.max()
         }
-        func holdsData(_ place: String) throws(DatabaseError) -> Bool {
-            try names(in: place).contains { ObjectID($0) != nil }
+        func holdsData(_ path: String) throws(DatabaseError) -> Bool {
+            try names(in: path).contains { ObjectID($0) != nil }
         }
 
         let layout = BackupLayout(location)

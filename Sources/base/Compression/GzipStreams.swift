@@ -3,7 +3,7 @@
 import CZlib
 import KVBase
 
-/// 15 bits of window, and 16 for gzip's framing.
+/// Tells zlib to use a window of 2^15 bytes; adding 16 selects the gzip format.
 private let windowBits: Int32 = 15 + 16
 private let streamBytes = Int32(MemoryLayout<z_stream>.size)
 
@@ -16,7 +16,7 @@ public final class GzipUnpacker: Unpacker {
     public init() {
         stream = .allocate(capacity: 1)
         stream.initialize(to: z_stream())
-        // Without memory every call fails that follows.
+        // If this fails for lack of memory, every later call fails too.
         inflateInit2_(stream, windowBits, ZLIB_VERSION, streamBytes)
     }
 
@@ -29,7 +29,7 @@ public final class GzipUnpacker: Unpacker {
         _ packed: Bytes, from index: inout Int, into plain: inout Bytes
     ) throws(DatabaseError) {
         if isComplete {
-            // Some programs fill up the last block.
+            // Some programs pad the last block with zeros.
             while index < packed.count, packed[index] == 0 { index += 1 }
             guard index < packed.count else { return }
             inflateReset(stream)
@@ -89,7 +89,7 @@ public final class GzipPacker: Packer {
     private func run(
         _ plain: Bytes, _ flush: Int32, into packed: inout Bytes
     ) throws(DatabaseError) {
-        var taken = 0
+        var consumed = 0
         repeat {
             let old = packed.count
             packed.append(contentsOf: repeatElement(0, count: Self.pieceBytes))
@@ -97,19 +97,19 @@ public final class GzipPacker: Packer {
                 plain.withUnsafeBytes { source in
                     let input = source.bindMemory(to: UInt8.self).baseAddress
                     stream.pointee.next_in = UnsafeMutablePointer(
-                        mutating: input.map { $0 + taken })
-                    stream.pointee.avail_in = UInt32(source.count - taken)
+                        mutating: input.map { $0 + consumed })
+                    stream.pointee.avail_in = UInt32(source.count - consumed)
                     stream.pointee.next_out = target.bindMemory(to: UInt8.self).baseAddress! + old
                     stream.pointee.avail_out = UInt32(Self.pieceBytes)
                     return deflate(stream, flush)
                 }
             }
             packed.removeLast(Int(stream.pointee.avail_out))
-            taken = plain.count - Int(stream.pointee.avail_in)
+            consumed = plain.count - Int(stream.pointee.avail_in)
             guard status == Z_OK || status == Z_STREAM_END || status == Z_BUF_ERROR else {
                 throw DatabaseError(.storageFailed, "gzip failed with zlib error \(status)")
             }
-            // A full buffer may have left something inside.
+            // If the output buffer was filled, zlib may hold more output.
         } while stream.pointee.avail_out == 0
     }
 }

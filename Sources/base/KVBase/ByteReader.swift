@@ -52,7 +52,7 @@ public struct ByteReader {
     /// Reads `count` bytes that have no length prefix, without copying them.
     @inlinable
     public mutating func readRaw(_ count: Int) throws(DatabaseError) -> UnsafeRawBufferPointer {
-        guard count >= 0, count <= remaining else { throw lack(of: count) }
+        guard count >= 0, count <= remaining else { throw truncationError(of: count) }
         defer { position += count }
         return UnsafeRawBufferPointer(rebasing: buffer[position..<position + count])
     }
@@ -71,15 +71,18 @@ public struct ByteReader {
         try readBool() ? try readBytes() : nil
     }
 
-    /// A 4-byte count, then that many elements. `elementBytesMin` bounds the count by what can be
-    /// there, so that a hostile count reserves no memory.
+    /// Reads a 4-byte count, then that many elements. `elementBytesMin`, the smallest encoded size
+    /// of an element, bounds the count by the remaining bytes, so that a hostile count reserves no
+    /// memory.
     @inlinable
     public mutating func readList<Element>(
         elementBytesMin: Int = 1,
         _ body: (inout ByteReader) throws(DatabaseError) -> Element
     ) throws(DatabaseError) -> [Element] {
         let count = Int(try readUInt32())
-        guard count * max(1, elementBytesMin) <= remaining else { throw lack(ofElements: count) }
+        guard count * max(1, elementBytesMin) <= remaining else {
+            throw truncationError(ofElements: count)
+        }
         var list: [Element] = []
         list.reserveCapacity(count)
         for _ in 0..<count { list.append(try body(&self)) }
@@ -97,7 +100,7 @@ public struct ByteReader {
     @inlinable
     mutating func readInteger<T: FixedWidthInteger>() throws(DatabaseError) -> T {
         let size = MemoryLayout<T>.size
-        guard size <= remaining else { throw lack(of: size) }
+        guard size <= remaining else { throw truncationError(of: size) }
         defer { position += size }
         return T(littleEndian: buffer.loadUnaligned(fromByteOffset: position, as: T.self))
     }
@@ -105,12 +108,12 @@ public struct ByteReader {
     // The failure path stays out of line, so that it does not enlarge every caller.
 
     @usableFromInline
-    func lack(of count: Int) -> DatabaseError {
+    func truncationError(of count: Int) -> DatabaseError {
         DatabaseError(.malformed, "truncated data: \(count) bytes expected, \(remaining) available")
     }
 
     @usableFromInline
-    func lack(ofElements count: Int) -> DatabaseError {
+    func truncationError(ofElements count: Int) -> DatabaseError {
         DatabaseError(
             .malformed,
             "truncated data: a list of \(count) elements does not fit in \(remaining) " + "bytes")
@@ -132,7 +135,7 @@ extension ByteReader {
 }
 
 extension ByteReader {
-    /// One byte that is the raw value of an enumeration.
+    /// Reads one byte as the raw value of an enumeration.
     @inlinable
     public mutating func readEnum<E: RawRepresentable>(_: E.Type = E.self) throws(DatabaseError)
         -> E

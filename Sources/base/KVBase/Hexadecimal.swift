@@ -1,5 +1,4 @@
-// Numbers of a fixed width in hexadecimal: names that sort as their numbers do, and ids that people
-// compare with each other.
+// Fixed-width hexadecimal, for names that sort like their numbers and for ids that people compare.
 
 /// `value` in lower case with leading zeros, `count` digits wide.
 ///
@@ -24,10 +23,23 @@ private func isHexDigit(_ byte: UInt8) -> Bool {
         || (UInt8(ascii: "a")...UInt8(ascii: "f")).contains(byte)
 }
 
-/// Bytes in hexadecimal, for JSON and people.
+/// Converts bytes to and from lower-case hexadecimal text.
 public enum HexText {
+    private static let digits = Bytes("0123456789abcdef".utf8)
+
     public static func encode(_ bytes: Bytes) -> String {
-        bytes.map { hex(UInt64($0), count: 2) }.joined()
+        String(decoding: ascii(bytes), as: UTF8.self)
+    }
+
+    /// Returns the digits as ASCII bytes, after `prefix`.
+    public static func ascii(_ bytes: Bytes, prefix: consuming Bytes = []) -> Bytes {
+        var text = prefix
+        text.reserveCapacity(text.count + 2 * bytes.count)
+        for byte in bytes {
+            text.append(digits[Int(byte >> 4)])
+            text.append(digits[Int(byte & 15)])
+        }
+        return text
     }
 
     public static func decode(_ text: String) throws(DatabaseError) -> Bytes {

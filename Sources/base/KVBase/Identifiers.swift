@@ -1,13 +1,18 @@
 // The integer identities of the system, each in a type of its own so that they cannot be mixed.
 
 /// An identity that is an integer on the wire and in logs.
-public protocol IntegerIdentity: RawRepresentable, Hashable, Comparable, Sendable,
+public protocol IntegerIdentity: RawRepresentable, Hashable, Comparable, Sendable, ByteCodable,
     CustomStringConvertible
 where RawValue: FixedWidthInteger & UnsignedInteger & BitwiseCopyable {
     init(rawValue: RawValue)
 }
 
 extension IntegerIdentity {
+    @inlinable public func encode(into writer: inout ByteWriter) { writer.write(self) }
+    @inlinable public init(from reader: inout ByteReader) throws(DatabaseError) {
+        self = try reader.read()
+    }
+
     @inlinable
     public static func < (left: Self, right: Self) -> Bool { left.rawValue < right.rawValue }
     public var description: String { String(rawValue) }
@@ -58,7 +63,7 @@ public struct Epoch: IntegerIdentity {
     public func next() -> Epoch { Epoch(rawValue &+ 1) }
 }
 
-/// The number of a leadership of a group; it increases with every election.
+/// The Raft term of a group; it increases with every election.
 public struct Term: IntegerIdentity {
     public let rawValue: UInt64
     public init(rawValue: UInt64) { self.rawValue = rawValue }
@@ -74,7 +79,7 @@ public struct LogIndex: IntegerIdentity {
     public func previous() -> LogIndex { LogIndex(rawValue - 1) }
 }
 
-/// The version of the metadata store; every transaction that changes something takes one.
+/// The version of the metadata store; every transaction that changes something increments it.
 public struct Revision: IntegerIdentity {
     public let rawValue: UInt64
     public init(rawValue: UInt64) { self.rawValue = rawValue }

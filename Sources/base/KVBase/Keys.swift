@@ -1,6 +1,6 @@
 // Keys: their order, their ranges and their hash.
 
-/// Bytes of a key, value or encoded structure, owned.
+/// An owned byte string: a key, a value or an encoded structure.
 public typealias Bytes = [UInt8]
 
 extension Bytes {
@@ -20,7 +20,8 @@ extension Bytes {
     }
 }
 
-/// Lexicographic order of unsigned bytes, a shorter prefix first: negative, zero or positive.
+/// Compares unsigned bytes lexicographically. The result is negative, zero or positive, as with
+/// `memcmp`, and a prefix sorts before a longer string.
 @inlinable
 public func compareBytes(_ left: UnsafeRawBufferPointer, _ right: UnsafeRawBufferPointer) -> Int {
     let common = commonByteCount(left, right)
@@ -78,11 +79,13 @@ public struct KeyRange: Hashable, Sendable {
     public func contains(_ key: Bytes) -> Bool { key.withUnsafeBytes { contains($0) } }
 
     /// Whether some key can be in both ranges.
-    public func overlaps(_ other: KeyRange) -> Bool {
-        !KeyRange(
+    public func overlaps(_ other: KeyRange) -> Bool { !intersection(other).isEmpty }
+
+    /// Returns the keys that are in both ranges, which may be none.
+    public func intersection(_ other: KeyRange) -> KeyRange {
+        KeyRange(
             start: compareBytes(start, other.start) < 0 ? other.start : start,
-            end: [end, other.end].compactMap { $0 }.min { compareBytes($0, $1) < 0 }
-        ).isEmpty
+            end: [end, other.end].compactMap { $0 }.min { compareBytes($0, $1) < 0 })
     }
 
     /// Returns the parts of this range that `others` do not cover, in order.

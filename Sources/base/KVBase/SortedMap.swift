@@ -53,19 +53,10 @@ public struct SortedMap: Sendable {
     /// The first entry whose key is not below `key`.
     public func lowerBound(_ key: UnsafeRawBufferPointer) -> Position {
         // The last chunk whose first key is at most `key` is the only one that can hold it.
-        var low = 0
-        var high = chunks.count
-        while low < high {
-            let middle = (low + high) / 2
-            if chunks[middle][0].withKey({ compareBytes($0, key) }) <= 0 {
-                low = middle + 1
-            } else {
-                high = middle
-            }
-        }
+        let low = chunks.partitioningIndex { $0[0].withKey { compareBytes($0, key) } > 0 }
         guard low > 0 else { return Position(chunk: 0, slot: 0) }
         let chunk = low - 1
-        let slot = lowerBound(key, in: chunk)
+        let slot = chunks[chunk].partitioningIndex { $0.withKey { compareBytes($0, key) } >= 0 }
         return slot < chunks[chunk].count
             ? Position(chunk: chunk, slot: slot) : Position(chunk: chunk + 1, slot: 0)
     }
@@ -82,7 +73,7 @@ public struct SortedMap: Sendable {
             : Position(chunk: position.chunk + 1, slot: 0)
     }
 
-    /// Lends key and value of the entry at `position`. Precondition: not the end.
+    /// Calls `body` with the key and value at `position`, which must not be the end.
     public func withEntry<R>(
         at position: Position,
         _ body: (_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> R
@@ -95,18 +86,19 @@ public struct SortedMap: Sendable {
         }
     }
 
-    /// Records with `from <= key < to` in order, while `body` returns true; `to == nil`: to the end.
+    /// Calls `body` for the records with `from <= key < to` in order, while it returns true. A nil
+    /// `to` is unbounded.
     public func scan(
         from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer?,
         _ body: (_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Bool
     ) {
         var position = lowerBound(from)
         while !isEnd(position) {
-            let goOn = withEntry(at: position) { key, value in
+            let continues = withEntry(at: position) { key, value in
                 if let to, compareBytes(key, to) >= 0 { return false }
                 return body(key, value)
             }
-            guard goOn else { return }
+            guard continues else { return }
             position = next(position)
         }
     }
@@ -177,20 +169,6 @@ public struct SortedMap: Sendable {
             && chunks[position.chunk][position.slot].withKey { compareBytes($0, key) } == 0
     }
 
-    private func lowerBound(_ key: UnsafeRawBufferPointer, in chunk: Int) -> Int {
-        var low = 0
-        var high = chunks[chunk].count
-        while low < high {
-            let middle = (low + high) / 2
-            if chunks[chunk][middle].withKey({ compareBytes($0, key) }) < 0 {
-                low = middle + 1
-            } else {
-                high = middle
-            }
-        }
-        return low
-    }
-
     private mutating func insert(_ entry: Entry, key: UnsafeRawBufferPointer) {
         byteCount += entry.bytes.count
         guard !chunks.isEmpty else {
@@ -219,11 +197,11 @@ public struct SortedMap: Sendable {
     /// Halves a full chunk. After an append only the last entry moves, so that ascending keys leave
     /// full chunks behind.
     private mutating func split(_ chunk: Int, appending: Bool) {
-        let keep = appending ? chunks[chunk].count - 1 : chunks[chunk].count / 2
+        let retained = appending ? chunks[chunk].count - 1 : chunks[chunk].count / 2
         var tail: [Entry] = []
         tail.reserveCapacity(Self.chunkEntriesMax + 1)
-        tail.append(contentsOf: chunks[chunk][keep...])
-        chunks[chunk].removeSubrange(keep...)
+        tail.append(contentsOf: chunks[chunk][retained...])
+        chunks[chunk].removeSubrange(retained...)
         chunks.insert(tail, at: chunk + 1)
     }
 

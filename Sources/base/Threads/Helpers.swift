@@ -1,8 +1,9 @@
-// Threads that take a part of their owner's work, if they come in time.
+// Helper threads that share a thread's work if they start in time.
 
 import KVBase
 
-/// A pool of helper threads. They start on first use and then stay, since waking one is cheaper.
+/// A pool of helper threads. They start on first use and then stay, since waking a thread is
+/// cheaper than starting one.
 ///
 /// `@unchecked`: one thread at a time calls it.
 public final class Helpers: @unchecked Sendable {
@@ -13,7 +14,7 @@ public final class Helpers: @unchecked Sendable {
     private let offers = Offers()
     private var threads: [NamedThread] = []
 
-    /// The threads are called `name-1` and so on.
+    /// Creates a pool whose threads are named `name-1`, `name-2` and so on.
     public init(name: String, countMax: Int, processors: Int) {
         self.name = name
         self.processors = processors
@@ -39,7 +40,7 @@ public final class Helpers: @unchecked Sendable {
         {
             threads.append(thread)
         }
-        offers.add(work, places: min(count, threads.count))
+        offers.add(work, copies: min(count, threads.count))
     }
 
     /// Runs `work` for each of `0..<parts`, aided by up to `count` helpers. Returns when all is
@@ -52,8 +53,8 @@ public final class Helpers: @unchecked Sendable {
         return withoutActuallyEscaping(work) { work in
             withUnsafePointer(to: work) { work in
                 let shared = SharedParts(count: parts, work)
-                offer(to: count) { shared.takeAll() }
-                shared.takeAll()
+                offer(to: count) { shared.runAll() }
+                shared.runAll()
                 return shared.wait()
             }
         }
@@ -63,9 +64,11 @@ public final class Helpers: @unchecked Sendable {
     public func withdrawAll() { offers.withdrawAll() }
 }
 
-/// `@unchecked`: the monitor guards all that changes.
+/// The queue of work that is offered to helper threads.
+///
+/// `@unchecked`: the monitor guards all mutable state.
 private final class Offers: @unchecked Sendable {
-    /// This many offers accumulate only if helpers hang.
+    /// The limit on queued offers, which is reached only if helpers hang.
     private static let countMax = 1_024
 
     private let monitor = Monitor()
@@ -76,11 +79,11 @@ private final class Offers: @unchecked Sendable {
     private var isAwaited = false
     private var isClosed = false
 
-    func add(_ work: @escaping @Sendable () -> Void, places: Int) {
+    func add(_ work: @escaping @Sendable () -> Void, copies: Int) {
         monitor.locked {
-            waiting += repeatElement(work, count: min(places, Self.countMax - waiting.count))
+            waiting += repeatElement(work, count: min(copies, Self.countMax - waiting.count))
         }
-        for _ in 0..<places { monitor.wakeOne() }
+        for _ in 0..<copies { monitor.wakeOne() }
     }
 
     func withdrawAll() {
@@ -98,8 +101,8 @@ private final class Offers: @unchecked Sendable {
     }
 
     func serve() {
-        while let taken = take() {
-            taken()
+        while let work = nextOffer() {
+            work()
             let isLast = monitor.locked {
                 working -= 1
                 return working == 0 && exchange(&isAwaited, with: false)
@@ -108,7 +111,7 @@ private final class Offers: @unchecked Sendable {
         }
     }
 
-    private func take() -> (@Sendable () -> Void)? {
+    private func nextOffer() -> (@Sendable () -> Void)? {
         monitor.locked {
             while waiting.isEmpty, !isClosed { monitor.wait() }
             guard !isClosed else { return nil }

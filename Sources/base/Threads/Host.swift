@@ -11,13 +11,14 @@ public enum Host {
         case running
         /// Monotonic; includes the time for which the machine was suspended.
         case boot
-        /// Since 1970; may jump.
+        /// The time since 1970, which may jump.
         case wall
     }
 
-    /// Never set in a daemon, where it saves the thread-local lookup.
+    /// Whether any simulation has run in this process. It stays false in a daemon, which thereby
+    /// avoids the thread-local lookup.
     private static let isSimulating = Atomic(false)
-    /// Thread-local, because tests run several simulations in parallel.
+    /// The thread-local slot of the simulated host. Tests run several simulations in parallel.
     private static let key: pthread_key_t = {
         var key = pthread_key_t()
         let status = pthread_key_create(&key, nil)
@@ -52,9 +53,7 @@ public enum Host {
             case .boot: CLOCK_BOOTTIME
             case .wall: CLOCK_REALTIME
             }
-        var time = timespec()
-        clock_gettime(id, &time)
-        return UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec)
+        return Instant(systemClock: id).nanoseconds
     }
 
     /// A random seed or identifier, never 0. Not for secrets: a simulator makes it predictable.
@@ -64,6 +63,14 @@ public enum Host {
 }
 
 extension Instant {
-    /// Stops while the machine is suspended, so it cannot be compared with instants of other clocks.
+    /// Reads a clock of the operating system, even in a simulation.
+    public init(systemClock id: clockid_t) {
+        var time = timespec()
+        clock_gettime(id, &time)
+        self.init(nanoseconds: UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec))
+    }
+
+    /// The current time on the monotonic clock that stops while the machine is suspended. It cannot
+    /// be compared with instants of other clocks.
     public static var monotonic: Instant { Instant(nanoseconds: Host.nanoseconds(on: .running)) }
 }

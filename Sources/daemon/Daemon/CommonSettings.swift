@@ -122,12 +122,12 @@ extension Settings {
 
     /// The address at which others reach the admin server on `port`, or empty if there is none.
     public func adminAddress(port: UInt16? = nil) throws(DatabaseError) -> String {
-        if let told = try address("announce.admin") { return told.description }
+        if let announced = try address("announce.admin") { return announced.description }
         guard let own = try address("listen.admin") else { return "" }
         return SocketAddress(host: own.host, port: port ?? own.port).description
     }
 
-    /// Whether one of the `declared` ports is on every interface, but not in both families.
+    /// Whether one of the `declared` listeners is on every interface, but only for IPv4.
     func listensOnIPv4Only(_ declared: [Setting]) -> Bool {
         declared.contains {
             $0.name.hasPrefix("listen.") && (try? address($0.name))?.host == "0.0.0.0"

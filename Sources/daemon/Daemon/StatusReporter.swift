@@ -33,7 +33,7 @@ final class StatusReporter: Sendable {
     /// Held while a line is sent, so that no older line can follow the final one.
     private let hasFailed = Mutex(false)
 
-    /// Throws when there can be no thread.
+    /// Starts the reporting thread, or throws if it cannot be created.
     func start() throws(DatabaseError) {
         guard ServiceManager.isPresent else { return }
         _ = try NamedThread(name: "status") { [self] in run() }
@@ -55,7 +55,7 @@ final class StatusReporter: Sendable {
         return isDue
     }
 
-    /// Start-up is over; `line` gives the status from now on.
+    /// Reports that startup is over. `line` gives the status from now on.
     func ready(_ line: @escaping @Sendable () -> String) {
         state.withLock {
             $0.phase = .serving
@@ -85,7 +85,7 @@ final class StatusReporter: Sendable {
         ServiceManager.stopping(status: current())
     }
 
-    /// The last line, which stays when the process has ended.
+    /// Sends the final status line, which stays after the process has ended.
     func failed(_ message: String) {
         hasFailed.withLock {
             $0 = true
@@ -106,12 +106,12 @@ final class StatusReporter: Sendable {
     }
 
     private func run() {
-        var told = ""
+        var reported = ""
         var moved = Moved()
         while true {
             let status = current()
-            if status != told { send(status) }
-            told = status
+            if status != reported { send(status) }
+            reported = status
             let counts = ProcessFiles.bytesMoved()
             switch state.withLock(\.phase) {
             // Nothing is served yet, so all reads are of the state on disk.
@@ -127,15 +127,15 @@ final class StatusReporter: Sendable {
     /// The I/O count at the last check that found progress in this phase.
     private struct Moved {
         var bytes: UInt64 = 0
-        var looks = 0
+        var checks = 0
     }
 
     /// Extends the timeout while a start reads or a stop writes its state. The first second's reads
     /// are those of the program itself, and do not count.
     private func extend(_ moved: inout Moved, to bytes: UInt64) {
-        moved.looks += 1
-        guard moved.looks <= 2 || bytes >= moved.bytes + Self.progressBytes else { return }
+        moved.checks += 1
+        guard moved.checks <= 2 || bytes >= moved.bytes + Self.progressBytes else { return }
         moved.bytes = bytes
-        if moved.looks > 2 { ServiceManager.extendTimeout(Self.grace) }
+        if moved.checks > 2 { ServiceManager.extendTimeout(Self.grace) }
     }
 }

@@ -4,6 +4,7 @@ import Glibc
 import HTTPClient
 import KVBase
 import Synchronization
+import Threads
 
 /// A blocking, thread-safe client of etcd's JSON gateway. Any request may be sent more than once,
 /// so mutations use comparisons to stay idempotent.
@@ -291,9 +292,5 @@ private final class LineSplitter<Message: EtcdMessage> {
     }
 }
 
-/// Returns the monotonic time by which requests are timed.
-func monotonicNow() -> Instant {
-    var time = timespec()
-    clock_gettime(CLOCK_MONOTONIC, &time)
-    return Instant(nanoseconds: UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec))
-}
+/// The clock that requests are timed by.
+func monotonicNow() -> Instant { Instant(systemClock: CLOCK_MONOTONIC) }

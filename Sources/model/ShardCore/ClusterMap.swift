@@ -24,7 +24,8 @@ public struct ClusterMap: Sendable {
     public private(set) var activeTables: [NamedTable] = []
     /// The shards of tables that are unknown, not active, or not completely covered by shards.
     private var loose = SortedRecords<TableID, LooseShards>()
-    /// The tables that are being created, by name. For look-up only.
+    /// The ids of the tables that are being created, by name. It is never iterated, so its order
+    /// does not matter.
     private var appearing: [Bytes: TableID] = [:]
     /// An update whose pieces have not all arrived.
     private var incoming: Incoming?
@@ -36,7 +37,7 @@ public struct ClusterMap: Sendable {
         public var table: Table
         public var index: ShardIndex
 
-        /// Where `key` lives.
+        /// Returns the shard, epoch and group that hold `key`.
         public func locate(key: UnsafeRawBufferPointer) -> ShardLocation {
             guard case .hash = table.partitioning else { return index.locate(key) }
             // Shards are split only between virtual ranges, so the rest of the key does not matter.
@@ -68,7 +69,8 @@ public struct ClusterMap: Sendable {
     private struct Incoming: Sendable {
         var update: MapUpdate
         var nextPiece: UInt32
-        /// Collects the pieces of a whole map. The array has exactly one element.
+        /// Collects the pieces of a full map in its only element; an array, because a struct cannot
+        /// contain itself. Empty for an incremental update.
         var map: [ClusterMap]
     }
 
@@ -85,13 +87,13 @@ public struct ClusterMap: Sendable {
         if let incoming, update.to >= incoming.update.to { self.incoming = nil }
         if update.isFull {
             var whole = ClusterMap(scope)
-            let isConsistent = whole.take(update.changes)
+            let isConsistent = whole.applyChanges(update.changes)
             replace(with: whole, at: update.to)
             return isConsistent
         }
         guard update.from == revision else { return false }
         revision = update.to
-        return take(update.changes)
+        return applyChanges(update.changes)
     }
 
     private mutating func applyPiece(_ piece: MapUpdate) -> Bool {
@@ -105,12 +107,12 @@ public struct ClusterMap: Sendable {
                     isFull: piece.isFull, from: piece.from, to: piece.to, changes: []),
                 nextPiece: 0, map: piece.isFull ? [ClusterMap(scope)] : [])
         }
-        // The rest of an update of which the beginning was refused.
+        // Ignore the remaining pieces of an update whose first piece was refused.
         guard var held = incoming, held.nextPiece == piece.piece,
             held.update.isFull == piece.isFull, held.update.to == piece.to,
             held.update.from == piece.from
         else { return true }
-        // Held once, so that it is changed and not copied.
+        // Drop the second reference, so that the change below does not copy the map.
         incoming = nil
         held.nextPiece += 1
         if !piece.isFull {
@@ -120,7 +122,7 @@ public struct ClusterMap: Sendable {
             incoming = held
             return true
         }
-        let isConsistent = held.map[0].take(piece.changes)
+        let isConsistent = held.map[0].applyChanges(piece.changes)
         if piece.isLast {
             replace(with: held.map[0], at: piece.to)
         } else {
@@ -130,7 +132,7 @@ public struct ClusterMap: Sendable {
     }
 
     private mutating func replace(with whole: consuming ClusterMap, at revision: Revision) {
-        // Leaders are soft state, newest term wins, whatever its source.
+        // Leaders are soft state: the newest term wins, whatever its source.
         let known = leaders
         let awaited = incoming
         self = whole
@@ -140,8 +142,8 @@ public struct ClusterMap: Sendable {
     }
 
     /// Applies changes atomically. Returns false if some table's shards no longer tile its keys.
-    private mutating func take(_ changes: [MapChange]) -> Bool {
-        var touched: [(table: TableID, place: Int)] = []
+    private mutating func applyChanges(_ changes: [MapChange]) -> Bool {
+        var touched: [(table: TableID, position: Int)] = []
         for (index, change) in changes.enumerated() {
             switch change {
             case .table(let table):
@@ -166,25 +168,26 @@ public struct ClusterMap: Sendable {
             }
         }
         guard scope == .whole else { return true }
-        touched.sort { ($0.table, $0.place) < ($1.table, $1.place) }
+        touched.sort { ($0.table, $0.position) < ($1.table, $1.position) }
         var isConsistent = true
         var rest = touched[...]
         while let table = rest.first?.table {
             let own = rest.prefix { $0.table == table }
             rest = rest.dropFirst(own.count)
             let shards = own.compactMap { entry -> ShardChange? in
-                switch changes[entry.place] {
+                switch changes[entry.position] {
                 case .shard(let shard): .set(shard)
                 case .shardRemoved(let id, _): .removed(id)
                 default: nil
                 }
             }
-            if !take(shards, of: table) { isConsistent = false }
+            if !applyChanges(shards, of: table) { isConsistent = false }
         }
         return isConsistent
     }
 
-    /// Records who leads a group; false when something at least as new is known.
+    /// Records the leader of a group. Returns false if the map already has this or newer
+    /// information.
     @discardableResult
     public mutating func observeLeader(_ leader: GroupLeader) -> Bool {
         if let known = leaders[leader.group] {
@@ -198,7 +201,7 @@ public struct ClusterMap: Sendable {
     // MARK: Look-up
 
     public func table(named name: UnsafeRawBufferPointer) -> NamedTable? {
-        activeTables.place(named: name).map { activeTables[$0] }
+        activeTables.firstIndex(named: name).map { activeTables[$0] }
     }
 
     /// Whether a table of that name is being created.
@@ -206,7 +209,7 @@ public struct ClusterMap: Sendable {
         !appearing.isEmpty && appearing[Bytes(name)] != nil
     }
 
-    /// Where `key` of the active table of that name lives; nil when there is no such table.
+    /// Routes `key` in the active table of that name; nil if there is no such table.
     public func route(tableNamed name: UnsafeRawBufferPointer, key: UnsafeRawBufferPointer)
         -> Route?
     {
@@ -220,7 +223,7 @@ public struct ClusterMap: Sendable {
     // MARK: - Tables
 
     private mutating func setTable(_ table: Table) {
-        let index = tables[table.id].flatMap { placeOfActive($0) }
+        let index = tables[table.id].flatMap { indexOfActive($0) }
         if let old = tables[table.id] { endAppearance(of: old) }
         if table.state == .creating { appearing[Bytes(table.name.utf8)] = table.id }
         tables.set(table, for: table.id)
@@ -228,14 +231,14 @@ public struct ClusterMap: Sendable {
         if table.state == .active, activeTables[index].name == Bytes(table.name.utf8) {
             activeTables[index].table = table
         } else {
-            // Served under another name, or not any more.
+            // The table was renamed or is no longer active.
             loose.set(LooseShards(activeTables.remove(at: index).index), for: table.id)
         }
     }
 
     private mutating func removeTable(_ id: TableID) {
         guard let table = tables.remove(id) else { return }
-        if let index = placeOfActive(table) { activeTables.remove(at: index) }
+        if let index = indexOfActive(table) { activeTables.remove(at: index) }
         loose.remove(id)
         endAppearance(of: table)
     }
@@ -246,16 +249,16 @@ public struct ClusterMap: Sendable {
     }
 
     /// Applies changes to one table's shards. Returns false if they no longer tile an active table.
-    private mutating func take(_ changes: [ShardChange], of id: TableID) -> Bool {
+    private mutating func applyChanges(_ changes: [ShardChange], of id: TableID) -> Bool {
         let table = tables[id]
-        if let position = table.flatMap({ placeOfActive($0) }) {
+        if let position = table.flatMap({ indexOfActive($0) }) {
             if activeTables[position].index.apply(changes) { return true }
             loose.set(LooseShards(activeTables.remove(at: position).index), for: id)
         }
         var shards = loose[id] ?? LooseShards()
         // Remove it first, or the change would trigger a copy-on-write.
         loose.remove(id)
-        for change in changes { shards.take(change) }
+        for change in changes { shards.add(change) }
         guard let table else {
             if shards.compact() { loose.set(shards, for: id) }
             return true
@@ -275,8 +278,8 @@ public struct ClusterMap: Sendable {
     }
 
     /// Returns the table's index in `activeTables`, or nil.
-    private func placeOfActive(_ table: Table) -> Int? {
-        let index = Bytes(table.name.utf8).withUnsafeBytes { activeTables.place(named: $0) }
+    private func indexOfActive(_ table: Table) -> Int? {
+        let index = Bytes(table.name.utf8).withUnsafeBytes { activeTables.firstIndex(named: $0) }
         guard let index, activeTables[index].table.id == table.id else { return nil }
         return index
     }
@@ -287,13 +290,13 @@ extension [ClusterMap.NamedTable] {
     public func route(tableNamed name: UnsafeRawBufferPointer, key: UnsafeRawBufferPointer)
         -> ClusterMap.Route?
     {
-        guard let index = place(named: name) else { return nil }
+        guard let index = firstIndex(named: name) else { return nil }
         return ClusterMap.Route(
             table: self[index].table.id, location: self[index].locate(key: key),
             acks: self[index].table.acks, isRaftGroup: self[index].table.quorum == nil)
     }
 
-    fileprivate func place(named name: UnsafeRawBufferPointer) -> Int? {
+    fileprivate func firstIndex(named name: UnsafeRawBufferPointer) -> Int? {
         let position = position(of: name)
         guard position < count,
             self[position].name.withUnsafeBytes({ compareBytes($0, name) }) == 0
@@ -301,7 +304,7 @@ extension [ClusterMap.NamedTable] {
         return position
     }
 
-    /// The first table whose name is not below `name`.
+    /// The index of the first table whose name is not below `name`.
     fileprivate func position(of name: UnsafeRawBufferPointer) -> Int {
         var low = 0
         var high = count

@@ -5,7 +5,7 @@ import KVBase
 /// A shard as the cluster map holds it. Invariant: the shards of a table tile its routed keys.
 public struct Shard: Hashable, Sendable {
     public enum State: UInt8, Sendable {
-        /// Being created in its group.
+        /// The shard is being created in its group.
         case creating = 1
         case active = 2
         case dropping = 3
@@ -50,10 +50,10 @@ public struct Shard: Hashable, Sendable {
 }
 
 /// Where one replica of a group lives.
-public struct Placement: Hashable, Sendable {
+public struct Placement: Hashable, Sendable, ByteCodable {
     public var replica: ReplicaID
     public var node: NodeID
-    /// Position of the data directory in the node's configuration.
+    /// The index of the data directory in the node's configuration.
     public var disk: UInt8
 
     public init(replica: ReplicaID, node: NodeID, disk: UInt8) {
@@ -76,9 +76,9 @@ public struct Placement: Hashable, Sendable {
 }
 
 /// A replication group as the cluster map holds it.
-public struct Group: Hashable, Sendable {
+public struct Group: Hashable, Sendable, ByteCodable {
     public enum State: UInt8, Sendable {
-        /// Its replicas are being created, or it has not had a leader yet.
+        /// The group's replicas are being created, or it has not had a leader yet.
         case creating = 1
         case active = 2
     }
@@ -93,8 +93,8 @@ public struct Group: Hashable, Sendable {
     /// replicas.
     public var isRaftGroup: Bool
 
-    /// Set in the encoded state of a quorum group.
-    private static let unledFlag: UInt8 = 128
+    /// The bit that marks a quorum group in the encoded state.
+    private static let quorumFlag: UInt8 = 128
 
     public init(
         id: GroupID, engine: EngineKind, placements: [Placement], state: State,
@@ -110,39 +110,37 @@ public struct Group: Hashable, Sendable {
     public func encode(into writer: inout ByteWriter) {
         writer.write(id)
         writer.write(engine.rawValue)
-        writer.write(list: placements) { writer, placement in placement.encode(into: &writer) }
-        writer.write(state.rawValue | (isRaftGroup ? 0 : Self.unledFlag))
+        writer.write(list: placements)
+        writer.write(state.rawValue | (isRaftGroup ? 0 : Self.quorumFlag))
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
         id = try reader.read()
         engine = try reader.readEnum()
-        placements = try reader.readList(elementBytesMin: 9) { (reader) throws(DatabaseError) in
-            try Placement(from: &reader)
-        }
+        placements = try reader.readList(elementBytesMin: 9)
         let byte = try reader.readUInt8()
-        guard let state = State(rawValue: byte & ~Self.unledFlag) else {
+        guard let state = State(rawValue: byte & ~Self.quorumFlag) else {
             throw DatabaseError(
                 .malformed, "corrupt or unsupported data: unknown group state \(byte)")
         }
         self.state = state
-        isRaftGroup = byte & Self.unledFlag == 0
+        isRaftGroup = byte & Self.quorumFlag == 0
     }
 }
 
 /// A node as the cluster map holds it: what others need to reach it.
-public struct Node: Hashable, Sendable {
+public struct Node: Hashable, Sendable, ByteCodable {
     public var id: NodeID
     public var name: String
-    /// `host:port` for routers, peers and controllers.
+    /// The `host:port` at which routers, peers and controllers reach the node.
     public var rpcAddress: String
-    /// `host:port` of its admin HTTP server.
+    /// The `host:port` of the node's admin HTTP server.
     public var adminAddress: String
-    /// Failure domain; groups spread over zones where zones are given. May be empty.
+    /// The node's failure domain, or empty. The replicas of a group are spread over zones.
     public var zone: String
     /// Whether the node holds no replica and waits in the spare pool.
     public var isSpare: Bool
-    /// Number of its data directories.
+    /// The number of the node's data directories.
     public var diskCount: UInt8
 
     public init(

@@ -1,9 +1,9 @@
-// What a replica has found when it checked the collections of a shard.
+// The result of a replica's structural check of the collections in a shard.
 
 import KVBase
 
 public struct CollectionReport: Hashable, Sendable {
-    public struct DamagedKey: Hashable, Sendable {
+    public struct DamagedKey: Hashable, Sendable, ByteCodable {
         /// Reports travel in heartbeats and are stored in operations, so longer keys are truncated.
         public static let keyBytesMax = 256
 
@@ -52,14 +52,12 @@ public struct CollectionReport: Hashable, Sendable {
     func encode(into writer: inout ByteWriter) {
         writer.write(checkedCount)
         writer.write(damagedCount)
-        writer.write(list: damagedKeys) { writer, key in key.encode(into: &writer) }
+        writer.write(list: damagedKeys)
     }
 
     init(from reader: inout ByteReader) throws(DatabaseError) {
         checkedCount = try reader.readAmount()
         damagedCount = try reader.readAmount()
-        damagedKeys = try reader.readList(elementBytesMin: 9) { (reader) throws(DatabaseError) in
-            try DamagedKey(from: &reader)
-        }
+        damagedKeys = try reader.readList(elementBytesMin: 9)
     }
 }

@@ -1,13 +1,14 @@
-// A step of the cluster map, or all of it, in pieces that fit frames.
+// Incremental and full updates of the cluster map, divided into pieces that fit frames.
 
 import KVBase
 import QuorumCore
 
-/// A step of the cluster map from one revision to a later one, or the whole map.
+/// The changes of the cluster map from one revision to a later one, or the whole map.
 public struct MapUpdate: Hashable, Sendable {
     /// Whether this is the whole map, which replaces everything known before.
     public var isFull: Bool
-    /// The revision this step starts from; a subscriber at another revision asks for a full one.
+    /// The revision that the changes apply to. A subscriber at another revision asks for the whole
+    /// map.
     public var from: Revision
     public var to: Revision
     /// An update that exceeds a frame is sent in pieces, numbered from 0. They take effect
@@ -28,27 +29,17 @@ public struct MapUpdate: Hashable, Sendable {
         self.changes = changes
     }
 
-    /// A subscriber buffers the pieces of an update, so their number is bounded.
+    /// The most pieces of an incremental update, which a subscriber must buffer.
     static let stepPiecesMax: UInt32 = 64
 
     /// Divides the update into pieces that fit frames.
     public func pieces(bytesMax: Int = Limits.pieceBytesMax) -> [MapUpdate] {
-        var cuts: [Int] = []
-        var bytes = 0
-        for (index, change) in changes.enumerated() {
-            let size = change.encodedBytesMax
-            if bytes > 0, bytes + size > bytesMax {
-                cuts.append(index)
-                bytes = 0
-            }
-            bytes += size
-        }
-        if cuts.isEmpty { return [self] }
-        return zip([0] + cuts, cuts + [changes.count]).enumerated().map { number, range in
-            MapUpdate(
-                isFull: isFull, from: from, to: to, piece: UInt32(number),
-                isLast: range.1 == changes.count, changes: Array(changes[range.0..<range.1]))
-        }
+        var pieces: [MapUpdate] = []
+        var divider = MapPieces(isFull: isFull, from: from, to: to, bytesMax: bytesMax)
+        for change in changes { divider.add(change) { pieces.append($0) } }
+        if pieces.isEmpty { return [self] }
+        divider.end { pieces.append($0) }
+        return pieces
     }
 
     public func encode(into writer: inout ByteWriter) {
@@ -57,7 +48,7 @@ public struct MapUpdate: Hashable, Sendable {
         writer.write(to)
         writer.write(piece)
         writer.write(isLast)
-        writer.write(list: changes) { writer, change in change.encode(into: &writer) }
+        writer.write(list: changes)
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -66,9 +57,7 @@ public struct MapUpdate: Hashable, Sendable {
         to = try reader.read()
         piece = try reader.readUInt32()
         isLast = try reader.readBool()
-        changes = try reader.readList(elementBytesMin: 5) { (reader) throws(DatabaseError) in
-            try MapChange(from: &reader)
-        }
+        changes = try reader.readList(elementBytesMin: 5)
     }
 }
 
@@ -96,23 +85,27 @@ extension MapUpdate {
     }
 }
 
-/// Cuts a whole map into pieces that fit frames while it is walked, so that it is never held at once.
+/// Divides an update into frame-sized pieces as its changes are added, so that a whole map is never
+/// in memory at once.
 public struct MapPieces {
     private var piece: MapUpdate
     private var bytes = 0
     private let bytesMax: Int
 
-    /// Starts the pieces of the whole map at revision `to`.
-    public init(to: Revision, bytesMax: Int = Limits.pieceBytesMax) {
-        piece = MapUpdate(isFull: true, from: .none, to: to, isLast: false, changes: [])
+    /// Starts the pieces of an update to revision `to`, by default of the whole map.
+    public init(
+        isFull: Bool = true, from: Revision = .none, to: Revision,
+        bytesMax: Int = Limits.pieceBytesMax
+    ) {
+        piece = MapUpdate(isFull: isFull, from: from, to: to, isLast: false, changes: [])
         self.bytesMax = bytesMax
     }
 
-    /// Adds a change, and passes each full piece to `take`.
-    public mutating func add(_ change: MapChange, _ take: (MapUpdate) -> Void) {
+    /// Adds a change, and passes each full piece to `emit`.
+    public mutating func add(_ change: MapChange, _ emit: (MapUpdate) -> Void) {
         let size = change.encodedBytesMax
         if bytes > 0, bytes + size > bytesMax {
-            take(piece)
+            emit(piece)
             piece.piece += 1
             piece.changes.removeAll(keepingCapacity: true)
             bytes = 0
@@ -121,10 +114,10 @@ public struct MapPieces {
         piece.changes.append(change)
     }
 
-    /// The last piece goes to `take`.
-    public consuming func end(_ take: (MapUpdate) -> Void) {
+    /// Passes the last piece to `emit`.
+    public consuming func end(_ emit: (MapUpdate) -> Void) {
         piece.isLast = true
-        take(piece)
+        emit(piece)
     }
 }
 

@@ -4,7 +4,7 @@ import KVBase
 
 /// The progress of a shard copy. The target's leader sends it in every heartbeat until the copy is
 /// finished.
-public struct CopyReport: Hashable, Sendable {
+public struct CopyReport: Hashable, Sendable, ByteCodable {
     public var shard: ShardID
     /// The epoch at which the group activated the shard.
     public var epoch: Epoch
@@ -30,7 +30,7 @@ public struct CopyReport: Hashable, Sendable {
         self.isThrottled = isThrottled
     }
 
-    func encode(into writer: inout ByteWriter) {
+    public func encode(into writer: inout ByteWriter) {
         writer.write(shard)
         writer.write(epoch)
         writer.write(isWhole)
@@ -39,7 +39,7 @@ public struct CopyReport: Hashable, Sendable {
         writer.write(isThrottled)
     }
 
-    init(from reader: inout ByteReader) throws(DatabaseError) {
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
         shard = try reader.read()
         epoch = try reader.read()
         isWhole = try reader.readBool()
@@ -49,10 +49,10 @@ public struct CopyReport: Hashable, Sendable {
     }
 }
 
-/// Why a replica does not start the copy of its group that it needs.
+/// The lack of disk space that keeps a replica from starting to receive its group's snapshot.
 public struct SpaceShortage: Hashable, Sendable {
     public var neededBytes: UInt64
-    /// What its disk can give to the copy.
+    /// The disk space that is available for the snapshot.
     public var availableBytes: UInt64
 
     public init(neededBytes: UInt64, availableBytes: UInt64) {
@@ -73,20 +73,20 @@ public struct SpaceShortage: Hashable, Sendable {
 
 /// A digest of one replica's records of a shard, at the log position of a `verify` command. It is
 /// in every heartbeat until the shard's epoch changes or the replica forgets it.
-public struct ShardDigest: Hashable, Sendable {
+public struct ShardDigest: Hashable, Sendable, ByteCodable {
     public var group: GroupID
     public var replica: ReplicaID
     public var shard: ShardID
     public var epoch: Epoch
     /// The log index of the `verify` command. Digests with the same index are comparable.
     public var index: LogIndex
-    /// Covers keys, sequencers, tombstones and values, in key order.
+    /// A hash of the keys, sequencers, tombstones and values, in key order.
     public var digest: UInt64
     public var records: UInt64
     /// The highest sequencer logged up to `index`, which is the recovery point at which a backup
     /// has the same records. Sent only with `NodeHeartbeat.backup`, and zero if unknown.
     public var floor = Sequencer.zero
-    /// Nil unless the command was `inspect`.
+    /// The result of checking the shard's collections. Nil unless the command was `inspect`.
     public var collections: CollectionReport?
 
     public init(
@@ -103,12 +103,13 @@ public struct ShardDigest: Hashable, Sendable {
         self.floor = floor
     }
 
-    /// Meaningful only for digests of the same index.
+    /// Whether both replicas have the same records. Meaningful only for digests of the same
+    /// `index`.
     public func hasSameRecords(as other: ShardDigest) -> Bool {
         digest == other.digest && records == other.records
     }
 
-    func encode(into writer: inout ByteWriter) {
+    public func encode(into writer: inout ByteWriter) {
         writer.write(group)
         writer.write(replica)
         writer.write(shard)
@@ -118,7 +119,7 @@ public struct ShardDigest: Hashable, Sendable {
         writer.write(records)
     }
 
-    init(from reader: inout ByteReader) throws(DatabaseError) {
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
         group = try reader.read()
         replica = try reader.read()
         shard = try reader.read()

@@ -1,4 +1,4 @@
-// Everything a node knows of the cluster by itself: what a map can be rebuilt from.
+// A node's own knowledge of the cluster, from which a lost cluster map can be rebuilt.
 
 import KVBase
 
@@ -6,15 +6,16 @@ import KVBase
 public enum ShardStanding: Hashable, Sendable {
     /// The group is the shard's only owner.
     case owned
-    /// The shard is frozen for a move to `to`. During a rollback, the records may be incomplete.
+    /// The shard is frozen for a move to `to`. During a rollback its records may be incomplete, and
+    /// `isWhole` is false.
     case fenced(to: GroupID, isWhole: Bool)
     /// The group serves the shard while copying its records from `from`. With `.none`, they come
     /// from a backup and the shard does not serve yet.
     case importing(from: GroupID)
 }
 
-/// A shard as a group's replicated state has it.
-public struct ShardInventory: Hashable, Sendable {
+/// A shard as recorded in its group's replicated state.
+public struct ShardInventory: Hashable, Sendable, ByteCodable {
     public var shard: Shard
     public var partitioning: Partitioning
     public var standing: ShardStanding
@@ -25,10 +26,11 @@ public struct ShardInventory: Hashable, Sendable {
         self.standing = standing
     }
 
-    /// Its records are still coming from a backup.
+    /// Whether the shard's records are still being restored from a backup.
     public var isRestoring: Bool { standing == .importing(from: .none) }
 
-    /// The group that has the missing records: `.none` for a backup, and nil if none are missing.
+    /// The group from which the shard's missing records are copied: `.none` for a backup, and nil
+    /// if none are missing.
     public var partner: GroupID? {
         switch standing {
         case .owned, .fenced(_, isWhole: true): nil
@@ -42,7 +44,7 @@ public struct ShardInventory: Hashable, Sendable {
         return true
     }
 
-    func encode(into writer: inout ByteWriter) {
+    public func encode(into writer: inout ByteWriter) {
         shard.encode(into: &writer)
         partitioning.encode(into: &writer)
         switch standing {
@@ -57,7 +59,7 @@ public struct ShardInventory: Hashable, Sendable {
         }
     }
 
-    init(from reader: inout ByteReader) throws(DatabaseError) {
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
         shard = try Shard(from: &reader)
         partitioning = try Partitioning(from: &reader)
         switch try reader.readUInt8() {
@@ -86,8 +88,8 @@ public struct ReplicaInventory: Hashable, Sendable {
     /// Whether a membership change is logged but not finished.
     public var isChanging: Bool
     public var shards: [ShardInventory]
-    /// A quorum replica otherwise looks like a group of one. Tools of format version 5 read this
-    /// from a final byte.
+    /// Whether the replica belongs to a quorum group, which would otherwise look like a Raft group
+    /// of one. It is encoded as an optional last byte, from format version 5.
     public var isLeaderless = false
 
     public init(
@@ -116,10 +118,10 @@ public struct ReplicaInventory: Hashable, Sendable {
         writer.write(isServing)
         writer.write(term)
         writer.write(applied)
-        writer.write(list: voters) { writer, voter in voter.encode(into: &writer) }
-        writer.write(list: learners) { writer, replica in writer.write(replica) }
+        writer.write(list: voters)
+        writer.write(list: learners)
         writer.write(isChanging)
-        writer.write(list: shards) { writer, shard in shard.encode(into: &writer) }
+        writer.write(list: shards)
         if isLeaderless { writer.write(true) }
     }
 
@@ -131,26 +133,21 @@ public struct ReplicaInventory: Hashable, Sendable {
         isServing = try reader.readBool()
         term = try reader.read()
         applied = try reader.read()
-        voters = try reader.readList(elementBytesMin: 9) { (reader) throws(DatabaseError) in
-            try Placement(from: &reader)
-        }
-        learners = try reader.readList(elementBytesMin: 4) { (reader) throws(DatabaseError) in
-            try reader.read()
-        }
+        voters = try reader.readList(elementBytesMin: 9)
+        learners = try reader.readList(elementBytesMin: 4)
         isChanging = try reader.readBool()
-        shards = try reader.readList(elementBytesMin: 20) { (reader) throws(DatabaseError) in
-            try ShardInventory(from: &reader)
-        }
+        shards = try reader.readList(elementBytesMin: 20)
         if !reader.isAtEnd { isLeaderless = try reader.readBool() }
     }
 }
 
-/// A node's inventory of its replicas. On the wire the head comes first, then each replica.
+/// A node's inventory of its replicas. On the wire the fields of `encodeHead` come first, then each
+/// replica.
 public struct NodeInventory: Hashable, Sendable {
     public var cluster: UInt64
-    /// The node as it registers.
+    /// The node's own record, as it sends it when registering.
     public var node: Node
-    /// The highest term of a controller that it obeyed since its start.
+    /// The highest controller term that the node has accepted since it started.
     public var controllerTerm: Term
     /// Whether an active controller currently responds to the node.
     public var isControlled: Bool
@@ -181,17 +178,17 @@ public struct NodeInventory: Hashable, Sendable {
         self.groups = groups
     }
 
-    /// Everything but the replicas.
+    /// Encodes everything but the replicas.
     public func encodeHead(into writer: inout ByteWriter) {
         writer.write(cluster)
         node.encode(into: &writer)
         writer.write(controllerTerm)
         writer.write(isControlled)
         writer.write(mapRevision)
-        writer.write(list: nodes) { writer, node in node.encode(into: &writer) }
-        writer.write(list: tables) { writer, table in table.encode(into: &writer) }
-        writer.write(list: groups) { writer, group in group.encode(into: &writer) }
-        // Tools that do not know it take no more than that.
+        writer.write(list: nodes)
+        writer.write(list: tables)
+        writer.write(list: groups)
+        // Older tools do not read beyond this point.
         if !security.isEmpty { writer.write(security) }
     }
 
@@ -201,15 +198,9 @@ public struct NodeInventory: Hashable, Sendable {
         controllerTerm = try reader.read()
         isControlled = try reader.readBool()
         mapRevision = try reader.read()
-        nodes = try reader.readList(elementBytesMin: 18) { (reader) throws(DatabaseError) in
-            try Node(from: &reader)
-        }
-        tables = try reader.readList(elementBytesMin: 12) { (reader) throws(DatabaseError) in
-            try Table(from: &reader)
-        }
-        groups = try reader.readList(elementBytesMin: 10) { (reader) throws(DatabaseError) in
-            try Group(from: &reader)
-        }
+        nodes = try reader.readList(elementBytesMin: 18)
+        tables = try reader.readList(elementBytesMin: 12)
+        groups = try reader.readList(elementBytesMin: 10)
         if !reader.isAtEnd { security = try reader.readBytes() }
     }
 }

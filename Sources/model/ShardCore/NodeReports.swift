@@ -2,13 +2,13 @@
 
 import KVBase
 
-/// A node introduces itself on every connection to a controller.
+/// The message with which a node introduces itself on every connection to a controller.
 public struct NodeRegistration: Hashable, Sendable {
-    /// From the identity file of the data directories; `.none` for a new or wiped node.
+    /// The node id from the identity file of the data directories; `.none` for a new or wiped node.
     public var node: NodeID
     /// The cluster id from the identity file, or 0 for a new node.
     public var cluster: UInt64
-    /// Random per process start.
+    /// A random id that changes with each start of the node's process.
     public var incarnation: UInt64
     public var name: String
     public var rpcAddress: String
@@ -20,14 +20,15 @@ public struct NodeRegistration: Hashable, Sendable {
     /// The program's version and formats, which come from the node's hello, not from this frame.
     public var version = ""
     public var formatVersions = FormatVersionRange.first
-    /// Not sent: filled in by the controller that receives it.
+    /// Where the node connected from. It is not sent, but filled in by the receiving controller.
     public var sighting: Sighting?
 
-    /// Where a controller sees a node.
+    /// The machine of a node, as a controller sees it on the node's connection.
     public struct Sighting: Hashable, Sendable {
-        /// Identifies the machine. Empty for the controller's own.
+        /// Identifies the node's machine. Empty if it is the controller's own machine.
         public var machine: String
-        /// The host at which others reach the machine. Nil while the controller's own is unknown.
+        /// The host at which others reach the machine. Nil for the controller's own machine while
+        /// its address is unknown.
         public var host: String?
 
         public init(machine: String, host: String?) {
@@ -99,7 +100,7 @@ public struct NodeAdmission: Hashable, Sendable {
         writer.write(controllerTerm)
         // Older nodes do not read on.
         guard !reminders.isEmpty else { return }
-        writer.write(list: reminders) { writer, reminder in reminder.encode(into: &writer) }
+        writer.write(list: reminders)
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -109,18 +110,15 @@ public struct NodeAdmission: Hashable, Sendable {
         reminders =
             reader.isAtEnd
             ? []
-            : try reader.readList(elementBytesMin: LogReminder.byteCount) {
-                (reader) throws(DatabaseError) in
-                try LogReminder(from: &reader)
-            }
+            : try reader.readList(of: LogReminder.self, elementBytesMin: LogReminder.byteCount)
     }
 }
 
-/// One data directory.
+/// The health and space of one data directory of a node.
 public struct DiskReport: Hashable, Sendable {
     public enum State: UInt8, Sendable {
         case healthy = 1
-        /// Probes take longer than the bound.
+        /// Latency probes of the disk exceed their threshold.
         case slow = 2
         /// A permanent error occurred. The state lasts until the node restarts.
         case failed = 3
@@ -134,7 +132,7 @@ public struct DiskReport: Hashable, Sendable {
 
     public var path: String
     public var state: State
-    /// Equal for directories of a node that share a file system; 0 when it is not known.
+    /// An id of the file system, equal for a node's directories that share one; 0 if it is unknown.
     public var fileSystem: UInt64
     /// The size of the file system.
     public var totalBytes: UInt64
@@ -162,20 +160,20 @@ public struct DiskReport: Hashable, Sendable {
 }
 
 /// One member of a group, as the group's leader sees it.
-public struct MemberReport: Hashable, Sendable {
-    /// Raw values are on the wire.
+public struct MemberReport: Hashable, Sendable, ByteCodable {
+    /// The member's role in the group. Raw values are on the wire.
     public enum Role: UInt8, Sendable {
         case voter = 1
-        /// A voter of the membership that is being left.
+        /// A voter of only the old configuration during a joint-consensus change.
         case outgoing = 2
         case learner = 3
     }
 
     public var replica: ReplicaID
     public var role: Role
-    /// Its log is known to equal the leader's up to here.
+    /// The index up to which the member's log is known to match the leader's.
     public var match: LogIndex
-    /// Bytes of the snapshot under way that were sent; nil when none is.
+    /// The bytes sent so far of a snapshot for this member; nil if none is being sent.
     public var snapshotBytes: UInt64?
 
     public init(replica: ReplicaID, role: Role, match: LogIndex, snapshotBytes: UInt64?) {
@@ -185,7 +183,7 @@ public struct MemberReport: Hashable, Sendable {
         self.snapshotBytes = snapshotBytes
     }
 
-    func encode(into writer: inout ByteWriter) {
+    public func encode(into writer: inout ByteWriter) {
         writer.write(replica)
         writer.write(role.rawValue)
         writer.write(match)
@@ -193,7 +191,7 @@ public struct MemberReport: Hashable, Sendable {
         if let snapshotBytes { writer.write(snapshotBytes) }
     }
 
-    init(from reader: inout ByteReader) throws(DatabaseError) {
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
         replica = try reader.read()
         role = try reader.readEnum()
         match = try reader.read()
@@ -214,9 +212,9 @@ public struct ReplicaReport: Hashable, Sendable {
 
     public enum State: UInt8, Sendable {
         case active = 1
-        /// Receiving a snapshot.
+        /// The replica is receiving a snapshot.
         case restoring = 2
-        /// It stopped: `failure` says why.
+        /// The replica has stopped, and `failure` says why.
         case failed = 3
     }
 
@@ -225,21 +223,24 @@ public struct ReplicaReport: Hashable, Sendable {
     public var role: Role
     public var state: State
     public var term: Term
-    /// The last entry in its log, which decides who may be nominated.
+    /// The term and index of the replica's last log entry, which decide who may be nominated as
+    /// leader.
     public var lastTerm: Term
     public var lastIndex: LogIndex
     public var commit: LogIndex
     public var applied: LogIndex
-    /// The leader it follows; `.none` when it knows none.
+    /// The leader that the replica follows; `.none` if it knows none.
     public var leader: ReplicaID
-    /// A leader that can serve: its own term's first entry is applied.
+    /// Whether the replica is a leader that has applied the first entry of its term, and so can
+    /// serve requests.
     public var isServing: Bool
     /// A leader's newest committed membership. Empty for other roles.
     public var members: [MemberReport]
-    /// Why it stopped, where its disk is not the reason.
+    /// Why the replica has stopped, unless its disk failed; otherwise empty.
     public var failure = ""
-    /// Set while it needs a copy of its group that does not fit. Only from format version 6 on:
-    /// older controllers would take the heartbeat for one with a backup report.
+    /// Set while the replica needs a snapshot that does not fit on its disk. Sent only from format
+    /// version 6 on, because older controllers would misread the heartbeat as having a backup
+    /// report.
     public var shortage: SpaceShortage?
     /// For a quorum group, the shards changed since the last heartbeat, or all on a new connection.
     public var ranges: [RangeReport] = []
@@ -265,7 +266,7 @@ public struct ReplicaReport: Hashable, Sendable {
 }
 
 /// A shard of a quorum table, as one of its replicas sees it.
-public struct RangeReport: Hashable, Sendable {
+public struct RangeReport: Hashable, Sendable, ByteCodable {
     public var shard: ShardID
     /// The epoch of the placement that the replica has stored.
     public var epoch: Epoch
@@ -275,8 +276,8 @@ public struct RangeReport: Hashable, Sendable {
     public var kept: UInt32
     /// The time of the oldest tombstone that cannot be purged yet, in Unix nanoseconds, or 0.
     public var oldestDelete: UInt64
-    /// From the shard's anti-entropy worker: the replicas that are unreachable, or have not been
-    /// compared since they were.
+    /// The replicas that are unreachable, or that anti-entropy has not compared since they were.
+    /// Only the replica that runs the shard's anti-entropy reports them.
     public var silent: [ReplicaID]
 
     public init(
@@ -291,24 +292,22 @@ public struct RangeReport: Hashable, Sendable {
         self.silent = silent
     }
 
-    func encode(into writer: inout ByteWriter) {
+    public func encode(into writer: inout ByteWriter) {
         writer.write(shard)
         writer.write(epoch)
         writer.write(isFilled)
         writer.write(kept)
         writer.write(oldestDelete)
-        writer.write(list: silent) { $0.write($1) }
+        writer.write(list: silent)
     }
 
-    init(from reader: inout ByteReader) throws(DatabaseError) {
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
         shard = try reader.read()
         epoch = try reader.read()
         isFilled = try reader.readBool()
         kept = try reader.readUInt32()
         oldestDelete = try reader.readUInt64()
-        silent = try reader.readList(elementBytesMin: 4) { (reader) throws(DatabaseError) in
-            try reader.read()
-        }
+        silent = try reader.readList(elementBytesMin: 4)
     }
 }
 
@@ -316,7 +315,7 @@ public struct RangeReport: Hashable, Sendable {
 public struct ShardReport: Hashable, Sendable {
     public var shard: ShardID
     public var epoch: Epoch
-    /// Keys, values and record overhead, without the engine's own.
+    /// The size of the keys, values and record headers, without the engine's overhead.
     public var bytes: UInt64
     public var records: UInt64
     /// A routed key that halves the bytes; inside the shard and not its start. Nil when there is none.
@@ -337,7 +336,7 @@ public struct ShardReport: Hashable, Sendable {
     }
 }
 
-/// A group whose newest versions of records are dated ahead of the clocks.
+/// A group whose newest sequencers lie in the future, and by how much time.
 public struct DatedAhead: Hashable, Sendable {
     public var group: GroupID
     public var time: Nanoseconds
@@ -354,21 +353,23 @@ public struct NodeHeartbeat: Hashable, Sendable {
     public var incarnation: UInt64
     public var sequence: UInt64
     public var mapRevision: Revision
-    /// Longest turn of its event loop since the last heartbeat.
+    /// The longest iteration of the node's event loop since the last heartbeat.
     public var loopDelay: Nanoseconds
     public var disks: [DiskReport]
     public var replicas: [ReplicaReport]
     /// The shards whose figures changed since the last heartbeat, or all on a new connection.
     public var shards: [ShardReport]
-    /// Present about once a second.
+    /// The load of the groups that the node leads, included about once a second.
     public var load: LoadReport?
     public var copies: [CopyReport]
     public var digests: [ShardDigest]
-    /// The upgrade finalization (`ControllerRole.FormatVersions`) for which all disks are marked, or 0.
+    /// The number of the upgrade finalization (`ControllerRole.FormatVersions`) for which all disks
+    /// of the node have their version marker, or 0.
     public var marked: UInt64
     /// The unresponsive followers of the groups led here. Nil from nodes of release 0.1.
     public var silentFollowers: [ReplicaID]?
-    /// The few groups led here that are furthest ahead. Sent only with `silentFollowers`.
+    /// The few groups led by this node whose sequencers are furthest in the future. Sent only with
+    /// `silentFollowers`.
     public var datedAhead: [DatedAhead] = []
     /// Nil from nodes that have no data backup destination, or do not support one.
     public var backup: BackupReport?
@@ -426,9 +427,9 @@ public struct NodeHeartbeat: Hashable, Sendable {
             writer.write(replica.applied)
             writer.write(replica.leader)
             writer.write(replica.isServing)
-            writer.write(list: replica.members) { writer, member in member.encode(into: &writer) }
+            writer.write(list: replica.members)
             guard replica.role == .leaderless else { return }
-            writer.write(list: replica.ranges) { writer, range in range.encode(into: &writer) }
+            writer.write(list: replica.ranges)
         }
         writer.write(list: shards) { writer, shard in
             writer.write(shard.shard)
@@ -438,14 +439,13 @@ public struct NodeHeartbeat: Hashable, Sendable {
             writer.write(shard.middle)
             shard.spread.encode(into: &writer)
         }
-        writer.write(load != nil)
-        load?.encode(into: &writer)
-        writer.write(list: copies) { writer, copy in copy.encode(into: &writer) }
-        writer.write(list: digests) { writer, digest in digest.encode(into: &writer) }
-        // The first release ignores the following fields, and does not send them.
+        writer.write(optional: load)
+        writer.write(list: copies)
+        writer.write(list: digests)
+        // Release 0.1 ignores the following fields, and does not send them.
         if marked != 0 || silentFollowers != nil { writer.write(marked) }
         guard let silentFollowers else { return }
-        writer.write(list: silentFollowers) { writer, replica in writer.write(replica) }
+        writer.write(list: silentFollowers)
         writer.write(list: disks.indices.filter { disks[$0].state == .full }) { writer, position in
             writer.write(UInt32(position))
         }
@@ -465,7 +465,7 @@ public struct NodeHeartbeat: Hashable, Sendable {
             writer.write(dated.time.count)
         }
         guard !heat.isEmpty || backup != nil else { return }
-        writer.write(list: heat) { writer, shard in shard.encode(into: &writer) }
+        writer.write(list: heat)
         guard let backup else { return }
         backup.encode(into: &writer)
         writer.write(list: digests) { writer, digest in writer.write(digest.floor) }
@@ -489,8 +489,8 @@ public struct NodeHeartbeat: Hashable, Sendable {
         timings.encode(into: &writer)
         writer.write(UInt16(clamping: load?.vitals?.quotaUse ?? 0))
         writer.write(UInt16(clamping: load?.vitals?.cpuLimit ?? 1_000))
-        writer.write(list: load?.blockedGroups ?? []) { writer, group in writer.write(group) }
-        writer.write(list: load?.links ?? []) { writer, link in link.encode(into: &writer) }
+        writer.write(list: load?.blockedGroups ?? [])
+        writer.write(list: load?.links ?? [])
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -516,13 +516,9 @@ public struct NodeHeartbeat: Hashable, Sendable {
                 lastTerm: try reader.read(), lastIndex: try reader.readCount(),
                 commit: try reader.read(), applied: try reader.read(), leader: try reader.read(),
                 isServing: try reader.readBool(),
-                members: try reader.readList(elementBytesMin: 14) {
-                    (reader) throws(DatabaseError) in try MemberReport(from: &reader)
-                })
+                members: try reader.readList(of: MemberReport.self, elementBytesMin: 14))
             guard replica.role == .leaderless else { return replica }
-            replica.ranges = try reader.readList(elementBytesMin: 25) {
-                (reader) throws(DatabaseError) in try RangeReport(from: &reader)
-            }
+            replica.ranges = try reader.readList(elementBytesMin: 25)
             return replica
         }
         shards = try reader.readList(elementBytesMin: 29) { (reader) throws(DatabaseError) in
@@ -531,18 +527,12 @@ public struct NodeHeartbeat: Hashable, Sendable {
                 bytes: try reader.readAmount(), records: try reader.readAmount(),
                 middle: try reader.readOptionalBytes(), spread: try KeySpread(from: &reader))
         }
-        load = try reader.readBool() ? try LoadReport(from: &reader) : nil
-        copies = try reader.readList(elementBytesMin: 26) { (reader) throws(DatabaseError) in
-            try CopyReport(from: &reader)
-        }
-        digests = try reader.readList(elementBytesMin: 40) { (reader) throws(DatabaseError) in
-            try ShardDigest(from: &reader)
-        }
+        load = try reader.readOptional(LoadReport.self)
+        copies = try reader.readList(elementBytesMin: 26)
+        digests = try reader.readList(elementBytesMin: 40)
         marked = reader.isAtEnd ? 0 : try reader.readUInt64()
         guard !reader.isAtEnd else { return }
-        silentFollowers = try reader.readList(elementBytesMin: 4) {
-            (reader) throws(DatabaseError) in try reader.read()
-        }
+        silentFollowers = try reader.readList(elementBytesMin: 4)
         guard !reader.isAtEnd else { return }
         let full = try reader.readList(elementBytesMin: 4) { (reader) throws(DatabaseError) in
             Int(try reader.readUInt32())
@@ -562,15 +552,11 @@ public struct NodeHeartbeat: Hashable, Sendable {
             DatedAhead(group: try reader.read(), time: Nanoseconds(try reader.readUInt64()))
         }
         guard !reader.isAtEnd else { return }
-        let heat = try reader.readList(elementBytesMin: ShardHeat.byteCount) {
-            (reader) throws(DatabaseError) in try ShardHeat(from: &reader)
-        }
+        let heat = try reader.readList(of: ShardHeat.self, elementBytesMin: ShardHeat.byteCount)
         load?.heat = heat
         guard !reader.isAtEnd else { return }
         backup = try BackupReport(from: &reader)
-        let floors = try reader.readList(elementBytesMin: Sequencer.byteCount) {
-            (reader) throws(DatabaseError) in try reader.readSequencer()
-        }
+        let floors = try reader.readList(of: Sequencer.self, elementBytesMin: Sequencer.byteCount)
         for (position, floor) in zip(digests.indices, floors) { digests[position].floor = floor }
         let problems = try reader.readList(elementBytesMin: 8) { (reader) throws(DatabaseError) in
             (shard: try reader.read(ShardID.self), text: try reader.readString())
@@ -605,19 +591,16 @@ public struct NodeHeartbeat: Hashable, Sendable {
         load?.vitals?.quotaUse = UInt32(min(quotaUse, 1_000))
         let cpuLimit = try reader.readUInt16()
         load?.vitals?.cpuLimit = UInt32(min(max(cpuLimit, 1), 1_000))
-        let blocked = try reader.readList(elementBytesMin: 4) { (reader) throws(DatabaseError) in
-            try reader.read(GroupID.self)
-        }
+        let blocked = try reader.readList(of: GroupID.self, elementBytesMin: 4)
         load?.blockedGroups = blocked
-        let links = try reader.readList(elementBytesMin: LinkMeasurement.byteCount) {
-            (reader) throws(DatabaseError) in try LinkMeasurement(from: &reader)
-        }
+        let links = try reader.readList(
+            of: LinkMeasurement.self, elementBytesMin: LinkMeasurement.byteCount)
         load?.links = links
     }
 }
 
 extension ByteReader {
-    /// Reads a byte or record count, bounded by `most` so that cluster-wide sums cannot overflow.
+    /// Reads a byte or record count, capped at `most` so that cluster-wide sums cannot overflow.
     mutating func readAmount(_ most: UInt64 = 1 << 44) throws(DatabaseError) -> UInt64 {
         min(try readUInt64(), most)
     }
@@ -634,7 +617,8 @@ extension ByteReader {
 }
 
 extension DatabaseError {
-    /// The goodbye of a node that shuts down cleanly. Part of the protocol: controllers compare against it, and
-    /// count any other end of the connection as a failure of the node.
+    /// The error with which a node closes its connection when it shuts down cleanly. Part of the
+    /// protocol: controllers compare against it, and count any other end of the connection as a
+    /// failure of the node.
     public static let nodeStops = DatabaseError(.unavailable, "the node stops")
 }

@@ -3,7 +3,7 @@
 import KVBase
 
 /// How much CPU time a node used since its previous load report, and how much time it lost.
-public struct NodeVitals: Hashable, Sendable {
+public struct NodeVitals: Hashable, Sendable, ByteCodable {
     private static let windowMax = Nanoseconds.seconds(3_600)
 
     /// The time that the figures cover, normally one second.
@@ -19,7 +19,7 @@ public struct NodeVitals: Hashable, Sendable {
     /// CPU time of the whole process, in thousandths of its quota. Zero without a quota.
     public var quotaUse: UInt32 = 0
 
-    /// In thousandths of the CPU time that the node may use: one core for requests, or its quota.
+    /// The node's CPU use, in thousandths of what it may use: one core for requests, or its quota.
     public var utilization: UInt32 { max(cpu, quotaUse) }
 
     public init(window: Nanoseconds = .seconds(1), cpu: UInt32 = 0, stalled: UInt32 = 0) {
@@ -28,13 +28,13 @@ public struct NodeVitals: Hashable, Sendable {
         self.stalled = stalled
     }
 
-    func encode(into writer: inout ByteWriter) {
+    public func encode(into writer: inout ByteWriter) {
         writer.write(window.count)
         writer.write(UInt16(clamping: cpu))
         writer.write(UInt16(clamping: stalled))
     }
 
-    init(from reader: inout ByteReader) throws(DatabaseError) {
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
         window = Nanoseconds(try reader.readAmount(Self.windowMax.count))
         cpu = UInt32(try reader.readUInt16())
         stalled = UInt32(min(try reader.readUInt16(), 1_000))

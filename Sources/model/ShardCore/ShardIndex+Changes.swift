@@ -1,7 +1,7 @@
-// Changes of a table's shards, taken over as one: the shards tile before and after.
+// Applies a batch of shard changes atomically. The shards tile the table before and after.
 //
-// Since they do, shards that are set cover exactly what shards that are replaced covered. So the
-// ranges of the new ones show where to look, and no index by id is needed.
+// The new shards therefore cover exactly the keys of those that they replace. So their ranges show
+// where to look, and no index by id is needed.
 
 import KVBase
 
@@ -9,10 +9,10 @@ extension ShardIndex {
     /// Applies `changes`, of which the last for each id wins. Returns false, changing nothing, if
     /// the shards would no longer tile the table.
     mutating func apply(_ changes: [ShardChange]) -> Bool {
-        let words = Self.lastWords(changes)
-        let ids = words.map(\.id)
+        let latest = Self.lastChanges(changes)
+        let ids = latest.map(\.id)
         var sets: [Shard] = []
-        for case .set(let shard) in words { sets.append(shard) }
+        for case .set(let shard) in latest { sets.append(shard) }
         sets.sort { compareBytes($0.range.start, $1.range.start) < 0 }
 
         var replaced: [ShardID] = []
@@ -33,16 +33,16 @@ extension ShardIndex {
         return true
     }
 
-    /// One change per id, in order of id.
-    private static func lastWords(_ changes: [ShardChange]) -> [ShardChange] {
+    /// Returns the last change for each id, in order of id.
+    private static func lastChanges(_ changes: [ShardChange]) -> [ShardChange] {
         // The sort is stable, so that the last change of each id wins.
-        var words: [ShardChange] = []
-        words.reserveCapacity(changes.count)
+        var latest: [ShardChange] = []
+        latest.reserveCapacity(changes.count)
         for change in changes.sorted(by: { $0.id < $1.id }) {
-            if words.last?.id == change.id { words.removeLast() }
-            words.append(change)
+            if latest.last?.id == change.id { latest.removeLast() }
+            latest.append(change)
         }
-        return words
+        return latest
     }
 
     /// Removes a run of adjacent shards from the start of `rest`, or returns nil if they do not fit
@@ -78,7 +78,7 @@ extension ShardIndex {
             replaced.append(id)
             last = next(last)
         }
-        // The old ones end at the end of the key space, the new ones must too.
+        // If the old shards reach the end of the key space, the new ones must too.
         guard start(of: last) != nil || end == nil else { return nil }
         return shards
     }
@@ -86,10 +86,10 @@ extension ShardIndex {
     /// Replaces the shards whose ranges a run of adjacent shards covers.
     private mutating func put(_ run: ArraySlice<Shard>) {
         guard let head = run.first, let tail = run.last else { return }
-        // Looked for again: the run before this one may have moved them to another block.
+        // Search again, because the previous run may have moved these shards to another block.
         let first = head.range.start.withUnsafeBytes { position(of: $0) }
         if run.count == 1, start(of: next(first)) == tail.range.end {
-            // Moved, or of a new epoch.
+            // Only the shard's group or epoch has changed.
             return relocate(first, to: Self.location(head))
         }
         let last =
@@ -110,13 +110,8 @@ extension ShardIndex {
     // MARK: Ids
 
     private static func holds(_ id: ShardID, _ sorted: [ShardID]) -> Bool {
-        var low = 0
-        var high = sorted.count
-        while low < high {
-            let middle = (low + high) / 2
-            if sorted[middle] < id { low = middle + 1 } else { high = middle }
-        }
-        return low < sorted.count && sorted[low] == id
+        let index = sorted.partitioningIndex { $0 >= id }
+        return index < sorted.count && sorted[index] == id
     }
 
     /// Returns the elements of `all` that are not in `some`. Both must be sorted.
@@ -130,7 +125,8 @@ extension ShardIndex {
         return result
     }
 
-    /// Scans all shards, so it is called only for known ids that are not where they were expected.
+    /// Whether any of `ids` is in the index. It scans all shards, so it is called only for known
+    /// ids that are not where they were expected.
     private func contains(anyOf ids: [ShardID]) -> Bool {
         guard !ids.isEmpty else { return false }
         return blocks.contains { block in

@@ -116,15 +116,16 @@ public struct SortedRecords<ID: IntegerIdentity, Record> {
     @inlinable
     mutating func split(_ chunk: Int) {
         let count = chunks[chunk].ids.count
-        let keep = chunk + 1 == chunks.count ? count - 1 : count / 2
+        let retained = chunk + 1 == chunks.count ? count - 1 : count / 2
         let tail = Chunk(
-            ids: Array(chunks[chunk].ids[keep...]), records: Array(chunks[chunk].records[keep...]))
-        chunks[chunk].ids.removeSubrange(keep...)
-        chunks[chunk].records.removeSubrange(keep...)
+            ids: Array(chunks[chunk].ids[retained...]),
+            records: Array(chunks[chunk].records[retained...]))
+        chunks[chunk].ids.removeSubrange(retained...)
+        chunks[chunk].records.removeSubrange(retained...)
         chunks.insert(tail, at: chunk + 1)
     }
 
-    /// Puts two neighbours together when they fill half a chunk at most.
+    /// Merges a chunk with the next one if together they fill at most half a chunk.
     @inlinable
     mutating func unite(_ chunk: Int) {
         guard chunk + 1 < chunks.count,

@@ -4,14 +4,16 @@
 import KVBase
 
 /// Assigns a node's replica to upload the changes that its group applies.
-public struct UploadAssignment: Hashable, Sendable {
+public struct UploadAssignment: Hashable, Sendable, ByteCodable {
     public var group: GroupID
-    /// Increases with each reassignment. A replica obeys the highest number that it has seen.
+    /// The number of this assignment, which increases with each reassignment. A replica obeys the
+    /// highest number that it has seen.
     public var number: UInt64
     /// The last uploaded entry known to the controller, or `.none`. Later uploads that the node
     /// knows of count as well.
     public var stored: LogIndex
-    /// That entry's term, since a quorum recovery may put another entry at the same index.
+    /// The term of the entry `stored`, since a quorum recovery may put another entry at the same
+    /// index.
     public var storedTerm: Term
 
     public init(group: GroupID, number: UInt64, stored: LogIndex, storedTerm: Term) {
@@ -23,14 +25,14 @@ public struct UploadAssignment: Hashable, Sendable {
 
     static let encodedBytes = 28
 
-    func encode(into writer: inout ByteWriter) {
+    public func encode(into writer: inout ByteWriter) {
         writer.write(group)
         writer.write(number)
         writer.write(stored)
         writer.write(storedTerm)
     }
 
-    init(from reader: inout ByteReader) throws(DatabaseError) {
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
         group = try reader.read()
         number = try reader.readUInt64()
         stored = try reader.read()

@@ -31,11 +31,11 @@ public struct FieldNames {
 
     fileprivate var areAll: Bool { names == nil }
 
-    /// No further field is asked for.
+    /// Whether all requested fields have been passed.
     fileprivate var isAtEnd: Bool { names?.isEmpty ?? false }
 
     /// Whether the field is requested. Fields must be passed in ascending order, each once.
-    fileprivate mutating func take(_ field: UnsafeRawBufferPointer) -> Bool {
+    fileprivate mutating func isRequested(_ field: UnsafeRawBufferPointer) -> Bool {
         if areAll { return true }
         while let name = names?.first {
             let order = compareBytes(name, field)
@@ -56,7 +56,7 @@ public struct HashExcerpt: Hashable, Sendable {
 }
 
 extension StoredValue {
-    /// The fields of this hash that are asked for and are there at `time`.
+    /// Returns the requested fields of this hash that have not expired at `time`.
     public func excerpt(
         _ names: FieldNames, at time: Timestamp
     ) throws(DatabaseError) -> HashExcerpt {
@@ -68,7 +68,7 @@ extension StoredValue {
         if deadline != .never { writer.write(deadline.milliseconds) }
         var fields = hash.fields(at: time)
         while !names.isAtEnd, let field = try fields.next() {
-            guard names.take(field.name) else { continue }
+            guard names.isRequested(field.name) else { continue }
             writer.writeRaw(field.bytes)
             end = min(end, field.value.deadline)
         }

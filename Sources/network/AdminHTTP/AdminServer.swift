@@ -1,4 +1,4 @@
-// The admin HTTP server: metrics, health and what else an operator may look at, on libmicrohttpd with
+// The admin HTTP server for metrics, health checks and status pages. It runs on libmicrohttpd, with
 // a thread of its own.
 
 import CMicroHTTPD
@@ -9,9 +9,9 @@ import Synchronization
 
 /// A request as a handler sees it.
 public struct AdminRequest: Sendable {
-    /// `GET`, `HEAD` or `POST`; any method for a handler of a subtree.
+    /// The HTTP method: `GET`, `HEAD` or `POST`, or any for the handler of a subtree.
     public let method: String
-    /// Without the query, `%` escapes resolved.
+    /// The URL's path, without the query and with `%` escapes resolved.
     public let path: String
     /// The peer address, if known.
     public let client: SocketAddress?
@@ -36,7 +36,7 @@ public struct AdminRequest: Sendable {
         self.query = query
     }
 
-    /// A field of its header, such as `Accept`; nil when absent.
+    /// Returns the value of a header field, such as `Accept`; nil if it is absent.
     public func field(_ name: String) -> String? {
         let wanted = name.lowercased()
         return fields.first { $0.name.lowercased() == wanted }?.value
@@ -48,13 +48,13 @@ public struct AdminRequest: Sendable {
     public func parameter(_ name: String) -> String? { query.first { $0.name == name }?.value }
 }
 
-/// What a handler answers.
+/// A handler's HTTP response.
 public struct AdminResponse: Sendable {
     public var status: Int
     public var contentType: String
     /// The `Content-Encoding` of the body; nil for none.
     public var contentEncoding: String?
-    /// Further fields of its header.
+    /// Additional header fields.
     public var fields: [(name: String, value: String)] = []
     public var body: Bytes
 
@@ -80,7 +80,7 @@ public struct AdminResponse: Sendable {
 /// The TLS key and certificates of an admin server, as PEM.
 public struct AdminCertificate: Equatable, Sendable {
     public var key: Bytes
-    /// Its own certificate first.
+    /// The certificate chain, starting with the server's own certificate.
     public var chain: Bytes
 
     public init(key: Bytes, chain: Bytes) {
@@ -94,24 +94,25 @@ public struct AdminCertificate: Equatable, Sendable {
 /// waits. A `DeferredHandler` responds later; one whose path ends in `/` gets every request below that path.
 public final class AdminServer: @unchecked Sendable {
     public typealias Handler = @Sendable (AdminRequest) -> AdminResponse
-    /// Must eventually send a response.
+    /// A handler that responds later, from any thread. It must eventually send a response.
     public typealias DeferredHandler = @Sendable (AdminRequest, AdminReply) -> Void
 
-    /// The library stops accepting here. The margin is for evicted connections that it has yet to close.
+    /// The number of connections at which libmicrohttpd stops accepting. The margin is for evicted
+    /// connections that it has yet to close.
     private static let connectionsMax = UInt32(ConnectionSlots.capacity + 32)
     private static let connectionTimeoutSeconds: UInt32 = 3
     private static let connectionMemoryBytes: Int = 32 << 10
     /// The size limit of an action's body.
     private static let bodyBytesMax = 1 << 20
 
-    /// Plain HTTP or TLS.
+    /// Whether the server speaks plain HTTP or TLS.
     public enum Form: Sendable {
         case plain
-        /// TLS, from `show` on. Earlier connections wait.
+        /// TLS, once a certificate has been set. Earlier connections wait.
         case secure
     }
 
-    /// Where it listens, with the port that the kernel chose if 0 was asked for.
+    /// The listening address, with the port that the kernel chose if 0 was asked for.
     public let address: SocketAddress
     public var port: UInt16 { address.port }
     public var isSecure: Bool { form == .secure }
@@ -120,7 +121,8 @@ public final class AdminServer: @unchecked Sendable {
     private let servers: Mutex<Servers>
 
     private struct Servers {
-        /// The listening socket; nil after `stop`. Each server has a copy, since one that cannot start closes it or not.
+        /// The listening socket; nil after `stop`. Each libmicrohttpd server gets a duplicate,
+        /// since one that fails to start may or may not close it.
         var socket: Int32?
         var current: OpaquePointer?
         /// The server with the previous certificate. It accepts no connections, and stops at the next rotation, when
@@ -132,32 +134,32 @@ public final class AdminServer: @unchecked Sendable {
     private final class Router: Sendable {
         let pages: [String: Handler]
         let actions: [String: Handler]
-        let patientActions: [String: DeferredHandler]
-        let resting = SuspendedRequests()
+        let deferredActions: [String: DeferredHandler]
+        let suspended = SuspendedRequests()
         let slots = ConnectionSlots()
         let form: Form
 
         init(
             form: Form, pages: [String: Handler], actions: [String: Handler],
-            patientActions: [String: DeferredHandler]
+            deferredActions: [String: DeferredHandler]
         ) {
             self.form = form
             self.pages = pages
             self.actions = actions
-            self.patientActions = patientActions
+            self.deferredActions = deferredActions
         }
     }
 
-    /// Throws `unavailable` when it cannot listen at `address`.
+    /// Starts to listen at `address`, or throws `unavailable`.
     public init(
         address: SocketAddress, form: Form = .plain, handlers: [String: Handler],
-        actions: [String: Handler] = [:], patientActions: [String: DeferredHandler] = [:]
+        actions: [String: Handler] = [:], deferredActions: [String: DeferredHandler] = [:]
     ) throws(DatabaseError) {
         let (descriptor, bound) = try BoundSocket.open(address)
         self.address = bound
         self.form = form
         router = Router(
-            form: form, pages: handlers, actions: actions, patientActions: patientActions)
+            form: form, pages: handlers, actions: actions, deferredActions: deferredActions)
         servers = Mutex(Servers(socket: descriptor))
         guard listen(descriptor, SOMAXCONN) == 0 else {
             let reason = String(cString: strerror(errno))
@@ -165,8 +167,8 @@ public final class AdminServer: @unchecked Sendable {
         }
         guard case .plain = form else {
             // So that `notified` finds the first bytes of a connection. In seconds.
-            var patience: Int32 = 1
-            setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_DEFER_ACCEPT, &patience, 4)
+            var deferSeconds: Int32 = 1
+            setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_DEFER_ACCEPT, &deferSeconds, 4)
             return
         }
         guard servers.withLock({ start(&$0, nil) }) else {
@@ -187,7 +189,7 @@ public final class AdminServer: @unchecked Sendable {
             let former = servers.current
             guard start(&servers, certificate) else { return false }
             if let ending = servers.former {
-                router.resting.end(ending.server)
+                router.suspended.end(ending.server)
                 close(ending.socket)
             }
             servers.former = former.map { ($0, MHD_quiesce_daemon($0)) }
@@ -220,12 +222,13 @@ public final class AdminServer: @unchecked Sendable {
         return true
     }
 
-    /// Ends the server and its thread; open connections are closed. Not from a handler.
+    /// Stops the server and its thread, and closes open connections. It must not be called from a
+    /// handler.
     public func stop() {
         servers.withLock { servers in
-            if let current = servers.current { router.resting.end(current) }
+            if let current = servers.current { router.suspended.end(current) }
             if let former = servers.former {
-                router.resting.end(former.server)
+                router.suspended.end(former.server)
                 close(former.socket)
             }
             if let socket = servers.socket { close(socket) }
@@ -263,13 +266,14 @@ public final class AdminServer: @unchecked Sendable {
 
     /// The part of an action's body that has arrived.
     private final class Upload {
-        /// Bodies arrive before their senders are authenticated, so they share a budget. Small ones always fit.
+        /// The memory limit for all request bodies together, which arrive before their senders are
+        /// authenticated. Small ones always fit.
         private static let totalBytesMax = 32 << 20
         private static let smallBytesMax = 16 << 10
         private static let totalBytes = Atomic(0)
 
         private(set) var bytes: Bytes = []
-        /// Set once the body is being discarded.
+        /// The error response, which is set once the body is being discarded.
         private(set) var refusal: AdminResponse?
         /// Set for a request whose response is deferred.
         var reply: AdminReply?
@@ -315,11 +319,11 @@ public final class AdminServer: @unchecked Sendable {
         if let response = upload?.reply?.response { return send(response, on: connection) }
         let path = String(cString: path!)
         let (page, action) = (router.pages[path], router.actions[path])
-        let subtree = router.patientActions.first {
+        let subtree = router.deferredActions.first {
             $0.key.hasSuffix("/") && path.hasPrefix($0.key)
         }
-        let patientAction = router.patientActions[path] ?? subtree?.value
-        let hasAction = action != nil || patientAction != nil
+        let deferredAction = router.deferredActions[path] ?? subtree?.value
+        let hasAction = action != nil || deferredAction != nil
         guard page != nil || hasAction else {
             return send(.text("not found\n", status: 404), on: connection)
         }
@@ -340,11 +344,11 @@ public final class AdminServer: @unchecked Sendable {
         if let handler = isReading ? page : action {
             return send(handler(request), on: connection)
         }
-        guard let patientAction, let reply = router.resting.add(connection!) else {
+        guard let deferredAction, let reply = router.suspended.add(connection!) else {
             return send(.text("the server is shutting down\n", status: 503), on: connection)
         }
         upload?.reply = reply
-        patientAction(request, reply)
+        deferredAction(request, reply)
         return .YES
     }
 

@@ -5,15 +5,15 @@ import Glibc
 import KVBase
 
 public enum BoundSocket {
-    /// A non-blocking socket at `address`, which the caller owns, and where it is bound: to another port
-    /// than asked for when that was 0. Throws `unavailable` when the address is taken or not allowed, and
-    /// `exhausted` when this machine does not have it, which may be for as long as it takes to boot.
+    /// Binds a non-blocking socket, which the caller then owns, and returns it with its address,
+    /// whose port the kernel chooses for 0. Throws `unavailable` if the address is taken or not
+    /// allowed, and `exhausted` if this machine does not have it, as may happen while it boots.
     public static func open(
         _ address: SocketAddress
     ) throws(DatabaseError) -> (descriptor: Int32, address: SocketAddress) {
         let type = Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue)
         var failure: Int32 = 0
-        for place in try address.places() {
+        for place in try address.listeningAddresses() {
             let descriptor = socket(Int32(place.ss_family), type, 0)
             if descriptor >= 0, bind(descriptor, to: place) {
                 return (descriptor, SocketAddress(of: descriptor) ?? address)

@@ -3,29 +3,30 @@
 import Cryptography
 import KVBase
 
-/// Belongs to one connection, and encrypts and decrypts its data. What the owner writes during the handshake waits as
-/// plain text.
+/// The TLS layer of one connection, which encrypts and decrypts its data. What the owner writes
+/// during the handshake is buffered as plaintext.
 final class SecureLayer {
     private unowned let connection: TCPConnection
     private let isDialled: Bool
-    /// For an accepted connection, this is nil if this side has no certificate.
+    /// The TLS configuration. For an accepted connection, it is nil if this side has no
+    /// certificate.
     private let context: TLSContext?
     private let takesPlainText: Bool
-    /// Nil while the first bytes of an accepted connection have not told what it is.
+    /// The TLS session; nil until the first bytes of an accepted connection show that it uses TLS.
     @exclusivity(unchecked) private var session: TLSSession?
     /// The first bytes, buffered until they show whether the connection uses TLS.
     private var opening: Bytes = []
     private var waiting: [Bytes] = []
     @exclusivity(unchecked) private(set) var waitingBytes = 0
-    /// The handshake is done, and the owner knows.
+    /// Whether the handshake is done and the connection's owner has been notified.
     @exclusivity(unchecked) private(set) var isOpen = false
     @exclusivity(unchecked) private var hasFailed = false
-    /// The owner writes nothing more.
+    /// Whether the owner has finished writing.
     private var isEnding = false
     private var timer: LoopTimer?
     private var turn = Turn.free
 
-    /// Whether an accepted connection may go on with its handshake.
+    /// The place of an accepted connection's handshake in the loop's queue (`HandshakeScheduler`).
     private enum Turn {
         /// The handshake may proceed if no others are waiting.
         case free
@@ -33,7 +34,8 @@ final class SecureLayer {
         case granted
     }
 
-    /// An alert that says why there can be no handshake: certificate_unobtainable (RFC 6066, section 9).
+    /// The TLS alert for a side that has no certificate: certificate_unobtainable (RFC 6066,
+    /// section 9).
     private static let noCertificate: Bytes = [21, 3, 3, 0, 2, 2, 111]
     /// How long the connection stays open so that the peer can read an alert.
     private static let linger = Nanoseconds.seconds(1)
@@ -55,12 +57,12 @@ final class SecureLayer {
         if !takesPlainText { limit() }
     }
 
-    private var turns: HandshakeTurns { connection.loop.handshakes }
+    private var turns: HandshakeScheduler { connection.loop.handshakes }
 
     var isSecure: Bool { session != nil }
     var peerCertificate: Certificate? { isOpen ? session?.peerCertificate : nil }
 
-    /// See `TLSSession`; nil before the handshake is done.
+    /// The channel binding of the TLS session; nil before the handshake is done.
     var binding: Bytes? { isOpen ? session?.binding() : nil }
 
     // MARK: Opening
@@ -87,7 +89,7 @@ final class SecureLayer {
     }
 
     /// Abandons this handshake because many others are waiting.
-    func giveWay() {
+    func evict() {
         fail(
             DatabaseError(
                 .overloaded, "the TLS handshake timed out: too many handshakes are pending"))
@@ -96,7 +98,7 @@ final class SecureLayer {
     /// Reads the first bytes of an accepted connection.
     private func open(with bytes: UnsafeRawBufferPointer) {
         opening.append(contentsOf: bytes)
-        guard takePreamble() else { return }
+        guard consumePreamble() else { return }
         guard let isTLS = TLSSession.isBegun(by: opening) else { return limit() }
         let first = opening
         opening = []
@@ -126,7 +128,7 @@ final class SecureLayer {
     }
 
     /// Consumes the preamble. Returns false if no bytes remain, or if more are needed.
-    private func takePreamble() -> Bool {
+    private func consumePreamble() -> Bool {
         guard let preamble = connection.preamble else { return true }
         do throws(DatabaseError) {
             guard let count = try opening.withRawBytes(preamble) else {
@@ -169,32 +171,33 @@ final class SecureLayer {
 
     // MARK: Reading
 
-    /// Whether the next bytes may be read; not while others have their turn.
-    var hasTurn: Bool {
+    /// Whether the next bytes may be read, which they may not while other handshakes go first.
+    var mayRead: Bool {
         // What comes after a failure is dropped, which costs nothing.
         isOpen || isDialled || hasFailed
             || turns.isFree(isBegun: session != nil, isGranted: turn == .granted)
     }
 
-    /// Queues the handshake, and reads nothing more until `takeTurn`.
-    func awaitTurn() {
+    /// Queues the handshake, and reads nothing more until `resume`.
+    func enqueue() {
         guard turn != .awaited else { return }
         turns.wait(self, isBegun: session != nil, wasGranted: turn == .granted)
         turn = .awaited
     }
 
-    func takeTurn() {
+    func resume() {
         turn = .granted
         connection.startReading()
     }
 
-    /// Hands on what is in `bytes` in one piece: a delegate that pauses reading gets nothing more.
+    /// Decrypts `bytes` and delivers the plaintext in one piece, since a delegate that pauses
+    /// reading gets nothing more.
     func receive(_ bytes: UnsafeRawBufferPointer) {
         guard !hasFailed else { return }
         guard let session else { return open(with: bytes) }
         guard !isOpen, !isDialled else { return receive(bytes, session) }
         turn = .free
-        let began = HandshakeTurns.computingTime()
+        let began = HandshakeScheduler.computingTime()
         receive(bytes, session)
         turns.didStep(since: began)
     }

@@ -6,11 +6,12 @@ import KVBase
 import SecurityCore
 import WireProtocol
 
-/// What a framed connection tells its owner, always on the loop's thread.
+/// Receives the events of an RPC connection, always on the loop's thread.
 public protocol RPCConnectionDelegate: AnyObject {
     /// Both hellos were exchanged; `peer` is set.
     func connectionDidOpen(_ connection: RPCConnection)
-    /// A frame came. `body` is valid during the call only. Throwing says goodbye and closes.
+    /// A frame has arrived. `body` is valid only during the call. Throwing sends a `goodbye` frame
+    /// and closes the connection.
     func connection(
         _ connection: RPCConnection, didReceive kind: FrameKind, body: UnsafeRawBufferPointer
     ) throws(DatabaseError)
@@ -20,17 +21,17 @@ public protocol RPCConnectionDelegate: AnyObject {
 }
 
 public final class RPCConnection {
-    /// The other side's hello; nil until it came.
+    /// The peer's hello; nil until it has arrived.
     public private(set) var peer: Hello?
     /// The peer's identity, as far as it is authenticated.
     public private(set) var speaker = RemotePeer.nobody
     public weak var delegate: (any RPCConnectionDelegate)?
     public var remoteAddress: SocketAddress { tcp.remoteAddress }
-    /// This side's address; nil when the connection does not stand.
+    /// This side's address; nil while the connection is not established.
     public var localAddress: SocketAddress? { tcp.localAddress }
-    /// Costs a system call.
+    /// The kernel's counters for the connection, at the cost of a system call.
     public var statistics: TCPStatistics? { tcp.statistics }
-    /// Free for the owner: which session this connection belongs to.
+    /// A value for the owner's use, such as the session that this connection belongs to.
     public var tag: UInt64 = 0
     /// How far the peer last reported its clock ahead of the active controller's, in nanoseconds.
     public private(set) var peerClockOffset: Int64?
@@ -39,9 +40,10 @@ public final class RPCConnection {
 
     /// Frames of at least this size are sent without another copy.
     private static let sharedBytesMin = 256 << 10
-    /// The memory of a turn's frames serves the next turn, up to this many bytes.
+    /// The most bytes of the output buffer that are kept for reuse in the next turn of the loop.
     private static let reusedBytesMax = 16 << 10
-    /// A node that is cut off for this long has lost its leaderships, so closing loses nothing.
+    /// How long sent data may stay unacknowledged. A node that is cut off for this long has lost
+    /// its leaderships, so closing loses nothing.
     private static let silenceMax = Nanoseconds.seconds(5)
     /// Limits on the frames of an unauthenticated peer. The largest is a certificate request with 64 host names.
     private static let unauthenticatedFrameBytesMax = 32 << 10
@@ -55,7 +57,7 @@ public final class RPCConnection {
         case none
         /// This side has requested TLS, and holds back its frames.
         case asked(TLSContext)
-        /// The next byte of the other side is TLS.
+        /// Both sides have agreed, so the peer's next byte is TLS.
         case agreed
     }
 
@@ -66,23 +68,24 @@ public final class RPCConnection {
     private var output = ByteWriter()
     private var isDirty = false
     private var isClosed = false
-    /// Bytes of a frame that has not come whole.
+    /// The received bytes of a frame that is not complete yet.
     private var input: Bytes = []
     /// The roles that `FramePermissions` checks frames against, or nil if they are not checked.
-    private var way: (from: Hello.Role, to: Hello.Role)?
+    private var roles: (from: Hello.Role, to: Hello.Role)?
     /// The peer's newest verified certificate; see `CertificateUpdate`.
     public private(set) var certificate: Certificate?
     /// This side's certificate in DER, as last presented to the peer.
-    private var shown: Bytes?
+    private var presentedCertificate: Bytes?
     private var exchange = Exchange.none
     /// The TLS context that this side used or tried when it dialled, or nil for plaintext.
     private(set) var context: TLSContext?
     /// A context with which TLS to this peer failed recently.
     private let avoided: TLSContext?
     private var closeReason: DatabaseError?
-    /// Runs until the hello of an accepted connection comes, and then for the lifetime of a joiner.
+    /// The timeout for an accepted connection's hello, and then for the lifetime of a peer that
+    /// only asks for a certificate.
     private var helloTimer: LoopTimer?
-    /// True until the hello is accepted, and always for a joiner.
+    /// True until the hello is accepted, and always for a peer that only asks for a certificate.
     private var isUnauthenticated = true
     private var unauthenticatedFrames = 0
 
@@ -99,7 +102,7 @@ public final class RPCConnection {
         tcp.delegate = self
         // Always accept plaintext here, so that a refusal can be explained in a goodbye.
         if let security = transport.security { tcp.accept(security.accepting, plain: true) }
-        shown = transport.security?.own?.chain.first?.der
+        presentedCertificate = transport.security?.own?.chain.first?.der
         configure()
         helloTimer = transport.loop.schedule(after: transport.helloTimeout) { [weak self] in
             self?.close(
@@ -122,13 +125,13 @@ public final class RPCConnection {
         context = wanted === self.avoided ? nil : wanted
         tcp = TCPConnection.connect(
             loop: transport.loop, to: address, timeout: timeout, security: context, delegate: nil)
-        shown = transport.security?.own?.chain.first?.der
+        presentedCertificate = transport.security?.own?.chain.first?.der
         tcp.delegate = self
         configure()
         sendHello()
     }
 
-    /// Bytes not yet taken by the kernel.
+    /// The unsent bytes that the kernel has not accepted yet.
     public var pendingBytes: Int { output.count + tcp.pendingWriteBytes }
 
     /// Whether so much is unsent that the owner should stop producing optional traffic.
@@ -136,10 +139,11 @@ public final class RPCConnection {
 
     public var isOpen: Bool { isGreeted && !isClosed }
 
-    /// Tested for each frame. Comparing `peer` with nil would copy it.
+    /// Whether the peer's hello has arrived. Each frame tests it, and comparing `peer` with nil
+    /// would copy that.
     private var isGreeted: Bool { if case .some = peer { true } else { false } }
 
-    /// Appends one frame; it leaves at the end of the turn. Dropped after `close`.
+    /// Appends one frame, which is sent at the end of the loop's turn. It is dropped after `close`.
     public func send(_ kind: FrameKind, _ body: (inout ByteWriter) -> Void) {
         guard !isClosed else { return }
         Frame.append(kind, to: &output, body)
@@ -213,7 +217,7 @@ public final class RPCConnection {
         markDirty()
     }
 
-    /// Why this side refuses the peer that sent `greeting`, or nil.
+    /// Returns why this side refuses the peer that sent `greeting`, or nil.
     private func refusal(of greeting: Hello) -> DatabaseError? {
         if hello.cluster != 0, greeting.cluster != 0, hello.cluster != greeting.cluster {
             return DatabaseError(
@@ -270,7 +274,7 @@ public final class RPCConnection {
             return ask(for: context)
         }
         do throws(DatabaseError) { try identify(peer) } catch { return refuse(error) }
-        if peer.role.isDaemon { showCertificate() }
+        if peer.role.isDaemon { presentCertificate() }
     }
 
     private func identify(_ greeting: Hello) throws(DatabaseError) {
@@ -294,7 +298,7 @@ public final class RPCConnection {
                         : "give \(greeting.name) a token in join.token (create one with kvctl join-token create)")
             )
         }
-        way = speaker == .nobody ? nil : (greeting.role, hello.role)
+        roles = speaker == .nobody ? nil : (greeting.role, hello.role)
     }
 
     // MARK: Going over to TLS
@@ -306,7 +310,7 @@ public final class RPCConnection {
         flush()
         exchange = .asked(context)
         self.context = context
-        shown = transport.security?.own?.chain.first?.der
+        presentedCertificate = transport.security?.own?.chain.first?.der
     }
 
     private func receive(wishForTLS isWanted: Bool) throws(DatabaseError) {
@@ -328,7 +332,7 @@ public final class RPCConnection {
             flush()
             guard let context else { return }
             exchange = .agreed
-            shown = transport.security?.own?.chain.first?.der
+            presentedCertificate = transport.security?.own?.chain.first?.der
             tcp.accept(context, plain: false)
         case .none, .agreed:
             throw DatabaseError(.malformed, "protocol error: unexpected request to start TLS")
@@ -342,11 +346,12 @@ public final class RPCConnection {
 
     // MARK: New certificates
 
-    private func showCertificate() {
-        guard let own = transport.security?.own, let newest = own.chain.first?.der, shown != nil,
-            newest != shown, let binding = tcp.binding
+    private func presentCertificate() {
+        guard let own = transport.security?.own, let newest = own.chain.first?.der,
+            presentedCertificate != nil,
+            newest != presentedCertificate, let binding = tcp.binding
         else { return }
-        shown = newest
+        presentedCertificate = newest
         let news = CertificateUpdate(chain: own.chain.map(\.der), signature: own.key.sign(binding))
         send(.renewed) { news.encode(into: &$0) }
     }
@@ -391,7 +396,7 @@ extension RPCConnection: TCPConnectionDelegate {
             if input.isEmpty {
                 let consumed = try consume(bytes)
                 if consumed < bytes.count {
-                    keep(UnsafeRawBufferPointer(rebasing: bytes[consumed...]))
+                    register(UnsafeRawBufferPointer(rebasing: bytes[consumed...]))
                 }
             } else {
                 input.append(contentsOf: bytes)
@@ -439,14 +444,14 @@ extension RPCConnection: TCPConnectionDelegate {
         input = buffer
     }
 
-    private func keep(_ rest: UnsafeRawBufferPointer) {
+    private func register(_ rest: UnsafeRawBufferPointer) {
         if let expected = Frame.expectedByteCount(rest), expected <= Limits.frameBytesMax {
             input.reserveCapacity(expected)
         }
         input.append(contentsOf: rest)
     }
 
-    /// Hands out every whole frame; returns how many bytes those were.
+    /// Delivers every complete frame in `bytes`, and returns the number of bytes consumed.
     private func consume(_ bytes: UnsafeRawBufferPointer) throws(DatabaseError) -> Int {
         var offset = 0
         while !isClosed,
@@ -512,7 +517,7 @@ extension RPCConnection: TCPConnectionDelegate {
                 isUnauthenticated = false
                 transport.didAuthenticate(self)
             }
-            transport.keep(self)
+            transport.register(self)
             delegate?.connectionDidOpen(self)
             // The connection may have been dialled just before TLS became required.
             if isDialled, !tcp.isSecure { review() }
@@ -548,10 +553,10 @@ extension RPCConnection: TCPConnectionDelegate {
                     .malformed,
                     "protocol error: received a \(kind) message before hello (the handshake)")
             }
-            if let way, !FramePermissions.allow(kind, from: way.from, to: way.to) {
+            if let roles, !FramePermissions.allow(kind, from: roles.from, to: roles.to) {
                 throw DatabaseError(
                     .refused,
-                    "permission denied: a message of type \(kind) from \(way.from) to \(way.to) is not allowed"
+                    "permission denied: a message of type \(kind) from \(roles.from) to \(roles.to) is not allowed"
                 )
             }
             try delegate?.connection(self, didReceive: kind, body: body)

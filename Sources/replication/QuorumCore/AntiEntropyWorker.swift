@@ -18,7 +18,8 @@ public struct AntiEntropyWorker: Sendable {
         public var roundInterval = Nanoseconds.seconds(120)
         /// The time between comparisons while an owner is connected but does not respond.
         public var retryInterval = Nanoseconds.seconds(30)
-        /// The delay before a returning owner is compared, so that routers can find it again first.
+        /// The delay before a returning owner is compared, so that routers can reconnect to it
+        /// first.
         public var returnTime = Nanoseconds.seconds(3)
         /// Tombstones are purged at this age, which exceeds that of any write in flight.
         public var deleteAge = Nanoseconds.seconds(60)
@@ -34,9 +35,9 @@ public struct AntiEntropyWorker: Sendable {
         case repaired
         /// A hinted key has been delivered to all owners.
         case delivered
-        /// The joining owner now holds what the others do.
+        /// The joining owner now has all records that the other owners have.
         case filled
-        /// All owners were equal, or have been made so.
+        /// A comparison has finished: the owners were equal, or have been repaired.
         case compared
     }
 
@@ -48,12 +49,12 @@ public struct AntiEntropyWorker: Sendable {
         case compare([ReplicaID])
     }
 
-    private struct Question {
+    private struct PendingRequest {
         var number: UInt64
         var replica: ReplicaID
         var content: QuorumRequest.Content
         var askedAt: Instant
-        /// The key that is being repaired.
+        /// The key whose repair sent this request, if any.
         var repairing: Bytes?
     }
 
@@ -69,15 +70,16 @@ public struct AntiEntropyWorker: Sendable {
         /// The bulk copy that precedes the first comparison with a joining owner.
         var copy: RangeCopy?
         var comparison: RangeComparison?
-        var questions: [Question] = []
-        /// The keys to repair, with the marks that a hint replica holds for them.
+        var pendingRequests: [PendingRequest] = []
+        /// The keys that wait for repair, with the versions (`marks`) that a hint replica holds for
+        /// them.
         var due: [HintedKey] = []
         var repairing: [KeyRepair] = []
         /// The last key that the hint replica examined. Nil before the first request and at the
         /// end.
-        var lastKept: Bytes?
-        /// Whether the hint replica has no keys after that one.
-        var hasAllKept = false
+        var lastHintKey: Bytes?
+        /// Whether the hint replica has listed all its hinted keys.
+        var hasAllHints = false
 
         /// The replicas whose responses the job still lacks.
         var missing: [ReplicaID] {
@@ -99,17 +101,19 @@ public struct AntiEntropyWorker: Sendable {
     private var rounds: RoundSchedule
     /// The placement's hint replicas, starting with the one that has waited longest for a job.
     private var hintReplicaQueue: [ReplicaID]
-    /// Counts the jobs that choose among owners, so that each retry chooses others.
+    /// Counts the jobs that choose among owners, so that each retry starts with another owner.
     private var turn = 0
-    /// The newest tombstone at the latest sample, and at a sample at least `deleteAge` earlier.
+    /// The sequencer of the newest tombstone at the latest sample, and at a sample at least
+    /// `deleteAge` earlier.
     private var sampled: (at: Instant, delete: Sequencer)
     private var oldDelete = Sequencer.zero
     /// Without `resumesCopies`, the range still to copy to the joining owner. It outlives a failed
     /// job.
     private var uncopied: KeyRange?
-    /// Whether the joining owner holds what the others hold.
+    /// Whether the joining owner has received all records of the other owners.
     public private(set) var isFilled = false
-    /// New owners store the progress of their copy. Requires format version 6.
+    /// Whether new owners store the progress of their copy, so that it can resume. Requires format
+    /// version 6.
     public var resumesCopies = false
 
     // The rate limit, set by the caller before each event. Nothing is copied, repaired or compared
@@ -117,9 +121,9 @@ public struct AntiEntropyWorker: Sendable {
     public var restsUntil = Instant.origin
     /// The approximate size of a page of copied records.
     public var pageBytes = 64 << 10
-    /// Whether the worker is paused until `restsUntil`, when `tick` is due.
-    public var isResting: Bool { restingSince != nil }
-    private var restingSince: Instant?
+    /// Whether the rate limit has paused the worker, which then needs a `tick` when the pause ends.
+    public var isResting: Bool { throttledSince != nil }
+    private var throttledSince: Instant?
 
     public init(
         of range: KeyRange, _ shard: ShardID, policy: QuorumPolicy, placement: QuorumPlacement,
@@ -148,7 +152,7 @@ public struct AntiEntropyWorker: Sendable {
         self.placement = placement
         rounds.place(placement, interrupted: compared != nil)
         job = nil
-        restingSince = nil
+        throttledSince = nil
         opened = []
         hintReplicaQueue = placement.hintReplicas
         uncopied = range
@@ -158,12 +162,13 @@ public struct AntiEntropyWorker: Sendable {
     /// Sets the members that are unreachable, or whose connection broke since the last call.
     public mutating func miss(_ replicas: [ReplicaID], now: Instant) {
         rounds.miss(replicas, now: now)
-        // One that is back before the end would count as compared.
+        // An owner that returns before the comparison ends would wrongly count as compared.
         if compared?.contains(where: replicas.contains) == true {
             job = nil
             rounds.fail(for: [], now: now)
         }
-        // It may come back with less than it was given. Once it agrees to the floor, that would count as deleted.
+        // The joining owner may return with fewer records than it was sent. Once it agrees to the
+        // floor, those would count as deleted.
         if let joiningOwner = placement.joiningOwner, replicas.contains(joiningOwner) {
             job = nil
             isFilled = false
@@ -175,16 +180,17 @@ public struct AntiEntropyWorker: Sendable {
         if case .compare(let owners) = job?.purpose { owners } else { nil }
     }
 
-    /// `newestDelete` is the newest tombstone that some owner has not purged.
+    /// Starts the jobs that are due, and retries requests. `newestDelete` is the newest tombstone
+    /// that some owner has not purged.
     public mutating func tick(
         newestDelete: Sequencer, now: Instant, into effects: inout [Effect]
     ) {
-        endRest(now: now)
+        endThrottling(now: now)
         if now - sampled.at >= tuning.deleteAge {
             oldDelete = sampled.delete
             sampled = (now, newestDelete)
         }
-        if let job, now - job.progressAt > tuning.silenceMax { giveUp(job, now: now) }
+        if let job, now - job.progressAt > tuning.silenceMax { abandon(job, now: now) }
         if job == nil { begin(now: now) }
         guard job != nil else { return }
         for key in (job?.repairing ?? []).map(\.kept.key) {
@@ -199,13 +205,13 @@ public struct AntiEntropyWorker: Sendable {
     public mutating func receive(
         _ response: QuorumReply, now: Instant, into effects: inout [Effect]
     ) {
-        guard let index = job?.questions.firstIndex(where: { $0.number == response.number }),
-            let question = job?.questions[index]
+        guard let index = job?.pendingRequests.firstIndex(where: { $0.number == response.number }),
+            let question = job?.pendingRequests[index]
         else { return }
         switch (question.content, response.content) {
         case (.key, .key(let reply)):
-            job?.questions.remove(at: index)
-            hear(reply, to: question, now: now, into: &effects)
+            job?.pendingRequests.remove(at: index)
+            receiveRepairReply(reply, to: question, now: now, into: &effects)
         case (.copies, .key(.stored)):
             forget(question, now: now)
             job?.copy?.stored()
@@ -213,7 +219,7 @@ public struct AntiEntropyWorker: Sendable {
         case (.fill, .cursor(let cursor)):
             forget(question, now: now)
             job?.copy?.resume(at: cursor)
-        // It is asked again after a while.
+        // The request is repeated after its timeout.
         case (_, .key): return
         case (.page(let request), .page(let page)):
             forget(question, now: now)
@@ -231,15 +237,15 @@ public struct AntiEntropyWorker: Sendable {
         case (.kept, .kept(let keys, let end)):
             forget(question, now: now)
             job?.due += keys
-            job?.lastKept = end
-            job?.hasAllKept = end == nil
+            job?.lastHintKey = end
+            job?.hasAllHints = end == nil
         default: return
         }
         proceed(now: now, into: &effects)
     }
 
-    private mutating func forget(_ question: Question, now: Instant) {
-        job?.questions.removeAll {
+    private mutating func forget(_ question: PendingRequest, now: Instant) {
+        job?.pendingRequests.removeAll {
             $0.replica == question.replica && $0.content == question.content
         }
         job?.progressAt = now
@@ -256,7 +262,7 @@ public struct AntiEntropyWorker: Sendable {
             turn += 1
             let readers = placement.readers
             let turned = readers.indices.map { readers[(turn + $0) % readers.count] }
-            // Mostly it comes for an owner that is dead.
+            // A new owner usually replaces a dead one.
             let reached = turned.filter { !rounds.away.contains($0) }
             let wanted = policy.among(readers.count).reads
             let sources = Array((reached.count < wanted ? turned : reached).prefix(wanted))
@@ -291,12 +297,12 @@ public struct AntiEntropyWorker: Sendable {
             }
         }
         if let round = rounds.next(in: placement, floor: oldDelete, now: now) {
-            // Owners take the first step of each.
+            // The first step of every round goes to owners.
             begin(.compare(round.members), round)
         }
     }
 
-    private mutating func giveUp(_ given: Job, now: Instant) {
+    private mutating func abandon(_ given: Job, now: Instant) {
         job = nil
         if case .compare = given.purpose { rounds.fail(for: given.missing, now: now) }
     }
@@ -317,13 +323,13 @@ public struct AntiEntropyWorker: Sendable {
 
     /// Sends the job's next requests, and repairs the keys that are due.
     private mutating func proceed(now: Instant, into effects: inout [Effect]) {
-        endRest(now: now)
+        endThrottling(now: now)
         while let job {
             repair(now: now, into: &effects)
             guard self.job?.repairing.isEmpty == true, self.job?.due.isEmpty == true else { return }
             if case .deliver(let hintReplica) = job.purpose {
-                guard !job.hasAllKept else { return end(job.purpose, into: &effects) }
-                return ask(.kept(after: job.lastKept), [hintReplica], now: now, into: &effects)
+                guard !job.hasAllHints else { return end(job.purpose, into: &effects) }
+                return ask(.kept(after: job.lastHintKey), [hintReplica], now: now, into: &effects)
             }
             guard let round = job.round, let step = round.step else {
                 return end(job.purpose, into: &effects)
@@ -331,7 +337,7 @@ public struct AntiEntropyWorker: Sendable {
             guard step == .compare else {
                 return ask(.step(step), round.waiting, now: now, into: &effects)
             }
-            guard mayGoOn(now: now) else { return }
+            guard mayContinue(now: now) else { return }
             if let joiningOwner = placement.joiningOwner,
                 let (content, replicas) = self.job?.copy?.question(
                     to: joiningOwner, bytesMax: pageBytes)
@@ -350,19 +356,19 @@ public struct AntiEntropyWorker: Sendable {
     }
 
     /// Whether the worker may continue now. Client requests take priority.
-    private mutating func mayGoOn(now: Instant) -> Bool {
+    private mutating func mayContinue(now: Instant) -> Bool {
         guard now < restsUntil else { return true }
-        restingSince = restingSince ?? now
+        throttledSince = throttledSince ?? now
         return false
     }
 
-    /// A rest does not count as silence of the replicas. Nor does it erase the silence before it: other work on the disk
-    /// may cause one rest after another.
-    private mutating func endRest(now: Instant) {
-        if let restingSince, let progressAt = job?.progressAt {
-            job?.progressAt = min(now, progressAt + (now - restingSince))
+    /// Ends a pause for the rate limit. The pause does not count towards the replicas' timeout. Nor
+    /// does it reset the timeout, since other work on the disk may cause one pause after another.
+    private mutating func endThrottling(now: Instant) {
+        if let throttledSince, let progressAt = job?.progressAt {
+            job?.progressAt = min(now, progressAt + (now - throttledSince))
         }
-        restingSince = nil
+        throttledSince = nil
     }
 
     private mutating func ask(
@@ -370,7 +376,7 @@ public struct AntiEntropyWorker: Sendable {
         into effects: inout [Effect]
     ) {
         for replica in replicas {
-            let last = job?.questions.last { $0.replica == replica && $0.content == content }
+            let last = job?.pendingRequests.last { $0.replica == replica && $0.content == content }
             if let last, now - last.askedAt < tuning.patience { continue }
             send(content, to: replica, now: now, into: &effects)
         }
@@ -381,8 +387,8 @@ public struct AntiEntropyWorker: Sendable {
         now: Instant, into effects: inout [Effect]
     ) {
         lastNumber += 1
-        job?.questions.append(
-            Question(
+        job?.pendingRequests.append(
+            PendingRequest(
                 number: lastNumber, replica: replica, content: content, askedAt: now, repairing: key
             ))
         effects.append(
@@ -396,7 +402,7 @@ public struct AntiEntropyWorker: Sendable {
 
     private mutating func repair(now: Instant, into effects: inout [Effect]) {
         while job?.repairing.count ?? .max < tuning.repairingMax, job?.due.isEmpty == false,
-            mayGoOn(now: now), let next = job?.due.popLast()
+            mayContinue(now: now), let next = job?.due.popLast()
         {
             var members = job?.comparison?.members ?? placement.owners
             if case .deliver(let hintReplica) = job?.purpose { members.append(hintReplica) }
@@ -410,8 +416,8 @@ public struct AntiEntropyWorker: Sendable {
         }
     }
 
-    private mutating func hear(
-        _ reply: KeyReply, to question: Question, now: Instant, into effects: inout [Effect]
+    private mutating func receiveRepairReply(
+        _ reply: KeyReply, to question: PendingRequest, now: Instant, into effects: inout [Effect]
     ) {
         guard let key = question.repairing else { return }
         let epoch = placement.epoch
@@ -440,7 +446,7 @@ public struct AntiEntropyWorker: Sendable {
             case .finished(.repaired): didRepair(key, now: now, into: &effects)
             // A replica is unavailable, so try again later.
             case .finished:
-                if let job { giveUp(job, now: now) }
+                if let job { abandon(job, now: now) }
                 return
             }
         }
@@ -450,7 +456,7 @@ public struct AntiEntropyWorker: Sendable {
         guard let index = job?.repairing.firstIndex(where: { $0.kept.key == key }),
             let kept = job?.repairing.remove(at: index).kept
         else { return }
-        job?.questions.removeAll { $0.repairing == key }
+        job?.pendingRequests.removeAll { $0.repairing == key }
         job?.comparison?.didRepair(key)
         job?.progressAt = now
         guard case .deliver(let hintReplica) = job?.purpose else {

@@ -2,7 +2,8 @@
 
 import KVBase
 
-/// A key held for hinted handoff to its owners, with its record's marks.
+/// A key that a hint replica holds for its owners (hinted handoff), with the version vector
+/// (`marks`) of its record.
 public struct HintedKey: Hashable, Sendable {
     public var key: Bytes
     public var marks: [Sequencer]
@@ -13,13 +14,14 @@ public struct HintedKey: Hashable, Sendable {
     }
 }
 
-/// For lists and for new owners: the records of a range, tombstones included.
+/// A request for one page of a key range's records, including tombstones, for a listing or a new
+/// owner.
 public struct PageRequest: Hashable, Sendable {
     public var range: KeyRange
     /// The page's limits on records and, after the first record, on bytes.
     public var count: Int
     public var bytes: Int
-    /// If false, the records have no values, as in the response to `.ask`.
+    /// Whether to return the values. Otherwise the records have only their versions.
     public var withValues: Bool
 
     public init(range: KeyRange, count: Int, bytes: Int, withValues: Bool) {
@@ -30,7 +32,7 @@ public struct PageRequest: Hashable, Sendable {
     }
 }
 
-/// Records in order of their keys.
+/// One page of a replica's records, in key order.
 public struct RecordPage: Hashable, Sendable {
     public struct Entry: Hashable, Sendable {
         public var key: Bytes
@@ -45,7 +47,7 @@ public struct RecordPage: Hashable, Sendable {
     public var entries: [Entry]
     /// The last key examined, which no entry exceeds. Nil if the whole range was examined.
     public var end: Bytes?
-    /// A write up to this sequencer that the replica lacks was deleted; see `Holding.floor`.
+    /// The replica's agreed floor: a write up to this sequencer that the replica lacks was deleted.
     public var floor: Sequencer
 
     public init(entries: [Entry], end: Bytes?, floor: Sequencer) {
@@ -60,18 +62,20 @@ public struct QuorumRequest: Hashable, Sendable {
     public enum Content: Hashable, Sendable {
         /// A request about one routed key.
         case key(Bytes, KeyRequest)
-        /// A step of a round, except `.compare`, which the round's coordinator performs itself.
+        /// A step of a `RangeRound`, except `.compare`, which the round's coordinator performs
+        /// itself.
         case step(RangeRound.Step)
         case compare(ComparedRange)
         /// Asks a hint replica for the keys that it holds after this routed key.
         case kept(after: Bytes?)
         case page(PageRequest)
-        /// To a new owner: many copies, each to be stored as by `KeyRequest.store`.
+        /// To a new owner: a batch of records, each to be stored as by `KeyRequest.store`.
         case copies([RecordPage.Entry])
         /// From format version 6: `copies` that cover the keys from `from` up to `to` (nil: the end
         /// of the shard), and advance the new owner's cursor. An empty span only reads the cursor.
         case fill([RecordPage.Entry], from: Bytes, to: Bytes?)
-        /// From format version 6: `copies` for a restored shard, and the progress that precedes them.
+        /// From format version 6: `copies` for a shard that is restored from a backup, with the
+        /// progress of the restore before these records.
         case refill([RecordPage.Entry], after: RefillProgress)
     }
 
@@ -96,16 +100,18 @@ public struct QuorumRequest: Hashable, Sendable {
 /// A replica's response, which returns on the connection of the request.
 public struct QuorumReply: Hashable, Sendable {
     public enum Content: Hashable, Sendable {
-        /// `.notTaken` and `.refused` answer any request.
+        /// The response to a request about one key. Its cases `.notTaken` and `.refused` can also
+        /// answer any other request.
         case key(KeyReply)
         case floors(Floors)
         case parts([KeyPart])
-        /// At most `keptMax` hinted keys, in order. `end` has the same meaning as in a page.
+        /// At most `keptMax` hinted keys, in order. `end` is the last key examined, or nil if none
+        /// is left.
         case kept([HintedKey], end: Bytes?)
         case page(RecordPage)
-        /// The key at which the copy to a new owner continues; nil: it has all pages.
+        /// The key at which the copy to a new owner continues; nil if the copy is complete.
         case cursor(Bytes?)
-        /// The records of a `refill` are stored. With the furthest progress that the owner knows.
+        /// The restored records are stored. It carries the furthest progress that the owner knows.
         case refilled(RefillProgress)
     }
 
@@ -114,7 +120,8 @@ public struct QuorumReply: Hashable, Sendable {
     public var number: UInt64
     /// The replica's latest epoch. A requester with a lower one must refresh its map.
     public var epoch: Epoch
-    /// The request latency on the replica's node, in percent of the limit that copies may cause.
+    /// How loaded the replica's node is: its request latency, in percent of the limit that copies
+    /// may cause.
     public var strain: UInt8
     public var content: Content
 
@@ -161,11 +168,11 @@ extension QuorumRequest.Content {
                 writer.write(UInt8(4))
                 writer.write(key)
                 writer.write(value)
-                writer.write(list: context) { $0.write($1) }
+                writer.write(list: context)
             case .forget(let marks):
                 writer.write(UInt8(5))
                 writer.write(key)
-                writer.write(list: marks) { $0.write($1) }
+                writer.write(list: marks)
             }
         case .step(let step):
             switch step {
@@ -225,9 +232,13 @@ extension QuorumRequest.Content {
         case 4:
             self = .key(
                 try reader.readBytes(),
-                .put(try reader.readOptionalBytes(), context: try reader.readSequencers()))
+                .put(
+                    try reader.readOptionalBytes(),
+                    context: try reader.readList(elementBytesMin: Sequencer.byteCount)))
         case 5:
-            self = .key(try reader.readBytes(), .forget(marks: try reader.readSequencers()))
+            self = .key(
+                try reader.readBytes(),
+                .forget(marks: try reader.readList(elementBytesMin: Sequencer.byteCount)))
         case 6: self = .step(.tell)
         case 7: self = .step(.open(above: try reader.readSequencer()))
         case 8: self = .step(.seal(try reader.readSequencer()))
@@ -262,8 +273,7 @@ extension QuorumReply {
         switch content {
         case .key(.holding(let holding, let sealed, let isBare)):
             writer.write(UInt8(1))
-            writer.write(holding.record != nil)
-            holding.record?.encode(into: &writer)
+            writer.write(optional: holding.record)
             writer.write(holding.floor)
             writer.write(sealed)
             writer.write(isBare)
@@ -288,7 +298,7 @@ extension QuorumReply {
             writer.write(UInt8(7))
             writer.write(list: keys) { writer, kept in
                 writer.write(kept.key)
-                writer.write(list: kept.marks) { $0.write($1) }
+                writer.write(list: kept.marks)
             }
             writer.write(end)
         case .page(let page):
@@ -314,7 +324,7 @@ extension QuorumReply {
         strain = try reader.readUInt8()
         switch try reader.readUInt8() {
         case 1:
-            let record = try reader.readBool() ? try QuorumRecord(from: &reader) : nil
+            let record = try reader.readOptional(QuorumRecord.self)
             let holding = Holding(record: record, floor: try reader.readSequencer())
             content = .key(
                 .holding(
@@ -336,7 +346,9 @@ extension QuorumReply {
         case 7:
             content = .kept(
                 try reader.readList(elementBytesMin: 8) { (reader) throws(DatabaseError) in
-                    HintedKey(key: try reader.readBytes(), marks: try reader.readSequencers())
+                    HintedKey(
+                        key: try reader.readBytes(),
+                        marks: try reader.readList(elementBytesMin: Sequencer.byteCount))
                 }, end: try reader.readOptionalBytes())
         case 8:
             guard let error = try reader.readError() else {
@@ -371,12 +383,6 @@ extension ByteReader {
     fileprivate mutating func readEntries() throws(DatabaseError) -> [RecordPage.Entry] {
         try readList(elementBytesMin: 13) { (reader) throws(DatabaseError) in
             RecordPage.Entry(key: try reader.readBytes(), record: try QuorumRecord(from: &reader))
-        }
-    }
-
-    fileprivate mutating func readSequencers() throws(DatabaseError) -> [Sequencer] {
-        try readList(elementBytesMin: Sequencer.byteCount) { (reader) throws(DatabaseError) in
-            try reader.readSequencer()
         }
     }
 }

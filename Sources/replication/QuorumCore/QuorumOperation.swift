@@ -14,7 +14,7 @@ public struct QuorumOperation: Sendable {
         case write(Bytes?)
         /// A write with `CONFLICTS KEEP`; nil deletes. `context` is a read's `QuorumRecord.marks`.
         case put(Bytes?, context: [Sequencer])
-        /// Brings each of these replicas up to what any of them holds.
+        /// Gives each of these replicas the merged record of all of them.
         case repair([ReplicaID])
     }
 
@@ -24,7 +24,7 @@ public struct QuorumOperation: Sendable {
         case read(Holding)
         case written(Sequencer)
         case repaired
-        /// Nothing was done.
+        /// Too few replicas responded, and nothing was written.
         case unavailable
         /// Some replica may have the write, which may take effect later or never.
         case unknown
@@ -37,11 +37,11 @@ public struct QuorumOperation: Sendable {
         case finished(Outcome)
     }
 
-    /// Issues the sequencers of a coordinator's writes. All its operations share one clock, whose
-    /// last field is a number unique to this process, so no sequencer repeats.
+    /// Issues the sequencers of a coordinator's writes. All its operations share one clock, which
+    /// puts a number unique to this process into each sequencer, so none repeats.
     public struct Clock: Sendable {
         var sequencers: SequencerClock
-        /// Nanoseconds since 1970.
+        /// The wall-clock time, in nanoseconds since 1970.
         public var wallClock: UInt64 = 0
 
         public init(number: NodeID) { sequencers = SequencerClock(node: number) }
@@ -55,7 +55,7 @@ public struct QuorumOperation: Sendable {
         case over
     }
 
-    private struct Answer {
+    private struct Response {
         var replica: ReplicaID
         var holding: Holding
         var sealed: Sequencer
@@ -63,7 +63,7 @@ public struct QuorumOperation: Sendable {
     }
 
     public let goal: Goal
-    /// How many sequencers a write takes; its own is the last of them.
+    /// The number of sequencers that a write reserves; it uses the last of them.
     private let count: UInt32
     private let policy: QuorumPolicy
     private let patience: Nanoseconds
@@ -74,7 +74,7 @@ public struct QuorumOperation: Sendable {
     private var attempts = 0
     /// When to retry the silent replicas, and to ask further ones as well.
     public private(set) var wakeAt: Instant
-    private var responses: [Answer] = []
+    private var responses: [Response] = []
     private var availability: OwnerAvailability
     private var record: QuorumRecord?
     /// The write's sequencer, or nil until it has one.
@@ -83,17 +83,17 @@ public struct QuorumOperation: Sendable {
     public private(set) var hadValue = false
     /// The owner that was asked to apply the put and has not responded. No other is asked
     /// meanwhile, because a late duplicate would bring back a value that was replaced since.
-    private var putter: ReplicaID?
-    private var putsAsked = 0
-    /// The replicas that have `record`, or its successor, on disk in this epoch.
+    private var putOwner: ReplicaID?
+    private var putAttempts = 0
+    /// The replicas that have `record`, or a newer version, on disk in this epoch.
     private var holders: [ReplicaID] = []
-    private var isAnswered = false
+    private var hasResponded = false
     /// The replicas that have no space for the record, and the error from one of them.
     private var full: [ReplicaID] = []
     public private(set) var lackOfSpace: DatabaseError?
 
-    /// The first `tick` sends the first messages. A write stands for `count` consecutive ones, of
-    /// which it is the last.
+    /// Creates the operation; its first `tick` sends the first messages. A write may stand for
+    /// `count` consecutive writes of the key, of which it is the last.
     public init(
         _ goal: Goal, count: UInt32 = 1, policy: QuorumPolicy, placement: QuorumPlacement,
         patience: Nanoseconds, deadline: Instant, now: Instant
@@ -109,7 +109,7 @@ public struct QuorumOperation: Sendable {
     }
 
     public var isOver: Bool { phase == .over }
-    /// The epoch that its messages carry.
+    /// The placement epoch that the operation's messages carry.
     public var epoch: Epoch { placement.epoch }
 
     /// The replicas that a repair is waiting for.
@@ -134,7 +134,8 @@ public struct QuorumOperation: Sendable {
         send(now: now, into: &effects)
     }
 
-    /// An owner has timed out, so the responses of hint replicas may now complete a quorum.
+    /// Called when an owner has timed out, since the responses of hint replicas may now complete a
+    /// quorum.
     private mutating func reconsiderHintReplicas(into effects: inout [Effect]) {
         if case .repair = goal { return }
         guard phase == .asking else { return settle(into: &effects) }
@@ -153,7 +154,7 @@ public struct QuorumOperation: Sendable {
         holders = []
         full = []
         availability.reset()
-        if isAnswered {
+        if hasResponded {
             phase = .over
         } else if case .repair = goal {
             finish(.unavailable, into: &effects)
@@ -161,13 +162,13 @@ public struct QuorumOperation: Sendable {
         } else if case .write = goal, phase == .storing {
             enter(.storing, now: now, into: &effects)
         } else {
-            // Copies are of what owners of this epoch hold.
+            // Only records that owners of this epoch hold may be copied, so ask again.
             enter(.asking, now: now, into: &effects)
         }
     }
 
-    /// `epoch` is that of the request. `hasOtherEpoch` means that the replica reports a different
-    /// one.
+    /// Handles a replica's response. `epoch` is that of the request. `hasOtherEpoch` means that the
+    /// replica reports a different one.
     public mutating func receive(
         _ reply: KeyReply, from replica: ReplicaID, epoch: Epoch, hasOtherEpoch: Bool = false,
         clock: inout Clock, now: Instant, into effects: inout [Effect]
@@ -177,14 +178,14 @@ public struct QuorumOperation: Sendable {
             reply = .notTaken
             lackOfSpace = error
             if !full.contains(replica) { full.append(replica) }
-            if let outcome = outcomeWithoutRoom(error, at: replica) {
+            if let outcome = outcomeWithoutSpace(error, at: replica) {
                 finish(outcome, into: &effects)
                 phase = .over
                 return
             }
         }
-        if putter == replica, phase == .asking {
-            hearPut(reply, epoch: epoch, now: now, into: &effects)
+        if putOwner == replica, phase == .asking {
+            receivePutReply(reply, epoch: epoch, now: now, into: &effects)
             return
         }
         guard epoch == placement.epoch else { return }
@@ -193,7 +194,7 @@ public struct QuorumOperation: Sendable {
             availability.didSucceed(at: replica)
             guard !responses.contains(where: { $0.replica == replica }) else { return }
             responses.append(
-                Answer(replica: replica, holding: holding, sealed: sealed, isBare: isBare))
+                Response(replica: replica, holding: holding, sealed: sealed, isBare: isBare))
             decide(clock: &clock, now: now, into: &effects)
         case (.storing, .stored):
             availability.didSucceed(at: replica)
@@ -217,29 +218,29 @@ public struct QuorumOperation: Sendable {
 
     // MARK: Asking
 
-    private mutating func hearPut(
+    private mutating func receivePutReply(
         _ reply: KeyReply, epoch: Epoch, now: Instant, into effects: inout [Effect]
     ) {
         switch reply {
         case .put(let record, let sequencer):
             self.sequencer = sequencer
             hadValue = knewValues || record.values.contains { $0.sequencer != sequencer }
-            if epoch == placement.epoch, let putter {
-                store(record, heldBy: [putter], now: now, into: &effects)
+            if epoch == placement.epoch, let putOwner {
+                store(record, heldBy: [putOwner], now: now, into: &effects)
             } else {
                 enter(.asking, now: now, into: &effects)
             }
         case .notTaken:
-            putter = nil
-            // Each owner once; then all of them again after a while.
-            if putsAsked % placement.readers.count != 0 { send(now: now, into: &effects) }
+            putOwner = nil
+            // Try each owner once, and then all of them again after the timeout.
+            if putAttempts % placement.readers.count != 0 { send(now: now, into: &effects) }
             return
         case .refused(let error):
             finish(.refused(error), into: &effects)
             phase = .over
         case .holding, .stored: return
         }
-        putter = nil
+        putOwner = nil
     }
 
     private mutating func decide(
@@ -279,7 +280,8 @@ public struct QuorumOperation: Sendable {
             let record = QuorumRecord(sequencer, value: value)
             store(record, heldBy: [], now: now, into: &effects)
         case .put:
-            // The placement changed after an owner did it: an owner of this one has to have it.
+            // The placement changed after an owner applied the put, so an owner of the new one must
+            // have it.
             guard let sequencer, let record = mergedResponses()?.record, record.covers(sequencer)
             else { return }
             let holders = responses.filter { $0.holding.covers(record) }.map(\.replica)
@@ -298,7 +300,8 @@ public struct QuorumOperation: Sendable {
         }
     }
 
-    /// Returns nil if some responses lack their values and not all describe the same record.
+    /// Merges the responses into one record. Returns nil if some responses lack their values and
+    /// not all describe the same record.
     private func mergedResponses() -> Holding? {
         let whole = responses.filter { !$0.isBare }
         guard var merged = whole.first?.holding else { return nil }
@@ -335,7 +338,7 @@ public struct QuorumOperation: Sendable {
                 finish(.written(sequencer), into: &effects)
             }
             let isKept = placement.hintReplicas.contains { holders.contains($0) }
-            if hasAll || (isAnswered && isKept) { phase = .over }
+            if hasAll || (hasResponded && isKept) { phase = .over }
         case .repair:
             guard hasAll else { return }
             finish(.repaired, into: &effects)
@@ -355,10 +358,11 @@ public struct QuorumOperation: Sendable {
         }
     }
 
-    /// Returns nil as long as enough other replicas may have space for the write.
-    private func outcomeWithoutRoom(_ error: DatabaseError, at replica: ReplicaID) -> Outcome? {
+    /// Returns the outcome of a write after `replica` reported a full disk, or nil as long as
+    /// enough other replicas may have space.
+    private func outcomeWithoutSpace(_ error: DatabaseError, at replica: ReplicaID) -> Outcome? {
         switch (goal, phase) {
-        case (.put, .asking) where putter == replica:
+        case (.put, .asking) where putOwner == replica:
             return placement.readers.allSatisfy(full.contains) ? .refused(error) : nil
         case (.write, .storing), (.put, .storing):
             let able = placement.members.filter { holders.contains($0) || !full.contains($0) }
@@ -386,13 +390,13 @@ public struct QuorumOperation: Sendable {
         switch goal {
         case .read, .repair: false
         case .write: phase == .storing
-        case .put: putter != nil || sequencer != nil
+        case .put: putOwner != nil || sequencer != nil
         }
     }
 
     private mutating func finish(_ outcome: Outcome, into effects: inout [Effect]) {
-        guard !isAnswered else { return }
-        isAnswered = true
+        guard !hasResponded else { return }
+        hasResponded = true
         effects.append(.finished(outcome))
     }
 
@@ -409,14 +413,14 @@ public struct QuorumOperation: Sendable {
         wakeAt = min(now + patience, deadline)
         if phase == .asking {
             if case .put(let value, let context) = goal, sequencer == nil {
-                guard putter == nil else { return }
-                let owner = putCandidates[putsAsked % placement.readers.count]
-                putter = owner
-                putsAsked += 1
+                guard putOwner == nil else { return }
+                let owner = putCandidates[putAttempts % placement.readers.count]
+                putOwner = owner
+                putAttempts += 1
                 effects.append(.send(.put(value, context: context), to: owner))
                 return
             }
-            for (request, replica) in questions(toOwnersOnly: asksOwnersOnly)
+            for (request, replica) in readRequests(toOwnersOnly: asksOwnersOnly)
             where !responses.contains(where: { $0.replica == replica }) {
                 availability.didSend(to: replica, now: now)
                 effects.append(.send(request, to: replica))
@@ -431,8 +435,8 @@ public struct QuorumOperation: Sendable {
         }
     }
 
-    /// The readers in their order, but an owner that is being replaced last: if it left as the only holder of a put,
-    /// the outcome could not be determined.
+    /// The owners to ask for a put, in order. One that is being replaced comes last: if it left as
+    /// the only holder of a put, the outcome could not be determined.
     private var putCandidates: [ReplicaID] {
         guard !placement.isSettled, let staying = placement.sets.last else {
             return placement.readers
@@ -450,8 +454,9 @@ public struct QuorumOperation: Sendable {
         }
     }
 
-    /// Asks only a quorum of the nearest owners at first, and all of them on a retry.
-    private func questions(toOwnersOnly: Bool) -> [(KeyRequest, ReplicaID)] {
+    /// Returns the read requests to send: to a quorum of the nearest owners at first, and to all of
+    /// them on a retry.
+    private func readRequests(toOwnersOnly: Bool) -> [(KeyRequest, ReplicaID)] {
         if case .repair(let members) = goal {
             return members.map { (.ask(withValues: true), $0) }
         }

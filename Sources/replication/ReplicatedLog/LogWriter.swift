@@ -13,12 +13,12 @@ import Threads
 struct Submission {
     var number: UInt64
     var buffer: LogBuffer
-    /// The buffer begins with a state table: it must be the first of a new segment.
+    /// Whether the buffer begins with a state table, and so must be the first of a new segment.
     var startsSegment: Bool
     /// The segments that can be deleted once this submission is durable.
     var obsolete: ClosedRange<UInt64>?
-    /// When the writer got it.
-    var handed = Instant.origin
+    /// When the submission was queued for the writer.
+    var queuedAt = Instant.origin
 }
 
 final class LogWriter: @unchecked Sendable {
@@ -35,7 +35,7 @@ final class LogWriter: @unchecked Sendable {
     private var statistics = LogStatistics()
     private var writeLatency: LogWriteLatency
     private var isProbeWanted = false
-    /// Where the last durable batch ended.
+    /// The segment and offset at which the last durable batch ends.
     private var durableSegment: UInt64
     private var durableOffset: Int
     private var warning: String?
@@ -49,14 +49,15 @@ final class LogWriter: @unchecked Sendable {
     private let spareFreeBytesMin: Int
     private let waitsForSpace: Bool
     private static let pauseMicroseconds: useconds_t = 50_000
-    private var taken: [Submission] = []
-    private var takenAt = Instant.origin
+    private var batch: [Submission] = []
+    private var batchStartedAt = Instant.origin
     /// The segments that are no longer needed, but not deleted yet.
     private var obsolete: ClosedRange<UInt64>?
     /// When the writer next checks that its files exist.
     private var filesDue = Instant.origin
     private var lossWarningDue = Instant.origin
-    /// The log failed because its files were deleted. Their content is intact while they are open.
+    /// Whether the log failed because its files were deleted. Their content is intact while they
+    /// are open.
     private var hasLostFiles = false
     private var thread: NamedThread?
 
@@ -79,8 +80,10 @@ final class LogWriter: @unchecked Sendable {
     /// Waits briefly after a write ran out of space or descriptors, and returns whether to retry.
     private func wait(after error: DatabaseError) -> Bool {
         guard waitsForSpace, error.fault?.isPassing == true else { return false }
-        // Not put back here: a batch may be half written.
-        if Instant.monotonic >= lossWarningDue, !appender.segments.areInPlace { warnOfLoss(error) }
+        // The files are not restored here, because a batch may be half written.
+        if Instant.monotonic >= lossWarningDue, !appender.segments.areAllPresent {
+            warnOfLoss(error)
+        }
         let isStopping = monitor.locked {
             writeLatency.obstacle = error
             return stopping
@@ -104,9 +107,9 @@ final class LogWriter: @unchecked Sendable {
         monitor.locked { onWritten = body }
     }
 
-    /// Hands a submission over. Returns an empty buffer for the next one and about how many bytes
-    /// `segment`, the newest, takes once all that is queued is written.
-    func hand(
+    /// Queues a submission for the writer thread. Returns an empty buffer for the next one, and the
+    /// approximate size of `segment`, the newest, once the queue is written.
+    func enqueue(
         _ submission: Submission, segment: UInt64
     ) throws(DatabaseError) -> (empty: LogBuffer, segmentBytes: Int) {
         // Wake the thread after unlocking, or it would only wake to wait for the lock.
@@ -114,7 +117,7 @@ final class LogWriter: @unchecked Sendable {
         return try monitor.locked { () throws(DatabaseError) in
             if let failure { throw failure }
             queue.append(submission)
-            queue[queue.count - 1].handed = Instant.monotonic
+            queue[queue.count - 1].queuedAt = Instant.monotonic
             statistics.queuedBytes += submission.buffer.count
             let written = segment == durableSegment ? durableOffset : LogFormat.alignment
             return (free.popLast() ?? LogBuffer(), written + statistics.queuedBytes)
@@ -125,7 +128,7 @@ final class LogWriter: @unchecked Sendable {
     var hasSpace: Bool { monitor.locked { queue.count < Self.queueLengthMax } }
     var currentFailure: DatabaseError? { monitor.locked { failure } }
     var currentStatistics: LogStatistics { monitor.locked { statistics } }
-    var currentPace: LogWriteLatency { monitor.locked { writeLatency } }
+    var currentLatency: LogWriteLatency { monitor.locked { writeLatency } }
     func takeWarning() -> String? { monitor.locked { exchange(&warning, with: nil) } }
     var scrub: LogScrub {
         LogScrub(directory: directory, logID: appender.logID) { [self] in
@@ -133,7 +136,8 @@ final class LogWriter: @unchecked Sendable {
         }
     }
 
-    /// Has the thread write and sync a probe, unless there is something else to write.
+    /// Asks the writer thread to write and sync an empty batch, unless it has something else to
+    /// write.
     func probe() {
         monitor.locked {
             isProbeWanted = true
@@ -154,9 +158,9 @@ final class LogWriter: @unchecked Sendable {
     // MARK: The thread
 
     private func run() {
-        while takeQueued() {
+        while dequeueBatch() {
             do throws(DatabaseError) {
-                try writeTaken()
+                try writeBatch()
             } catch {
                 // Final: the state of the file is unknown from here on (a failed sync may have
                 // dropped the pages), so nothing is written or reported durable ever again.
@@ -167,7 +171,7 @@ final class LogWriter: @unchecked Sendable {
                     queue.removeAll()
                     return onDurable
                 }
-                taken.removeAll()
+                batch.removeAll()
                 report?(.failure(error))
             }
         }
@@ -181,8 +185,8 @@ final class LogWriter: @unchecked Sendable {
     /// Returns only if the log's files exist, so that nothing is reported durable that a restart would not find.
     /// While they cannot be restored for lack of space or descriptors, it waits.
     private func requireFiles() throws(DatabaseError) {
-        guard takenAt >= filesDue || appender.segments.isNewestDeleted else { return }
-        filesDue = takenAt + .seconds(1)
+        guard batchStartedAt >= filesDue || appender.segments.isNewestDeleted else { return }
+        filesDue = batchStartedAt + .seconds(1)
         while true {
             do throws(DatabaseError) {
                 return try restoreFiles()
@@ -195,8 +199,9 @@ final class LogWriter: @unchecked Sendable {
     }
 
     private func restoreFiles() throws(DatabaseError) {
-        guard !appender.segments.areInPlace else { return }
-        let names = try appender.putBack().map { directory.path(of: $0) }.joined(separator: ", ")
+        guard !appender.segments.areAllPresent else { return }
+        let names = try appender.restoreDeleted().map { directory.path(of: $0) }.joined(
+            separator: ", ")
         monitor.locked {
             warning = "log files were deleted while in use and have been restored: " + names
         }
@@ -214,7 +219,7 @@ final class LogWriter: @unchecked Sendable {
 
     /// Waits for submissions and takes as many as one batch may hold, or none for a probe; false when
     /// stopped.
-    private func takeQueued() -> Bool {
+    private func dequeueBatch() -> Bool {
         monitor.locked {
             while queue.isEmpty {
                 if stopping { return false }
@@ -233,12 +238,12 @@ final class LogWriter: @unchecked Sendable {
                 bytes += submission.buffer.count
                 count += 1
             }
-            taken.append(contentsOf: queue[..<count])
+            batch.append(contentsOf: queue[..<count])
             queue.removeFirst(count)
             let now = Instant.monotonic
             statistics.writeStartedAt = now
             writeLatency.startedAt = now
-            takenAt = now
+            batchStartedAt = now
             return true
         }
     }
@@ -253,8 +258,8 @@ final class LogWriter: @unchecked Sendable {
         statistics.writeStartedAt = nil
     }
 
-    private func writeTaken() throws(DatabaseError) {
-        guard let first = taken.first, let last = taken.last else {
+    private func writeBatch() throws(DatabaseError) {
+        guard let first = batch.first, let last = batch.last else {
             try appender.writeProbe()
             try requireFiles()
             return monitor.locked {
@@ -266,17 +271,17 @@ final class LogWriter: @unchecked Sendable {
             try appender.roll()
             monitor.locked { statistics.segmentsCreated += 1 }
         }
-        let written = try appender.write(taken)
+        let written = try appender.write(batch)
         let began = Instant.monotonic
-        let waited = takenAt - first.handed
+        let waited = batchStartedAt - first.queuedAt
         try appender.synchronize()
         let took = Instant.monotonic - began
         appender.advance(past: written)
         try requireFiles()
         try appender.markSynced()
-        let (report, tell) = finish(written: written, syncTook: took)
+        let (report, reportTimes) = finish(written: written, syncTook: took)
         report?(.success(last.number))
-        tell?(waited, took)
+        reportTimes?(waited, took)
         if let more = first.obsolete {
             obsolete = (obsolete ?? more).lowerBound...more.upperBound
             appender.close(through: more.upperBound)
@@ -310,13 +315,13 @@ final class LogWriter: @unchecked Sendable {
             durableOffset = appender.offset
             writeLatency.endsWithProbe = false
             statistics.batches += 1
-            statistics.submissions += UInt64(taken.count)
+            statistics.submissions += UInt64(batch.count)
             statistics.bytes += UInt64(written)
             statistics.syncNanoseconds += syncTook.count
             let bucket = 63 - max(1, syncTook.count).leadingZeroBitCount
             statistics.syncHistogram[min(bucket, statistics.syncHistogram.count - 1)] += 1
             end()
-            for submission in taken {
+            for submission in batch {
                 statistics.records += UInt64(submission.buffer.records)
                 statistics.queuedBytes -= submission.buffer.count
                 if free.count < Self.freeBuffersMax,
@@ -326,7 +331,7 @@ final class LogWriter: @unchecked Sendable {
                     free.append(submission.buffer)
                 }
             }
-            taken.removeAll(keepingCapacity: true)
+            batch.removeAll(keepingCapacity: true)
             return (onDurable, onWritten)
         }
     }

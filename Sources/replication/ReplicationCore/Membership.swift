@@ -18,7 +18,7 @@ public struct Member: Hashable, Sendable {
 ///
 /// Invariants: each list is sorted by replica id without repetition; a learner is in neither voter
 /// list; a node appears with at most one replica in the whole group.
-public struct Membership: Hashable, Sendable {
+public struct Membership: Hashable, Sendable, ByteCodable {
     public var voters: [Member]
     public var outgoing: [Member]
     public var learners: [Member]
@@ -33,7 +33,7 @@ public struct Membership: Hashable, Sendable {
 
     public var isJoint: Bool { !outgoing.isEmpty }
 
-    /// Every member once, in order of replica id.
+    /// All voters, outgoing voters and learners without duplicates, in order of replica id.
     public var all: [Member] {
         var members = voters
         for member in outgoing where !members.contains(member) { members.append(member) }
@@ -51,16 +51,16 @@ public struct Membership: Hashable, Sendable {
 
     public func node(of replica: ReplicaID) -> NodeID? {
         // Asked for each message: without a list of all.
-        let isMeant = { (member: Member) in member.replica == replica }
+        let matches = { (member: Member) in member.replica == replica }
         let member =
-            voters.first(where: isMeant) ?? outgoing.first(where: isMeant)
-            ?? learners.first(where: isMeant)
+            voters.first(where: matches) ?? outgoing.first(where: matches)
+            ?? learners.first(where: matches)
         return member?.node
     }
 }
 
 extension Membership {
-    /// Most members in each list of a membership that is read.
+    /// The most members in each list of a decoded membership.
     static let membersMax = 64
 
     public func encode(into writer: inout ByteWriter) {

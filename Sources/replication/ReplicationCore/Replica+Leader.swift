@@ -42,7 +42,8 @@ extension Replica {
         }
     }
 
-    /// The leader's view of each other member, in order of replica id; empty elsewhere.
+    /// The leader's view of each other member, in order of replica id; empty if this replica is not
+    /// the leader.
     public var progress: [FollowerProgress] {
         guard let leadership else { return [] }
         return leadership.followers.map { follower in
@@ -69,18 +70,18 @@ extension Replica {
         }
     }
 
-    /// The commit index that followers are told, which is limited to what is durable here. Writes
+    /// The commit index that is sent to followers, which is limited to what is durable here. Writes
     /// that this leader could not yet acknowledge are then applied by its successor as leader,
     /// which can report their outcome.
     private var answerable: LogIndex { min(commit, durability.index) }
 
     mutating func sendHeartbeats(now: Instant, into effects: inout Effects) {
         let commit = answerable
-        let isUnrivalled = isUnrivalled(at: now)
+        let holdsLease = holdsLease(at: now)
         // This leader has applied every write that it may have acknowledged so far.
-        if isUnrivalled { stateAge.learn(now, upTo: applied, applied: applied) }
+        if holdsLease { stateAge.learn(now, upTo: applied, applied: applied) }
         leadership?.sendHeartbeats(
-            commit: commit, returnsStamps: isUnrivalled, tuning: tuning, now: now, into: &effects)
+            commit: commit, returnsStamps: holdsLease, tuning: tuning, now: now, into: &effects)
         leadership?.finishReads(memberships.current, into: &effects)
     }
 
@@ -110,7 +111,8 @@ extension Replica {
         maybeCommit(now: now, into: &effects)
     }
 
-    /// Returns the follower's index if its response counts in this term. A higher term deposes.
+    /// Returns the follower's index in `followers` if its response counts in this term. A response
+    /// with a higher term deposes this leader.
     private mutating func answeringFollower(
         term: Term, from: ReplicaID, now: Instant, into effects: inout Effects
     ) -> Int? {
@@ -129,14 +131,14 @@ extension Replica {
     // MARK: Proposals
 
     /// Whether this replica leads, is not transferring, and is below the uncommitted bytes limit.
-    var takesProposals: Bool {
+    var acceptsProposals: Bool {
         guard let bytes = leadership?.uncommittedBytes else { return false }
         return leadership?.transfer == nil && bytes < tuning.uncommittedBytesMax
     }
 
     mutating func propose(_ payloads: [Bytes], now: Instant, into effects: inout Effects) {
         guard !payloads.isEmpty else { return }
-        guard takesProposals else {
+        guard acceptsProposals else {
             effects.proposalsRefused = true
             return
         }
@@ -185,7 +187,7 @@ extension Replica {
             // Commit may have ended the leadership or the follower's membership.
             guard let index = leadership?.position(of: from) else { return }
             sendAppends(to: index, now: now, into: &effects)
-            maybeHandOver(now: now, into: &effects)
+            maybeCompleteTransfer(now: now, into: &effects)
         } else if leadership?.followers[index].refused(hint, of: log, retention.spilled, now: now)
             ?? false
         {
@@ -241,7 +243,8 @@ extension Replica {
 
     // MARK: Commit
 
-    /// Commits what a majority holds durably, own-term entries only (Ongaro 2014, section 3.6.2).
+    /// Commits the entries that a majority holds durably, but only up to one of the current term
+    /// (Ongaro 2014, section 3.6.2).
     mutating func maybeCommit(now: Instant, into effects: inout Effects) {
         while let reached = leadership?.held(memberships.current, own: durability.index),
             reached > commit, log.term(at: reached) == term

@@ -53,9 +53,9 @@ extension TreeStore {
 }
 
 extension Tree {
-    /// Verifies about `bytesMax` bytes stored after `name`. Returns the bytes checked and the last
-    /// name, or nil at the end. Each call has its own transaction, since a long one would keep
-    /// freed pages from being reused.
+    /// Verifies about `bytesMax` bytes stored after the LMDB key `name`. Returns the bytes checked
+    /// and the last key, or nil at the end. Each call has its own transaction, since a long one
+    /// would keep freed pages from being reused.
     fileprivate func verify(
         behind name: Bytes, bytesMax: Int
     ) throws(DatabaseError) -> (bytes: Int, last: Bytes?) {
@@ -67,7 +67,7 @@ extension Tree {
         defer { mdb_cursor_close(cursor) }
         var last = name
         var bytes = 0
-        var code = name.isEmpty ? first(cursor) : name.withUnsafeBytes { seekBehind(cursor, $0) }
+        var code = name.isEmpty ? first(cursor) : name.withUnsafeBytes { seekAfter(cursor, $0) }
         while code == 0 {
             guard bytes < bytesMax else { return (bytes, last) }
             var found = MDB_val()

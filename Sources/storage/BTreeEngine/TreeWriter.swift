@@ -8,7 +8,7 @@ import StorageOverlay
 import Synchronization
 
 extension Tree {
-    /// Takes all of `writes` atomically and durably. On an error the tree is as before.
+    /// Writes all of `writes` atomically and durably. After an error the tree is unchanged.
     func write(_ writes: FrozenWrites) throws(DatabaseError) {
         keptBytes.max(changedBytes(by: writes.size), ordering: .relaxed)
         try commit { (transaction) throws(DatabaseError) in
@@ -19,10 +19,12 @@ extension Tree {
         }
     }
 
-    /// LMDB writes all pages of a transaction at its commit, and syncs of the log queue behind them.
+    /// The size limit of a transaction that writes a slice. LMDB writes all its pages at the
+    /// commit, and syncs of the log queue behind them.
     private static let sliceTransactionBytes = 4 << 20
 
-    /// Takes a slice durably, in transactions that change about `changedBytesMax` of pages at most.
+    /// Writes a slice durably, in transactions that change at most about `changedBytesMax` of
+    /// pages.
     func write(_ slice: Slice, changedBytesMax: Int) throws(DatabaseError) {
         let records = SliceCursor(slice)
         // Scattered records change a page each.
@@ -44,7 +46,8 @@ extension Tree {
         }
     }
 
-    /// `body` returns the bytes that count towards the pacer's minimum rate.
+    /// Runs `body` in a write transaction and commits it. `body` returns the bytes that count
+    /// towards the rate limiter's minimum rate.
     private func commit(
         _ body: (_ transaction: OpaquePointer) throws(DatabaseError) -> Int
     ) throws(DatabaseError) {
@@ -157,7 +160,7 @@ extension Tree {
                     code = copy.withUnsafeBytes { store(kept, $0, transaction) }
                 }
                 if code != 0 { break }
-                code = copy.withUnsafeBytes { seekBehind(cursor, $0) }
+                code = copy.withUnsafeBytes { seekAfter(cursor, $0) }
             } else {
                 code = mdb_cursor_del(cursor, 0)
                 // The cursor is now on the next record, or past the last one of a page.
@@ -168,7 +171,7 @@ extension Tree {
         if code != MDB_NOTFOUND { try check(code, "write to") }
     }
 
-    func seekBehind(_ cursor: OpaquePointer, _ name: UnsafeRawBufferPointer) -> Int32 {
+    func seekAfter(_ cursor: OpaquePointer, _ name: UnsafeRawBufferPointer) -> Int32 {
         var found = MDB_val(name)
         var data = MDB_val()
         var code = mdb_cursor_get(cursor, &found, &data, MDB_SET_RANGE)
@@ -178,7 +181,7 @@ extension Tree {
         return code
     }
 
-    /// What a bucket holds outside `range`; nil when it is damaged.
+    /// Returns the records of a bucket that lie outside `range`; nil if it is damaged.
     private func remains(
         of name: UnsafeRawBufferPointer, _ stored: UnsafeRawBufferPointer, without range: KeyRange
     ) -> Bytes? {
@@ -211,8 +214,8 @@ extension Tree {
         data.mv_size = value.count + ChecksummedValue.checksumBytes
         let code = mdb_put(transaction, database, &name, &data, UInt32(MDB_RESERVE))
         guard code == 0 else { return code }
-        let place = UnsafeMutableRawBufferPointer(start: data.mv_data, count: data.mv_size)
-        ChecksummedValue.write(value, of: key, to: place)
+        let destination = UnsafeMutableRawBufferPointer(start: data.mv_data, count: data.mv_size)
+        ChecksummedValue.write(value, of: key, to: destination)
         return 0
     }
 

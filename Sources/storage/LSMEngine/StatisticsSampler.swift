@@ -5,7 +5,7 @@ import StorageAPI
 import Synchronization
 import Threads
 
-/// Takes samples on its own thread, when they are asked for. For any thread.
+/// Samples RocksDB's statistics on a thread of its own, on request. Any thread may use it.
 final class StatisticsSampler: Sendable {
     typealias Measure = @Sendable () -> EngineStatistics
 
@@ -35,11 +35,11 @@ final class StatisticsSampler: Sendable {
     /// Has the thread take a sample, unless one is requested already.
     func request(_ measure: @escaping Measure) {
         guard !state.withLock({ exchange(&$0.isRequested, with: true) }) else { return }
-        worker.submit { [self] in take(measure) }
+        worker.submit { [self] in measureNow(measure) }
     }
 
     /// Takes a sample on the calling thread.
-    func take(_ measure: Measure) {
+    func measureNow(_ measure: Measure) {
         let began = ContinuousClock.now
         let sample = measure()
         let lifetime = began.duration(to: .now) * Self.costFactor
@@ -47,6 +47,6 @@ final class StatisticsSampler: Sendable {
         state.withLock { $0 = State(sample: sample, expiry: expiry) }
     }
 
-    /// No sample is taken after it has returned.
+    /// Ends the thread. No sample is taken after this returns.
     func close() { worker.close() }
 }

@@ -3,61 +3,64 @@
 import Glibc
 import Synchronization
 
-/// Rate-limits background writes. A paced writer syncs after every `stepBytes`, and then rests in
-/// proportion to the time that the sync took. The event loop sets the pace, and any number of
-/// threads follow it. A new pacer paces nothing.
+/// Rate-limits background writes. A writer syncs after every `stepBytes`, and then pauses in
+/// proportion to the time that the sync took. The event loop sets the limit, and any number of
+/// threads obey it. Initially there is none.
 ///
-/// It really sleeps, by the real clock, so a simulation must never set a pace.
+/// It really sleeps, by the real clock, so a simulation must never set a limit.
 public final class WritePacer: Sendable {
-    /// Steps grow and rests shrink on a slow device, so that syncs and rests alone never hold a writer below this rate.
+    /// The minimum write rate. Steps grow and pauses shrink on a slow device, so that syncs and
+    /// pauses alone never hold a writer below it.
     private static let bytesPerSecondMin = Double(48 << 20)
     private static let grownStepBytesMax = 4 << 20
-    /// A resting writer notices a new pace after the sum of these times at the latest.
-    private static let restMax = Duration.milliseconds(20)
-    private static let cpuRestMax = Duration.milliseconds(50)
+    /// The longest pauses for a sync and for CPU time. A paused writer notices a new limit after
+    /// their sum at the latest.
+    private static let pauseMax = Duration.milliseconds(20)
+    private static let cpuPauseMax = Duration.milliseconds(50)
 
-    private struct Pace {
+    private struct Limit {
         var stepBytes: Int
         var restPercent: Int
         var expiry: ContinuousClock.Instant
     }
 
     private struct State {
-        var pace: Pace?
+        var limit: Limit?
         var lastSync = Duration.zero
         var syncCount = 0
 
-        var validPace: Pace? { pace.flatMap { .now < $0.expiry ? $0 : nil } }
+        var validLimit: Limit? { limit.flatMap { .now < $0.expiry ? $0 : nil } }
     }
 
     private let state = Mutex(State())
 
     public init() {}
 
-    /// The pace expires unless it is set again, because the event loop may itself be waiting for a paced writer.
+    /// Sets the limit. It expires after `lifetime` unless it is set again, because the event loop
+    /// may itself be waiting for a limited writer.
     public func set(stepBytes: Int, restPercent: Int, lifetime: Duration = .milliseconds(250)) {
         precondition(stepBytes > 0 && restPercent >= 0)
-        let pace = Pace(stepBytes: stepBytes, restPercent: restPercent, expiry: .now + lifetime)
-        state.withLock { $0.pace = pace }
+        let limit = Limit(stepBytes: stepBytes, restPercent: restPercent, expiry: .now + lifetime)
+        state.withLock { $0.limit = limit }
     }
 
-    /// Writers run at full speed until the next `set`.
-    public func clear() { state.withLock { $0.pace = nil } }
+    /// Removes the limit, so that writers run at full speed until the next `set`.
+    public func clear() { state.withLock { $0.limit = nil } }
 
     /// How much to write before the next sync; nil at full speed.
     public var stepBytes: Int? {
         state.withLock { state in
-            guard let pace = state.validPace else { return nil }
+            guard let limit = state.validLimit else { return nil }
             let needed = Int(state.lastSync / .seconds(1) * Self.bytesPerSecondMin)
-            return max(pace.stepBytes, min(needed, Self.grownStepBytesMax))
+            return max(limit.stepBytes, min(needed, Self.grownStepBytesMax))
         }
     }
 
-    /// How many steps have been paced.
+    /// The number of syncs that have been rate-limited.
     public var syncCount: Int { state.withLock { $0.syncCount } }
 
-    /// Blocks the calling writer, which has just synced `bytes` in `duration`. A background writer
-    /// also passes the CPU time of the step, and rests in proportion to that, regardless of the
+    /// Pauses the calling writer, which has just synced `bytes` in `duration`. A background writer
+    /// also passes the CPU time of the step, and pauses in proportion to that, regardless of the
     /// minimum rate.
     public func rest(
         afterSyncing bytes: Int, in duration: Duration, computing cpuTime: Duration = .zero
@@ -66,17 +69,17 @@ public final class WritePacer: Sendable {
         if rest > .zero { usleep(useconds_t(rest / .microseconds(1))) }
     }
 
-    /// Returns the rest that is due.
+    /// Records a sync, and returns the pause that must follow it.
     func recordSync(of bytes: Int, in duration: Duration, computing cpuTime: Duration = .zero)
         -> Duration
     {
         state.withLock { state in
-            guard let pace = state.validPace else { return .zero }
+            guard let limit = state.validLimit else { return .zero }
             state.lastSync = duration
             state.syncCount += 1
             let allowed = Duration.seconds(Double(bytes) / Self.bytesPerSecondMin) - duration
-            return max(.zero, min(duration * pace.restPercent / 100, allowed, Self.restMax))
-                + min(cpuTime * pace.restPercent / 100, Self.cpuRestMax)
+            return max(.zero, min(duration * limit.restPercent / 100, allowed, Self.pauseMax))
+                + min(cpuTime * limit.restPercent / 100, Self.cpuPauseMax)
         }
     }
 }

@@ -4,31 +4,32 @@ import KVBase
 import StorageAPI
 import Threads
 
-/// Looks keys up ahead for the engine's owner. Its results always match the engine: a round gets
-/// only keys without recent writes, and drops those that a later batch writes.
+/// Has helper threads look keys up just before the engine's owner reads them. Its results always
+/// match the engine: a round gets only keys without recent writes, and drops those that a later
+/// batch writes.
 final class ReadAhead {
     /// While a helper reads a key, the owner looks up at most this many others, to bound its turn.
     private static let laterKeysMax = 4
 
-    @exclusivity(unchecked) private(set) var pace: ReadAheadPolicy
+    @exclusivity(unchecked) private(set) var policy: ReadAheadPolicy
     private let helpers: Helpers
     private let base: any BaseStore
     @exclusivity(unchecked) private var last: (round: ReadRound, threads: Int)?
-    /// The longest look-up since it began.
+    /// The longest lookup of the current round.
     private var longest = Nanoseconds.zero
 
     init(_ helpers: Helpers, in base: any BaseStore) {
         (self.helpers, self.base) = (helpers, base)
-        pace = ReadAheadPolicy(processors: helpers.processors)
+        policy = ReadAheadPolicy(processors: helpers.processors)
     }
 
     /// Ends the last round, and begins another one if that pays. Returns how many keys it has.
     func begin(_ wanted: WantedKeys, below recent: RecentLayers, _ cache: RecordCache?) -> Int {
         let former = last?.round
         endRound()
-        pace.didGather()
+        policy.didGather()
         let lacking = Self.keys(of: wanted, unlessIn: recent, cache)
-        let threads = min(pace.threads(for: lacking.count), helpers.countMax + 1)
+        let threads = min(policy.threads(for: lacking.count), helpers.countMax + 1)
         guard threads > 1 else { return 0 }
         let round = ReadRound(lacking, of: wanted, after: former)
         (last, longest) = ((round, threads), .zero)
@@ -40,7 +41,8 @@ final class ReadAhead {
         return round.count
     }
 
-    /// Prefetches memory for all keys before it examines any.
+    /// Returns the wanted keys that are neither in `recent` nor cached. It prefetches memory for
+    /// all keys before it examines any.
     private static func keys(
         of wanted: WantedKeys, unlessIn recent: RecentLayers, _ cache: RecordCache?
     ) -> [ReadRound.Key] {
@@ -62,21 +64,21 @@ final class ReadAhead {
         }
     }
 
-    /// Hands out what was found of a key, once. Nil: the owner has to look it up.
+    /// Returns the result of a key's read-ahead, once. Nil means that the owner must look it up.
     func take(_ key: HashedKey) -> SharedLookUp.Finding? {
         guard let round = last?.round, let lookUp = round.lookUp(of: key) else { return nil }
         var laterKeys = 0
         while laterKeys < Self.laterKeysMax, lookUp.isUnderWay, round.lookUpNext(in: base) {
             laterKeys += 1
         }
-        if pace.waitsForHelpers { lookUp.wait() }
+        if policy.waitsForHelpers { lookUp.wait() }
         guard let finding = lookUp.take() else { return nil }
         didLookUp(taking: finding.time)
         return finding
     }
 
     func didLookUp(taking time: Nanoseconds) {
-        pace.didLookUp(taking: time)
+        policy.didLookUp(taking: time)
         longest = max(longest, time)
     }
 
@@ -84,7 +86,7 @@ final class ReadAhead {
     func follow(_ batch: EngineBatch) {
         guard let round = last?.round else { return }
         // No next round would give its memory back.
-        guard pace.isWanted else { return endRound() }
+        guard policy.isWanted else { return endRound() }
         batch.forEachOperation { operation in
             switch operation {
             case .put(let key, _), .delete(let key): _ = round.lookUp(of: HashedKey(key))?.take()
@@ -93,16 +95,17 @@ final class ReadAhead {
         }
     }
 
-    /// No helper reads the store afterwards. Waits for those at other engines too.
+    /// Ends read-ahead, after which no helper reads the store. It waits for helpers that work for
+    /// other engines too.
     func close() {
         endRound()
         helpers.withdrawAll()
     }
 
-    /// Drops what was found.
+    /// Ends the current round, and drops its results.
     func endRound() {
         guard let (round, threads) = last.take() else { return }
         round.end()
-        pace.didShare(among: threads, longestLookUp: longest)
+        policy.didShare(among: threads, longestLookUp: longest)
     }
 }

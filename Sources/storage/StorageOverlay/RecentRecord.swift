@@ -11,14 +11,14 @@ struct RecentRecord: @unchecked Sendable {
 
     let address: UnsafeRawPointer
 
-    /// Changes of one overlay are numbered in the order that they came in.
+    /// The change's sequence number: changes of one overlay are numbered as they arrive.
     var order: UInt32 { address.load(as: UInt32.self) }
 
     var key: UnsafeRawBufferPointer {
         UnsafeRawBufferPointer(start: address + Self.headBytes, count: keyCount)
     }
 
-    /// Nil: the key was deleted.
+    /// The new value; nil if the key was deleted.
     var value: UnsafeRawBufferPointer? {
         let count = address.load(fromByteOffset: 8, as: UInt32.self)
         guard count != Self.isDeletion else { return nil }
@@ -34,17 +34,18 @@ struct RecentRecord: @unchecked Sendable {
         order: UInt32, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer?,
         in memory: inout RecordMemory
     ) {
-        let place = memory.allocate(Self.headBytes + key.count + (value?.count ?? 0))
-        place.storeBytes(of: order, as: UInt32.self)
-        place.storeBytes(of: UInt32(key.count), toByteOffset: 4, as: UInt32.self)
-        place.storeBytes(
+        let destination = memory.allocate(Self.headBytes + key.count + (value?.count ?? 0))
+        destination.storeBytes(of: order, as: UInt32.self)
+        destination.storeBytes(of: UInt32(key.count), toByteOffset: 4, as: UInt32.self)
+        destination.storeBytes(
             of: value.map { UInt32($0.count) } ?? Self.isDeletion, toByteOffset: 8,
             as: UInt32.self)
-        (place + Self.headBytes).copyMemory(from: key.baseAddress!, byteCount: key.count)
+        (destination + Self.headBytes).copyMemory(from: key.baseAddress!, byteCount: key.count)
         if let value, let bytes = value.baseAddress {
-            (place + Self.headBytes + key.count).copyMemory(from: bytes, byteCount: value.count)
+            (destination + Self.headBytes + key.count).copyMemory(
+                from: bytes, byteCount: value.count)
         }
-        address = UnsafeRawPointer(place)
+        address = UnsafeRawPointer(destination)
     }
 }
 
@@ -63,7 +64,7 @@ struct RecordMemory {
     private static let segmentBytes = 256 << 10
 
     private(set) var segments: [Segment] = []
-    /// Bytes handed out.
+    /// The number of bytes allocated so far.
     private(set) var byteCount = 0
     private var next: UnsafeMutableRawPointer?
     private var left = 0

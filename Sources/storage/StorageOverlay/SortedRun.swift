@@ -32,8 +32,8 @@ final class SortedRun: @unchecked Sendable {
             var (b, bEnd) = (right.start, right.end)
             while a < aEnd, b < bEnd {
                 let order = compareBytes(a.pointee.key, b.pointee.key)
-                let takesLeft = order < 0 || (order == 0 && a.pointee.order > b.pointee.order)
-                (records.baseAddress! + count).initialize(to: takesLeft ? a.pointee : b.pointee)
+                let prefersLeft = order < 0 || (order == 0 && a.pointee.order > b.pointee.order)
+                (records.baseAddress! + count).initialize(to: prefersLeft ? a.pointee : b.pointee)
                 count += 1
                 if order <= 0 { a += 1 }
                 if order >= 0 { b += 1 }
@@ -63,13 +63,14 @@ final class SortedRun: @unchecked Sendable {
     }
 }
 
-/// Sorts by eight bytes of the keys at a time, which it keeps beside the records: most comparisons then look at
-/// no record.
+/// Sorts records by eight bytes of their keys at a time, which it keeps beside them, so that most
+/// comparisons read no record.
 private struct RecordSorter {
     private struct Entry {
         /// The key's bytes at the current depth, padded with zeros.
         var word: UInt64 = 0
-        /// How many of the key's bytes are left from there on, 9 for more than the word has.
+        /// The number of key bytes from the current depth on, or 9 if there are more than `word`
+        /// holds.
         var left: UInt64 = 0
         var record: RecentRecord
 
@@ -99,7 +100,7 @@ private struct RecordSorter {
         }
     }
 
-    /// Keys that agree in more words are compared whole.
+    /// The most 8-byte words compared this way. Keys that agree in more are compared whole.
     private static let wordsMax = 16
 
     private let target: UnsafeMutablePointer<RecentRecord>
@@ -109,7 +110,7 @@ private struct RecordSorter {
         self.target = target.baseAddress!
     }
 
-    /// Returns how many keys there are.
+    /// Sorts `records` into the target, and returns the number of distinct keys.
     mutating func sort(_ records: [RecentRecord]) -> Int {
         var entries = records.map { Entry(record: $0) }
         entries.withUnsafeMutableBufferPointer { sort($0, word: 0) }
@@ -122,7 +123,7 @@ private struct RecordSorter {
             entries.sort(by: Entry.isWhollyBefore)
             for (index, entry) in entries.enumerated()
             where index == 0 || compareBytes(entries[index - 1].record.key, entry.record.key) != 0 {
-                take(entry)
+                emit(entry)
             }
             return
         }
@@ -141,13 +142,13 @@ private struct RecordSorter {
                 sort(UnsafeMutableBufferPointer(rebasing: entries[start..<end]), word: word + 1)
             } else {
                 // They have the same key, and the newest is in front.
-                take(first)
+                emit(first)
             }
             start = end
         }
     }
 
-    private mutating func take(_ entry: Entry) {
+    private mutating func emit(_ entry: Entry) {
         (target + count).initialize(to: entry.record)
         count += 1
     }

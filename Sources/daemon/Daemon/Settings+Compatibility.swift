@@ -4,16 +4,17 @@ import Configuration
 import Glibc
 import KVBase
 
-/// The value to run with, and a warning about it for the operator.
+/// The value of a setting to run with, and a warning about it for the operator.
 public struct Kept<Value: Sendable>: Sendable {
     public var value: Value
     public var warning: String?
 }
 
 extension Settings {
-    /// Returns a setting's value, or the first release's reading of it if that is already in use.
+    /// Returns a setting's value, or what release 0.1 parsed it as if `isKnown` says that this is
+    /// already in use.
     public func text(_ name: String, isKnown: (String) -> Bool) -> Kept<String> {
-        keep(name, string(name), former.string(name), isKnown) { $0 }
+        choose(name, string(name), former.string(name), isKnown) { $0 }
     }
 
     /// Like `text` for a path, which is in use if it exists. Throws if it does not exist and looks
@@ -27,7 +28,7 @@ extension Settings {
 
     /// Like `directory`, for a list of paths.
     public func directories(_ name: String) throws(DatabaseError) -> Kept<[String]> {
-        var own = keep(name, list(name), former.list(name)) {
+        var own = choose(name, list(name), former.list(name)) {
             $0.allSatisfy { access($0, F_OK) == 0 }
         } written: {
             $0.joined(separator: ",")
@@ -64,7 +65,7 @@ extension Settings {
         return own
     }
 
-    private func keep<Value: Equatable & Sendable>(
+    private func choose<Value: Equatable & Sendable>(
         _ name: String, _ value: Value, _ before: Value, _ isKnown: (Value) -> Bool,
         written: (Value) -> String
     ) -> Kept<Value> {
