@@ -38,7 +38,7 @@ public struct ChangeTap: Sendable {
     }
 
     /// The changes that become one backup object.
-    public struct Shipment: Sendable {
+    public struct Upload: Sendable {
         public struct Part: Sendable {
             public var run: GroupRun
             public var changes: ChangeList
@@ -162,7 +162,7 @@ public struct ChangeTap: Sendable {
         }
     }
 
-    /// Adopts the objects that an earlier process spooled. `takeNeedless` returns those
+    /// Adopts the objects that an earlier process spooled. `removeObsoleteObjects` returns those
     /// that are already uploaded.
     public mutating func recover(_ objects: [SpooledObject], at now: Instant) {
         for object in objects { spool[object.number] = object }
@@ -185,7 +185,7 @@ public struct ChangeTap: Sendable {
     // MARK: Storing
 
     /// Returns the next upload. Call `didSend` for it before asking for another.
-    public mutating func nextToSend(at now: Instant) -> Shipment? {
+    public mutating func nextToSend(at now: Instant) -> Upload? {
         guard !isSending, now >= sendNotBefore else { return nil }
         for held in groups.elements where held.lacksChanges || held.missingChangesSince != nil {
             groups.update(held.group) { $0.recordMissingChanges(at: now) }
@@ -207,7 +207,7 @@ public struct ChangeTap: Sendable {
     }
 
     /// Builds an upload from memory, for the groups that have nothing older on disk.
-    private mutating func newest(of due: [HeldChanges], at now: Instant) -> Shipment? {
+    private mutating func newest(of due: [HeldChanges], at now: Instant) -> Upload? {
         let ready = due.filter { $0.pieces[0].spooled == nil }
         let bytes = ready.reduce(0) { $0 + $1.byteCount }
         // A restore needs the range events of both sides of a move, so these are never held back.
@@ -220,11 +220,11 @@ public struct ChangeTap: Sendable {
         return load(ready.sorted { $0.pieces[0].since < $1.pieces[0].since }.map(\.group))
     }
 
-    private func oldestSpooled(of due: [HeldChanges]) -> Shipment? {
+    private func oldestSpooled(of due: [HeldChanges]) -> Upload? {
         due.compactMap { $0.pieces[0].spooled }.min().flatMap { number in
             spool[number].map { object in
-                Shipment(
-                    parts: object.runs.map { Shipment.Part(run: $0, changes: ChangeList()) },
+                Upload(
+                    parts: object.runs.map { Upload.Part(run: $0, changes: ChangeList()) },
                     spooled: number)
             }
         }
@@ -232,8 +232,8 @@ public struct ChangeTap: Sendable {
 
     /// Builds an object from the first pieces of the `chosen` groups that are in memory, up to its
     /// size limit.
-    private mutating func load(_ chosen: [GroupID]) -> Shipment {
-        var shipment = Shipment()
+    private mutating func load(_ chosen: [GroupID]) -> Upload {
+        var shipment = Upload()
         var bytes = 0
         for group in chosen where bytes < bounds.objectBytes {
             groups.update(group) { held in
@@ -243,7 +243,7 @@ public struct ChangeTap: Sendable {
                     let piece = held.pieces[end]
                     let size = piece.changes.byteCount
                     guard bytes == 0 || bytes + size <= bounds.objectBytes else { break }
-                    shipment.parts.append(Shipment.Part(run: piece.run, changes: piece.changes))
+                    shipment.parts.append(Upload.Part(run: piece.run, changes: piece.changes))
                     bytes += size
                     end += 1
                 }
@@ -254,7 +254,7 @@ public struct ChangeTap: Sendable {
     }
 
     /// Records the result of an upload. After each failure, the next attempt waits longer.
-    public mutating func didSend(_ shipment: Shipment, isStored: Bool, at now: Instant) {
+    public mutating func didSend(_ shipment: Upload, isStored: Bool, at now: Instant) {
         isSending = false
         guard isStored else {
             failures += 1
@@ -283,7 +283,7 @@ public struct ChangeTap: Sendable {
     /// due whatever their age.
     public mutating func nextToSpool(
         at now: Instant, isEnding: Bool = false, urgent: [GroupID: LogIndex] = [:]
-    ) -> Shipment? {
+    ) -> Upload? {
         let age = min(now.nanoseconds, bounds.memoryTime.count)
         let old = isEnding ? .distantFuture : Instant(nanoseconds: now.nanoseconds - age)
         for held in groups.elements {
@@ -326,7 +326,7 @@ public struct ChangeTap: Sendable {
     }
 
     /// Records that the shipment is on disk as object `number`, which exceeds all earlier numbers.
-    public mutating func didSpool(_ shipment: Shipment, as number: UInt64, bytes: UInt64) {
+    public mutating func didSpool(_ shipment: Upload, as number: UInt64, bytes: UInt64) {
         spool[number] = SpooledObject(
             number: number, bytes: bytes, runs: shipment.parts.map(\.run))
         for part in shipment.parts {
@@ -345,7 +345,7 @@ public struct ChangeTap: Sendable {
 
     /// Returns the spooled objects that are no longer needed. Delete them only once `stored` is
     /// durable, or a restart would find a hole.
-    public mutating func takeNeedless() -> [UInt64] {
+    public mutating func removeObsoleteObjects() -> [UInt64] {
         guard !spool.isEmpty else { return [] }
         let needed = Set(groups.elements.flatMap { $0.pieces.compactMap(\.spooled) })
         let obsolete = spool.keys.filter { !needed.contains($0) }.sorted()
@@ -355,7 +355,7 @@ public struct ChangeTap: Sendable {
 
     /// Whether `stored` must be made durable now, because it has closed a gap in front of some group's changes. If all
     /// nodes forgot that in a crash, the controller could not tell which of them has the missing changes.
-    public mutating func takeHasJoined() -> Bool {
+    public mutating func consumeClosedGap() -> Bool {
         let joined = groups.elements.filter(\.becameContiguous).map(\.group)
         for group in joined { groups.update(group) { $0.becameContiguous = false } }
         return !joined.isEmpty

@@ -60,7 +60,7 @@ public struct PageIndex: Sendable {
 
     /// Adopts an existing page for the keys of `range` that have none yet. Precondition: pages are
     /// passed newest first.
-    public mutating func learn(_ page: StoredPage, in range: KeyRange) {
+    public mutating func adopt(_ page: StoredPage, in range: KeyRange) {
         for hole in holes(in: range, of: page.header.table) {
             let part = hole.intersection(page.header.range)
             if !part.isEmpty { insert(Piece(range: part, bytes: page.bytes), page.header.table) }

@@ -56,7 +56,7 @@ public struct NameCheck {
         let name = String(decoding: change.key, as: UTF8.self)
         if let table = try? value.table() {
             claims[table] = name
-        } else if names.contains(name), !value.isOver(at: now) {
+        } else if names.contains(name), !value.isExpired(at: now) {
             values.insert(name)
         }
     }

@@ -11,7 +11,7 @@ public struct BackupSettings: Hashable, Sendable {
     /// A snapshot is taken earlier when this many logs follow the last one, to bound a restore.
     public var logsMax = 2_000
     /// The retention period, in milliseconds.
-    public var keep: UInt64 = 7 * 86_400_000
+    public var retention: UInt64 = 7 * 86_400_000
     /// The most changes that are buffered while the destination is unavailable. Beyond it they are
     /// dropped, and a snapshot closes the gap.
     public var changesHeldMax = 200_000
@@ -184,7 +184,7 @@ public struct BackupWriter: Sendable {
 
     /// Checks that the destination still has everything that was stored. If it was emptied or
     /// remounted, this returns false, and a snapshot must close the gap.
-    public mutating func look() throws(DatabaseError) -> Bool {
+    public mutating func checkDestination() throws(DatabaseError) -> Bool {
         try attempt { (writer) throws(DatabaseError) in
             guard writer.isReady, !writer.hasGap else { return true }
             let catalog = try writer.archive.catalog()
@@ -229,12 +229,12 @@ public struct BackupWriter: Sendable {
         of catalog: BackupCatalog, since before: UInt64, now: UInt64
     ) -> [BackupName] {
         guard let last = catalog.objects.last else { return [] }
-        let stepMax = max(settings.keep / 8, settings.snapshotEvery)
+        let stepMax = max(settings.retention / 8, settings.snapshotEvery)
         var idle = newest?.name == last ? newest?.idle ?? 0 : 0
         let seen = newest?.name == last ? before : last.at
         idle += min(now - min(now, seen), stepMax)
         newest = (last, idle)
-        return catalog.surplus(keeping: settings.keep, idle: idle, stepMax: stepMax)
+        return catalog.surplus(keeping: settings.retention, idle: idle, stepMax: stepMax)
     }
 
     /// Whether `mergeStep` has something to do.

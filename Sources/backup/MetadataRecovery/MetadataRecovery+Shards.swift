@@ -204,7 +204,7 @@ extension MetadataRecovery {
             let claim = Claim(
                 group: shard.group, isConfirmed: false,
                 inventory: ShardInventory(
-                    shard: shard, partitioning: table.partitioning, standing: .owned))
+                    shard: shard, partitioning: table.partitioning, ownership: .owned))
             claims.add(claim, to: shard.id)
         }
         return claims.elements.compactMap { choose($0) }
@@ -319,7 +319,7 @@ extension MetadataRecovery {
         nextOperation += Self.idJump
         var held = SortedRecords<ShardID, [Claim]>()
         for group in known.elements {
-            for inventory in group.authority?.shards ?? [] where inventory.standing != .owned {
+            for inventory in group.authority?.shards ?? [] where inventory.ownership != .owned {
                 let claim = Claim(
                     group: group.id, isConfirmed: group.isConfirmed, inventory: inventory)
                 held.add(claim, to: inventory.shard.id)
@@ -339,7 +339,7 @@ extension MetadataRecovery {
 
     private mutating func resumeMove(_ shard: Shard, _ claims: [Claim]) {
         if let own = claims.first(where: { $0.group == shard.group }) {
-            switch own.inventory.standing {
+            switch own.inventory.ownership {
             case .owned: break
             case .importing(let source):
                 let origin = claims.first { $0.group == source }
@@ -379,7 +379,7 @@ extension MetadataRecovery {
         let owners = shards.elements.filter {
             $0.table == held.table && $0.range.overlaps(held.range)
         }
-        guard case .fenced = claim.inventory.standing, !owners.isEmpty,
+        guard case .fenced = claim.inventory.ownership, !owners.isEmpty,
             owners.allSatisfy({ $0.epoch > held.epoch.next() && $0.group != claim.group })
         else { return false }
         let mayBeHandover = inventories.contains {

@@ -86,7 +86,7 @@ extension RestoreInquiry {
             mayCome && !isOld ? .unavailable : .refused,
             "table \(table) cannot be restored\(time): for some keys the backup has fewer replicas than the read quorum"
                 + (span.map {
-                    "; it can be restored from \($0.lowerBound.utc) to \($0.newestToAskFor.utc)"
+                    "; it can be restored from \($0.lowerBound.utc) to \($0.latestRequestable.utc)"
                 }
                     ?? ""))
     }

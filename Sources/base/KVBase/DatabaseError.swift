@@ -62,7 +62,7 @@ public enum StorageFault: UInt8, Hashable, Sendable {
     case broken
 
     /// Whether the fault is transient and loses no data.
-    public var isPassing: Bool { self == .full || self == .exhausted }
+    public var isTransient: Bool { self == .full || self == .exhausted }
 }
 
 /// The error of all database operations: a code for programs, a message for people, and the cause

@@ -36,7 +36,7 @@ public struct FormatVersionRange: Hashable, Sendable {
     }
 
     /// This program's range in a cluster at `formatVersion`, whose formats lower versions cannot read.
-    public static func own(from formatVersion: FormatVersion = .first) -> FormatVersionRange {
+    public static func supported(from formatVersion: FormatVersion = .first) -> FormatVersionRange {
         FormatVersionRange(lowest: formatVersion.rawValue, highest: FormatVersion.highest.rawValue)
     }
 
@@ -55,8 +55,8 @@ public struct FormatVersionMarker: Hashable, Sendable {
     /// The version of the program that raised the format version.
     public var version: String
 
-    public init(level: UInt8, version: String) {
-        self.formatVersion = level
+    public init(formatVersion: UInt8, version: String) {
+        self.formatVersion = formatVersion
         self.version = version
     }
 
@@ -65,7 +65,7 @@ public struct FormatVersionMarker: Hashable, Sendable {
         self = try bytes.withRawBytes { (buffer) throws(DatabaseError) in
             var reader = ByteReader(buffer)
             return FormatVersionMarker(
-                level: try reader.readUInt8(), version: try reader.readString())
+                formatVersion: try reader.readUInt8(), version: try reader.readString())
         }
     }
 

@@ -98,7 +98,7 @@ public enum SlowRequests {
     }
 
     /// Returns the node on which the request spent the most time, or nil if it spent longer waiting for a node.
-    public static func holder(of request: SlowRequestView) -> String? {
+    public static func slowestNode(of request: SlowRequestView) -> String? {
         let longest = request.tried.max { $0.tookMillis < $1.tookMillis }
         return (longest?.node ?? request.node).value
     }

@@ -11,13 +11,13 @@ public enum NodeConnection {
         var received: Bytes = []
         let (socket, peer) = try connect(to: address, identity, &received, deadline)
         var writer = ByteWriter()
-        Frame.append(.holdingsRequest, to: &writer) { _ in }
+        Frame.append(.inventoryRequest, to: &writer) { _ in }
         try socket.send(writer.take(), deadline: deadline)
         var inventory: NodeInventory?
         while true {
             let (kind, body) = try ClientHandshake.readFrame(socket, &received, deadline)
             // A node also sends leader announcements on every connection.
-            guard kind == .holdings else { continue }
+            guard kind == .inventory else { continue }
             if body.isEmpty, let inventory { return inventory }
             do throws(DatabaseError) {
                 if inventory == nil {

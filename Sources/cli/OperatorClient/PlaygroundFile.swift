@@ -86,7 +86,7 @@ public struct PlaygroundFile: Decodable, Hashable, Sendable {
 
     public static let fileName = "playground.json"
     /// The newest readable version of this file and of kvctl's state file. Version 2 has zones and added nodes.
-    public static let newest = 2
+    public static let newestVersion = 2
 
     public init(routers: [Router], nodes: [Node], controllers: [Controller]) {
         self.routers = routers
@@ -123,10 +123,10 @@ public struct PlaygroundFile: Decodable, Hashable, Sendable {
     public static func refuseNewer(_ data: Data, _ path: String) throws(ClientError) {
         struct Head: Decodable { var version: Int? }
         let head = try? JSONDecoder().decode(Head.self, from: data)
-        guard let found = head?.version, found > newest else { return }
+        guard let found = head?.version, found > newestVersion else { return }
         throw ClientError(
             .newer,
-            "\(path) has version \(found), this kvctl reads up to \(newest): use a later one. "
+            "\(path) has version \(found), this kvctl reads up to \(newestVersion): use a later one. "
                 + "Nothing was changed")
     }
 }

@@ -11,13 +11,13 @@ public struct ResponseReport {
     /// The number of commands that failed for a reason other than the client's own request.
     public private(set) var errors = 0.0
     /// The estimated p99 latency, or nil if the routers have timed no request.
-    public private(set) var slowestPercentMs: Double?
+    public private(set) var p99Milliseconds: Double?
     /// The intervals that had slow or failed requests, oldest first.
     public private(set) var troubles: [Trouble] = []
     /// The period that `troubles` covers: a day, or the uptime of the oldest router if that is shorter.
     public private(set) var troubleSeconds = 0.0
     /// The names of the routers that are too old to report response statistics.
-    public private(set) var without: [String] = []
+    public private(set) var routersWithoutStatistics: [String] = []
 
     /// Returns nil if no router reports response statistics.
     init?(_ routers: [DaemonPage]) {
@@ -26,7 +26,7 @@ public struct ResponseReport {
         for router in routers {
             let responses = router.page["answers"]
             guard let commands = responses["commands"].number else {
-                without.append(router.name)
+                routersWithoutStatistics.append(router.name)
                 continue
             }
             self.commands += commands
@@ -43,9 +43,9 @@ public struct ResponseReport {
                 troubles[at, default: Trouble(at: at)].errors += interval["errors"].number ?? 0
             }
         }
-        guard without.count < routers.count else { return nil }
+        guard routersWithoutStatistics.count < routers.count else { return nil }
         self.troubles = troubles.values.sorted { $0.at < $1.at }
-        slowestPercentMs = Self.slowestPercent(durations.sorted { $0.key < $1.key })
+        p99Milliseconds = Self.slowestPercent(durations.sorted { $0.key < $1.key })
     }
 
     /// Interpolates the p99 of a histogram, in milliseconds. The keys are the sorted lower bounds of the buckets in
@@ -67,7 +67,7 @@ public struct ResponseReport {
 
     var view: ResponseStatisticsView {
         ResponseStatisticsView(
-            commands: commands, errors: errors, slowestPercentMs: Nullable(slowestPercentMs),
-            troubleSeconds: troubleSeconds, troubles: troubles, without: without)
+            commands: commands, errors: errors, slowestPercentMs: Nullable(p99Milliseconds),
+            troubleSeconds: troubleSeconds, troubles: troubles, without: routersWithoutStatistics)
     }
 }

@@ -68,7 +68,7 @@ public struct DataBackupSummary: Sendable {
     public var sharingProblem: String?
     /// Describes objects that are in an archive storage class and so cannot be read, or nil.
     public var storageClassProblem: String?
-    public var placeProblem: String? { sharingProblem ?? storageClassProblem }
+    public var destinationProblem: String? { sharingProblem ?? storageClassProblem }
     /// Whether more compaction is due than one round performs.
     public var hasMore = false
     public var hadCatalogue = true

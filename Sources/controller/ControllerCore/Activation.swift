@@ -80,7 +80,7 @@ struct Activation: Sendable {
             cluster.nodes.update(node.record.id) { $0.lastHeard = now }
         }
         for operation in cluster.operations.open {
-            cluster.operations.rest(operation.record.id, now: now)
+            cluster.operations.resetStallTimer(operation.record.id, now: now)
         }
         for procedure in cluster.tables.procedures.elements {
             cluster.tables.wake(procedure.table.id)

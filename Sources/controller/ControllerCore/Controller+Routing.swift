@@ -96,7 +96,7 @@ extension Controller {
         } catch {
             outbox.respond(request, .failure(error))
             outbox.decide(
-                "refused \(body.words): \(error.message)", event: .plain(.refused), in: records)
+                "refused \(body.logDescription): \(error.message)", event: .plain(.refused), in: records)
         }
     }
 
@@ -133,10 +133,10 @@ extension Controller {
         case .hintReplicas(let group, let changed, let retired):
             GroupSupervisor.adopt(placementsOf: group, &records, &outbox)
             OwnerNotifier.adopt(changed, &records)
-            if let retired { records.pendingDeletions.keep(retired) }
+            if let retired { records.pendingDeletions.add(retired) }
         case .numbered(let number, let request): outbox.emit(.number(request, number))
         case .retiredReleased(let replicas, let request):
-            for replica in replicas { records.pendingDeletions.keep(replica) }
+            for replica in replicas { records.pendingDeletions.add(replica) }
             outbox.respond(request, .success(.none))
         case .nothing: break
         }

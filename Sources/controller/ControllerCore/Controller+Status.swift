@@ -45,7 +45,7 @@ extension Controller {
 
     public var security: Security { authority.security }
     public var securityMembers: [SecurityMember] { authority.members }
-    public func isExchangeLate(now: Instant) -> Bool { authority.isExchangeLate(now: now) }
+    public func isCARotationOverdue(now: Instant) -> Bool { authority.isCARotationOverdue(now: now) }
 
     public func rivals(now: Instant) -> [(identity: Identity, address: String)] {
         authority.rivals(now: now)

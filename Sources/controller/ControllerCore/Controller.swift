@@ -165,7 +165,7 @@ public struct Controller: Sendable {
         for group in records.groups.attention {
             GroupSupervisor.supervise(group, &records, &outbox)
         }
-        for procedure in records.tables.procedures.elements where procedure.phase.isTelling {
+        for procedure in records.tables.procedures.elements where procedure.phase.isSendingCommands {
             records.tables.wake(procedure.table.id)
         }
         OwnerNotifier.sendDueCommands(&records, &outbox)

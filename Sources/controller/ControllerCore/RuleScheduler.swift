@@ -121,7 +121,7 @@ enum RuleScheduler {
         _ cluster: inout ClusterRecords, _ outbox: inout Outbox
     ) {
         guard
-            cluster.refusals.take(
+            cluster.refusals.record(
                 rule, subject, text, decision: outbox.log.next, oldest: outbox.log.oldest,
                 now: cluster.now)
         else { return }

@@ -150,7 +150,7 @@ public enum ControllerMain {
             try own.files.settle(own.startAction)
             if let staleness = own.staleness { log.warning(staleness) }
             let credentials = try Credentials(own.keyring)
-            daemon.learn(credentials)
+            daemon.setCredentials(credentials)
             daemon.addReadinessCheck("controller") {
                 metrics.unreadiness(obstacle: pages.obstacle)
             }

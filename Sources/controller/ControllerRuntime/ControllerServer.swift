@@ -346,7 +346,7 @@ final class ControllerServer: LoopService {
         log.notice(
             "acts",
             [LogField("term", term), LogField("after_ms", took.count / 1_000_000)],
-            event: .controllerActs)
+            event: .controllerActivated)
         for session in sessions.values { session.sendRole(of: core) }
         if let state = core.controller?.security.state, state.number > 0 {
             security.distribute(state)
@@ -368,7 +368,7 @@ final class ControllerServer: LoopService {
         health.standDown()
         metrics.standDown()
         securityMetrics.standDown()
-        log.notice("stands by", [LogField("reason", reason.message)], event: .controllerStandsBy)
+        log.notice("stands by", [LogField("reason", reason.message)], event: .controllerDeactivated)
         for session in sessions.values { session.sendRole(of: core) }
     }
 

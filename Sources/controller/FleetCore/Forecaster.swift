@@ -47,7 +47,7 @@ public struct Forecaster {
 
     /// Computes the forecast. Throws `.invalidRequest` or `.refused` if the question does not fit
     /// the cluster, and `.newer` if a later release wrote its metadata.
-    public static func response(
+    public static func forecast(
         _ question: Question, about copy: ClusterCopy, _ controllers: ControllerCensus
     ) throws(DatabaseError) -> Forecast {
         try question.check()
@@ -56,7 +56,7 @@ public struct Forecaster {
     }
 
     /// Describes the nodes now and the actual course of a loss, for comparison with a forecast.
-    public static func fact(
+    public static func actualOutage(
         _ copy: ClusterCopy, losing names: [String], since: UInt64
     ) throws(DatabaseError) -> (course: OutageTimeline, nodes: [Forecast.Node]) {
         var forecaster = try Forecaster(Question(), copy)
@@ -73,13 +73,13 @@ public struct Forecaster {
     private init(_ question: Question, _ copy: ClusterCopy) throws(DatabaseError) {
         self.question = question
         madeAt = copy.at
-        isCopyRateUnknown = copy.replicaPace == nil || copy.shardPace == nil
+        isCopyRateUnknown = copy.replicaCopyRate == nil || copy.shardCopyRate == nil
         fleet = try SimulatedFleet(
             copy,
             paces: FleetTimings(
                 election: Self.election,
-                replica: max(copy.replicaPace ?? Self.defaultCopyRate, Self.copyRateMin.replica),
-                shard: max(copy.shardPace ?? Self.defaultCopyRate, Self.copyRateMin.shard)))
+                replica: max(copy.replicaCopyRate ?? Self.defaultCopyRate, Self.copyRateMin.replica),
+                shard: max(copy.shardCopyRate ?? Self.defaultCopyRate, Self.copyRateMin.shard)))
     }
 
     private func checkFleet() throws(DatabaseError) {
@@ -176,7 +176,7 @@ public struct Forecaster {
         guard fleet.now >= returnsAt else { return }
         returnsAt = .distantFuture
         for index in fleet.nodes.indices where question.nodes.contains(fleet.nodes[index].name) {
-            fleet.revive(index)
+            fleet.restart(index)
         }
         if !fleet.isControlled { restartController() }
     }

@@ -6,7 +6,7 @@ import ShardCore
 
 extension SimulatedFleet {
     /// Loads the nodes, groups and traffic that the controller of `copy` knew.
-    mutating func take(_ copy: ClusterCopy) {
+    mutating func load(_ copy: ClusterCopy) {
         // For look-up only.
         var heartbeats: [NodeID: NodeHeartbeat] = [:]
         for member in copy.members { heartbeats[member.heartbeat.node] = member.heartbeat }
@@ -26,7 +26,7 @@ extension SimulatedFleet {
             if heartbeats[record.id] == nil { model.stop(index) }
         }
         model.traffic = Traffic(controller.shards.elements, copy.members.map(\.heartbeat))
-        for status in controller.groups.elements { take(status.record, heartbeats) }
+        for status in controller.groups.elements { load(status.record, heartbeats) }
         for incoming in copy.members.flatMap(\.heartbeat.copies) {
             guard let shard = controller.shards[incoming.shard], shard.epoch == incoming.epoch,
                 controller.tables[shard.table]?.state != .restoring
@@ -39,7 +39,7 @@ extension SimulatedFleet {
         model.calibrateDisks()
     }
 
-    private mutating func take(_ record: Group, _ heartbeats: [NodeID: NodeHeartbeat]) {
+    private mutating func load(_ record: Group, _ heartbeats: [NodeID: NodeHeartbeat]) {
         var group = SimulatedGroup(record.id, voters: record.placements)
         // An operation may be bringing in one more, which is there from these steps on.
         let replacement = controller.storedOperations.map(\.record).first {

@@ -52,7 +52,7 @@ extension SimulatedFleet {
     }
 
     /// Restarts the node with all its data.
-    public mutating func revive(_ index: Int) {
+    public mutating func restart(_ index: Int) {
         guard !model.nodes[index].isRunning else { return }
         connect(index)
         register(index)

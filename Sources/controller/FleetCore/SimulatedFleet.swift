@@ -106,7 +106,7 @@ public struct SimulatedFleet {
             lease: LeaseID(1), clusterCandidate: 1, now: model.now)
         let begun = now + Self.settling(settings)
         clockOrigin = copy.at - min(copy.at, begun.nanoseconds / 1_000_000)
-        take(copy)
+        load(copy)
     }
 
     private static func founded(_ settings: ControllerSettings, _ now: Instant) -> Controller {
@@ -347,7 +347,7 @@ public struct SimulatedFleet {
             else { return }
             let outcomes = commands.commands.map { command in
                 var outcome = model.execute(command, on: index)
-                if case .tellShards(let group) = command.action {
+                if case .listShards(let group) = command.action {
                     outcome.shards = shards(of: group)
                 }
                 return outcome
@@ -372,7 +372,7 @@ public struct SimulatedFleet {
     /// recovery, so that is what the map says.
     private func shards(of group: GroupID) -> [ShardInventory] {
         controller.shards.elements.filter { $0.group == group }.map {
-            ShardInventory(shard: $0, partitioning: .range, standing: .owned)
+            ShardInventory(shard: $0, partitioning: .range, ownership: .owned)
         }
     }
 }

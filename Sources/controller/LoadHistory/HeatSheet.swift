@@ -98,7 +98,7 @@ struct HeatSheet {
     private func parts(_ heat: (Int) -> Heat) -> [HeatCell] {
         order.indices.dropLast().compactMap { index in
             let (heat, mark) = (heat(index), marks[order[index]])
-            guard !heat.isNothing, let key = mark.key else { return nil }
+            guard !heat.isZero, let key = mark.key else { return nil }
             return HeatCell(
                 table: mark.table, range: KeyRange(start: key, end: marks[order[index + 1]].key),
                 heat: heat)

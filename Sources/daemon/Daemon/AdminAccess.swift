@@ -71,7 +71,7 @@ struct AdminAccess: Sendable {
 extension DaemonContext {
     /// Gives the admin server this daemon's credentials and the cluster's users. Any thread may
     /// call it, and the first call must precede `startAdmin`.
-    public func learn(_ credentials: Credentials) {
+    public func setCredentials(_ credentials: Credentials) {
         let content = credentials.content
         let certificate = content.key.flatMap { key in
             content.hostChain.isEmpty
@@ -89,15 +89,15 @@ extension DaemonContext {
     /// Keeps the admin server's credentials up to date with each change of the keyring, on the
     /// keyring's thread.
     public func follow(_ keyring: Keyring) {
-        learn(keyring.credentials)
-        keyring.onChange { [self, unowned keyring] in learn(keyring.credentials) }
+        setCredentials(keyring.credentials)
+        keyring.onChange { [self, unowned keyring] in setCredentials(keyring.credentials) }
     }
 
     /// Installs the admin server's certificate, if that server uses TLS.
     func installAdminCertificate() {
         let (server, certificate) = state.withLock { ($0.adminServer, $0.adminCertificate) }
         guard let server, server.isSecure,
-            !server.show(certificate ?? Self.provisionalCertificate)
+            !server.setCertificate(certificate ?? Self.provisionalCertificate)
         else { return }
         log.component("daemon").error("the admin HTTP server cannot use the new certificate")
     }

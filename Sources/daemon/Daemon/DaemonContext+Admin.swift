@@ -28,12 +28,12 @@ extension DaemonContext {
     }
 
     /// Adds an action whose response comes from another thread. The action checks access itself.
-    public func addPatientAction(_ path: String, _ action: @escaping AdminServer.DeferredHandler) {
+    public func addDeferredAction(_ path: String, _ action: @escaping AdminServer.DeferredHandler) {
         state.withLock { $0.deferredActions[path] = action }
     }
 
     /// Sets the handler for what Alertmanager posts to `/alerts`.
-    public func takeAlerts(_ action: @escaping @Sendable (AdminRequest) -> AdminResponse) {
+    public func setAlertHandler(_ action: @escaping @Sendable (AdminRequest) -> AdminResponse) {
         state.withLock { $0.alerts = action }
     }
 

@@ -301,7 +301,7 @@ public final class DaemonContext: Sendable {
     /// a setting, which the service manager does not retry, and otherwise 1. A lack of space,
     /// descriptors, memory or threads is retried until it passes.
     public func fail(_ error: DatabaseError) -> Never {
-        if error.fault?.isPassing == true { wait(for: error) }
+        if error.fault?.isTransient == true { wait(for: error) }
         let exitCode: Int32 =
             switch error.code {
             case .invalidRequest: StartupExitCode.configuration.rawValue

@@ -5,7 +5,7 @@ import Glibc
 import KVBase
 
 /// The value of a setting to run with, and a warning about it for the operator.
-public struct Kept<Value: Sendable>: Sendable {
+public struct ResolvedSetting<Value: Sendable>: Sendable {
     public var value: Value
     public var warning: String?
 }
@@ -13,13 +13,13 @@ public struct Kept<Value: Sendable>: Sendable {
 extension Settings {
     /// Returns a setting's value, or what release 0.1 parsed it as if `isKnown` says that this is
     /// already in use.
-    public func text(_ name: String, isKnown: (String) -> Bool) -> Kept<String> {
+    public func text(_ name: String, isKnown: (String) -> Bool) -> ResolvedSetting<String> {
         choose(name, string(name), former.string(name), isKnown) { $0 }
     }
 
     /// Like `text` for a path, which is in use if it exists. Throws if it does not exist and looks
     /// like a mistake.
-    public func directory(_ name: String) throws(DatabaseError) -> Kept<String> {
+    public func directory(_ name: String) throws(DatabaseError) -> ResolvedSetting<String> {
         var own = text(name) { access($0, F_OK) == 0 }
         let objection = own.value.contains(", /") ? "expected one directory, not a list" : nil
         try check(name, own.value, objection, &own.warning)
@@ -27,7 +27,7 @@ extension Settings {
     }
 
     /// Like `directory`, for a list of paths.
-    public func directories(_ name: String) throws(DatabaseError) -> Kept<[String]> {
+    public func directories(_ name: String) throws(DatabaseError) -> ResolvedSetting<[String]> {
         var own = choose(name, list(name), former.list(name)) {
             $0.allSatisfy { access($0, F_OK) == 0 }
         } written: {
@@ -52,7 +52,7 @@ extension Settings {
 
     /// Returns the daemon's name. `known` is its name in the cluster: empty if that is unknown, and
     /// nil for a new daemon, whose name must be valid.
-    public func ownName(known: String?) throws(DatabaseError) -> Kept<String> {
+    public func ownName(known: String?) throws(DatabaseError) -> ResolvedSetting<String> {
         var own = text("name") { $0 == known }
         let isGood =
             !own.value.isEmpty
@@ -68,9 +68,9 @@ extension Settings {
     private func choose<Value: Equatable & Sendable>(
         _ name: String, _ value: Value, _ before: Value, _ isKnown: (Value) -> Bool,
         written: (Value) -> String
-    ) -> Kept<Value> {
-        guard value != before, isKnown(before) else { return Kept(value: value) }
-        return Kept(
+    ) -> ResolvedSetting<Value> {
+        guard value != before, isKnown(before) else { return ResolvedSetting(value: value) }
+        return ResolvedSetting(
             value: before,
             warning:
                 "\(origin(name)): \(name) stays \"\(written(before))\", the value already in"

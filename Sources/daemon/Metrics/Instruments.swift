@@ -32,7 +32,7 @@ public final class DurationHistogram: Sendable {
         /// For requests, from 100 µs to 6.5536 s.
         case requests
         /// For background disk work, from 10 ms to 655.36 s.
-        case upkeep
+        case maintenance
         /// For operations that take minutes or hours, from 1 s to 65,536 s.
         case operations
 
@@ -40,7 +40,7 @@ public final class DurationHistogram: Sendable {
         public var smallestBound: Nanoseconds {
             switch self {
             case .requests: .microseconds(100)
-            case .upkeep: .milliseconds(10)
+            case .maintenance: .milliseconds(10)
             case .operations: .seconds(1)
             }
         }

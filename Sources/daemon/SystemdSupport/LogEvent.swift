@@ -64,10 +64,10 @@ public struct LogEvent: Sendable {
     public static let controllerLost = LogEvent(
         name: "controller_lost", id: "e3a6fa6686ad4a3eb45d47868e620866")
     /// This controller became active.
-    public static let controllerActs = LogEvent(
+    public static let controllerActivated = LogEvent(
         name: "controller_acts", id: "9cac1c50fde24ddbb9baa73312859553")
     /// This controller is no longer active.
-    public static let controllerStandsBy = LogEvent(
+    public static let controllerDeactivated = LogEvent(
         name: "controller_stands_by", id: "8e9879b356e346309ab17eb568e158a9")
     /// The active controller recorded a decision in its event log.
     public static let decision = LogEvent(
@@ -78,6 +78,6 @@ public struct LogEvent: Sendable {
         .started, .stopping, .stopped, .settingsRead, .settingsRejected, .logLevelChanged,
         .startFailed, .stageStalled, .messagesLeftOut, .slowRequest, .diskFailed,
         .replicaStopped, .snapshotSent, .snapshotInstalled, .nodeAdmitted, .admissionWaits,
-        .certificateRenewed, .controllerLost, .controllerActs, .controllerStandsBy, .decision,
+        .certificateRenewed, .controllerLost, .controllerActivated, .controllerDeactivated, .decision,
     ]
 }

@@ -65,18 +65,18 @@ enum EtcdResponse: Sendable {
 
 extension EtcdGateway {
     func transact(
-        _ transaction: EtcdTransaction, patience: Duration? = nil
+        _ transaction: EtcdTransaction, timeout: Duration? = nil
     ) throws(EtcdFailure) -> EtcdTransactionResponse {
-        try call(EtcdPath.transaction, EtcdRequest.transaction(transaction), patience: patience)
+        try call(EtcdPath.transaction, EtcdRequest.transaction(transaction), timeout: timeout)
     }
 
     /// Returns a new lease and its lifetime, which is at least `seconds`. If the response is lost,
     /// the lease just expires.
     func grant(
-        seconds: UInt64, patience: Duration? = nil
+        seconds: UInt64, timeout: Duration? = nil
     ) throws(EtcdFailure) -> (id: UInt64, seconds: UInt64) {
         let lease: EtcdLeaseResponse = try call(
-            EtcdPath.leaseGrant, EtcdRequest.grant(seconds: seconds), patience: patience)
+            EtcdPath.leaseGrant, EtcdRequest.grant(seconds: seconds), timeout: timeout)
         guard let id = lease.id, let granted = lease.seconds else {
             throw .unavailable("invalid response from etcd: the lease response has no id")
         }
@@ -85,18 +85,18 @@ extension EtcdGateway {
 
     /// Renews a lease, and returns its remaining seconds, which are zero if it has expired.
     func keepAlive(
-        _ lease: UInt64, patience: Duration? = nil
+        _ lease: UInt64, timeout: Duration? = nil
     ) throws(EtcdFailure) -> UInt64 {
         let lease: EtcdKeepAliveResponse = try call(
-            EtcdPath.leaseKeepAlive, EtcdRequest.lease(lease), patience: patience)
+            EtcdPath.leaseKeepAlive, EtcdRequest.lease(lease), timeout: timeout)
         return lease.seconds
     }
 
     /// Revokes a lease. It is no error if the lease has already ended.
-    func revoke(_ lease: UInt64, patience: Duration? = nil) throws(EtcdFailure) {
+    func revoke(_ lease: UInt64, timeout: Duration? = nil) throws(EtcdFailure) {
         do throws(EtcdFailure) {
             let _: EtcdAcknowledgement = try call(
-                EtcdPath.leaseRevoke, EtcdRequest.lease(lease), patience: patience)
+                EtcdPath.leaseRevoke, EtcdRequest.lease(lease), timeout: timeout)
         } catch {
             if case .refused(EtcdFailure.notFound, _) = error { return }
             throw error

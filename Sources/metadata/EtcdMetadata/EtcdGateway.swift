@@ -42,11 +42,11 @@ final class EtcdGateway: Sendable {
     /// Aborts running requests, and fails all later ones.
     func close() { ending.abort() }
 
-    /// Retries until there is a response or `patience`, by default that of the settings, runs out.
+    /// Retries until there is a response or `timeout`, by default that of the settings, runs out.
     func call<Message: EtcdMessage>(
-        _ path: String, _ body: Bytes, patience: Duration? = nil
+        _ path: String, _ body: Bytes, timeout: Duration? = nil
     ) throws(EtcdFailure) -> Message {
-        let end = monotonicNow() + nanoseconds(patience ?? settings.patience)
+        let end = monotonicNow() + nanoseconds(timeout ?? settings.totalTimeout)
         var round = 0
         var earlier: EtcdFailure?
         while true {

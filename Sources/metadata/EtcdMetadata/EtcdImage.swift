@@ -59,7 +59,7 @@ struct EtcdImageReader {
         -> Message
     {
         do throws(EtcdFailure) {
-            return try gateway.call(path, body, patience: Self.patience)
+            return try gateway.call(path, body, timeout: Self.patience)
         } catch {
             refusals.last = error
             throw DatabaseError(.unavailable, error.message)

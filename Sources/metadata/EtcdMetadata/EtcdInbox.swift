@@ -17,7 +17,7 @@ final class EtcdInbox<Event: Sendable>: Sendable {
         wake()
     }
 
-    func take() -> [Event] {
+    func drain() -> [Event] {
         events.withLock { events in
             defer { events.removeAll() }
             return events

@@ -132,7 +132,7 @@ public final class EtcdMetadataStore: MetadataStore {
     public var sequence: UInt64 { mirror.head.sequence }
 
     /// Schedules a check, because etcd was seen to hold less than this copy.
-    public func doubt() { needsHeadCheck = true }
+    public func requestHeadCheck() { needsHeadCheck = true }
 
     /// Fails the store permanently, because etcd holds the wrong metadata.
     public func abandon(_ reason: String) {
@@ -221,8 +221,8 @@ public final class EtcdMetadataStore: MetadataStore {
         isDelivering = true
         defer { isDelivering = false }
         repeat {
-            for response in responses.take() { take(response) }
-            for (generation, item) in news.take() where generation == following { take(item) }
+            for response in responses.drain() { take(response) }
+            for (generation, item) in news.drain() where generation == following { take(item) }
             advance()
             let batch = ready
             ready.removeAll()

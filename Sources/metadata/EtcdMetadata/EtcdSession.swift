@@ -42,7 +42,7 @@ public final class EtcdSession {
     /// No other controller can be elected in place of this session before this time.
     public private(set) var validUntil = Instant.origin
     /// The create revision of the election key, when this session holds it.
-    public private(set) var holding: UInt64?
+    public private(set) var electionRevision: UInt64?
     public private(set) var outage: String?
     public private(set) var isNameTaken = false
     /// The sequence number of the newest mutation that the session has seen.
@@ -63,7 +63,7 @@ public final class EtcdSession {
     ) throws(DatabaseError) {
         var own = settings
         own.attemptTimeout = min(settings.attemptTimeout, .milliseconds(1_000))
-        own.patience = .seconds(Int64(seconds))
+        own.totalTimeout = .seconds(Int64(seconds))
         gateway = try EtcdGateway(own)
         layout = EtcdLayout(prefix: settings.prefix)
         self.entry = entry
@@ -75,7 +75,7 @@ public final class EtcdSession {
 
     /// Renews the session and checks the election; with `campaigns`, it claims a vacant one. Call
     /// it a few times per session length. `known` is the newest known mutation.
-    public func beat(now: Instant, known: UInt64, campaigns: Bool) {
+    public func keepAlive(now: Instant, known: UInt64, campaigns: Bool) {
         guard !isKeepAliveInFlight, !isClosed else { return }
         isKeepAliveInFlight = true
         self.known = known
@@ -96,7 +96,7 @@ public final class EtcdSession {
 
     /// Applies the result of the last keep-alive.
     public func flush(now: Instant) {
-        for beat in inbox.take() {
+        for beat in inbox.drain() {
             isKeepAliveInFlight = false
             if beat.failure == nil { earlier = 0 }
             outage = beat.failure
@@ -110,7 +110,7 @@ public final class EtcdSession {
             guard beat.failure == nil else { continue }
             let isLate = validUntil < now + .milliseconds(seconds * 500)
             lateBeats = isLate ? lateBeats + 1 : 0
-            holding =
+            electionRevision =
                 beat.election.flatMap { $0.lease == lease && lease != 0 ? $0.createRevision : nil }
         }
     }
@@ -120,10 +120,10 @@ public final class EtcdSession {
         guard !isClosed, lease != 0 else { return }
         let ended = lease
         lease = 0
-        holding = nil
+        electionRevision = nil
         validUntil = .origin
         isClosed = true
-        worker.submit { [gateway] in try? gateway.revoke(ended, patience: .seconds(1)) }
+        worker.submit { [gateway] in try? gateway.revoke(ended, timeout: .seconds(1)) }
         // Close the gateway last, so that no earlier request continues after the end.
         worker.submit { [gateway] in gateway.close() }
     }

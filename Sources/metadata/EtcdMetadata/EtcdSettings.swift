@@ -17,7 +17,7 @@ public struct EtcdSettings: Sendable {
     public var password: String?
     /// How long a request is tried at one endpoint, and at all of them together.
     public var attemptTimeout = Duration.seconds(2)
-    public var patience = Duration.seconds(5)
+    public var totalTimeout = Duration.seconds(5)
 
     public init(endpoints: [String], prefix: String) {
         self.endpoints = endpoints

@@ -36,7 +36,7 @@ public struct EtcdTransfer: Sendable {
         case metadata(revision: Revision)
     }
 
-    public func look() throws(DatabaseError) -> Content {
+    public func inspect() throws(DatabaseError) -> Content {
         let (record, _) = try head()
         guard let record else { return .nothing }
         switch try EtcdHead.Mark(record.value) {
@@ -49,7 +49,7 @@ public struct EtcdTransfer: Sendable {
     /// Throws `.newer` if a later release wrote the data. A slow or silent etcd passes the check.
     public static func refuseNewer(_ settings: EtcdSettings) throws(DatabaseError) {
         var hasty = settings
-        (hasty.attemptTimeout, hasty.patience) = (.seconds(1), .seconds(2))
+        (hasty.attemptTimeout, hasty.totalTimeout) = (.seconds(1), .seconds(2))
         do throws(DatabaseError) {
             if let record = try EtcdTransfer(hasty).headRecord() {
                 _ = try EtcdHead.Mark(record.value)
@@ -105,7 +105,7 @@ public struct EtcdTransfer: Sendable {
     /// Stages `state` under an empty prefix for the migration `id`, removing what an earlier
     /// attempt left. It becomes valid with `complete`. `progress` gets the number of records
     /// stored.
-    public func bring(
+    public func stage(
         _ state: RevisionedState, id: UInt64, cluster: UInt64, progress: (Int) -> Void = { _ in }
     ) throws(DatabaseError) {
         precondition(state.leases.isEmpty && state.revision != .none)

@@ -113,7 +113,7 @@ public struct MetadataReplica: Sendable {
     public func isAlone(at now: Instant) -> Bool { isServing && core.canServeReads(at: now) }
 
     /// Whether applying has stalled, because entries are not durable here or on a majority.
-    public func stands(at now: Instant) -> Bool { now - newest.at > Self.standstillMax }
+    public func isStalled(at now: Instant) -> Bool { now - newest.at > Self.standstillMax }
 
     /// Discards history kept for watches. This is local to the replica.
     public mutating func compactHistory(below revision: Revision) {
@@ -130,7 +130,7 @@ public struct MetadataReplica: Sendable {
             run(event, now: now, into: &effects)
             recordApplied(now: now)
             // The followers store what this leader's disk does not, so one of them should lead.
-            if isLeader, stands(at: now), core.commit > newest.applied {
+            if isLeader, isStalled(at: now), core.commit > newest.applied {
                 run(.stepDown, now: now, into: &effects)
             }
         case .submit(let requests):

@@ -9,7 +9,7 @@ extension RevisionedState {
             self.init()
             return
         }
-        let marker = FormatVersionMarker(level: formatVersion.rawValue, version: program)
+        let marker = FormatVersionMarker(formatVersion: formatVersion.rawValue, version: program)
         let record = MetadataRecord(
             key: FormatVersionMarker.key, value: marker.encode(), createRevision: Revision(1),
             modRevision: Revision(1), lease: .none)

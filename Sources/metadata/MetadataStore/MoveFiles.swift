@@ -52,7 +52,7 @@ public struct MoveFiles: Sendable {
     // MARK: Copies of groups
 
     /// Returns which backend this controller must start with; see `MetadataStartAction.find`. Changes nothing.
-    public func place(
+    public func startAction(
         configured: MetadataBackendKind, prefix: String, name: String
     ) throws(DatabaseError) -> MetadataStartAction {
         let move = try move()

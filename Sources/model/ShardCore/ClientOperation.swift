@@ -13,15 +13,15 @@ public enum OperationCode: UInt8, Sendable {
     case update = 5
     /// Changes the record of a Redis key based on its current value; the value is an encoded
     /// `RecordUpdate`.
-    case updateName = 6
+    case updateKey = 6
     /// Reads a record with its kind and expiry time: the flags byte and what follows it. If the
     /// value names fields (`FieldNames` in ValueCore), only those fields of an inline hash are
     /// returned, and no content of any other record.
-    case look = 7
+    case readRecord = 7
     /// Several operations that take effect at once, or none; an encoded `Transaction`.
     case transact = 8
-    /// Several `look` reads at one log position, encoded like a `Transaction`. Never logged.
-    case lookMany = 9
+    /// Several `readRecord` reads at one log position, encoded like a `Transaction`. Never logged.
+    case readRecords = 9
     /// Redis commands that the leader evaluates; the value is an encoded `Program`. Its effects are logged, not itself.
     case execute = 10
     /// Like `execute`, but for read-only commands, so it is safe to repeat.
@@ -40,8 +40,8 @@ public enum OperationCode: UInt8, Sendable {
     @inlinable
     public var isWrite: Bool {
         switch self {
-        case .get, .list, .look, .lookMany, .query, .wait: false
-        case .put, .delete, .update, .updateName, .transact, .execute, .store, .result: true
+        case .get, .list, .readRecord, .readRecords, .query, .wait: false
+        case .put, .delete, .update, .updateKey, .transact, .execute, .store, .result: true
         }
     }
 
@@ -58,11 +58,11 @@ public enum OperationCode: UInt8, Sendable {
         switch self {
         case .list: Limits.listRequestBytesMax
         // An update needs space for its options besides the new value.
-        case .update, .updateName, .store: Limits.valueBytesMax + (64 << 10)
-        case .transact, .lookMany: Limits.atomicBytesMax
+        case .update, .updateKey, .store: Limits.valueBytesMax + (64 << 10)
+        case .transact, .readRecords: Limits.atomicBytesMax
         // A pipeline ends after the command that takes it beyond 256 KiB.
         case .execute, .query, .wait, .result: Limits.programBytesMax + (512 << 10)
-        case .get, .put, .delete, .look: Limits.valueBytesMax
+        case .get, .put, .delete, .readRecord: Limits.valueBytesMax
         }
     }
 }

@@ -5,7 +5,7 @@ import QuorumCore
 
 extension Revision {
     /// Formats a map revision as `1.17`: the controller term, and the sequence number within it.
-    public var ofMap: String { "\(rawValue >> 32).\(rawValue & 0xFFFF_FFFF)" }
+    public var mapText: String { "\(rawValue >> 32).\(rawValue & 0xFFFF_FFFF)" }
 }
 
 /// Tables with their shards, groups with their leaders, and nodes, at one revision.
@@ -205,7 +205,7 @@ public struct ClusterMap: Sendable {
     }
 
     /// Whether a table of that name is being created.
-    public func isAppearing(named name: UnsafeRawBufferPointer) -> Bool {
+    public func isCreatingTable(named name: UnsafeRawBufferPointer) -> Bool {
         !appearing.isEmpty && appearing[Bytes(name)] != nil
     }
 

@@ -35,7 +35,7 @@ public struct Heat: Hashable, Sendable {
         return reads &+ writes &+ bytes / 1_024 &+ timed / (LoadCost.Weights.read / 1_000)
     }
 
-    public var isNothing: Bool { self == Heat() }
+    public var isZero: Bool { self == Heat() }
 
     // Reported values may be wrong, so a sum that overflows wraps around instead of trapping.
 

@@ -52,15 +52,15 @@ public struct NodeCommand: Hashable, Sendable {
         /// To one owner of a quorum shard being restored: keep sending these backed-up records to
         /// its owners for `holdTime`. All of `awaited` must get each record. Not durable. Format
         /// version 5.
-        case refill(ShardID, ReplicaID, from: ArchivedRecords, awaited: [ReplicaID])
+        case restoreQuorumShard(ShardID, ReplicaID, from: ArchivedRecords, awaited: [ReplicaID])
         /// To the group's leader: respond with the group's current shards. Format version 5.
-        case tellShards(GroupID)
+        case listShards(GroupID)
         /// To the group's leader: pause the snapshot transfer to this member for `holdTime`. Not
         /// durable, so the controller repeats it. Format version 6.
-        case holdFill(GroupID, ReplicaID)
+        case pauseSnapshot(GroupID, ReplicaID)
         /// To a new replica: the nodes from which it should pull its group's snapshot. Not durable,
         /// so the controller repeats it. Format version 6.
-        case fillFrom(GroupID, ReplicaID, sources: [NodeID])
+        case snapshotSources(GroupID, ReplicaID, sources: [NodeID])
         /// To the node that restores a shard: the backup to read. Not durable, so the controller repeats it. The
         /// outcome has the current read error, of which `storageFailed` is permanent. Format version 6.
         case readFrom(ShardID, RestoreSource)
@@ -75,7 +75,7 @@ public struct NodeCommand: Hashable, Sendable {
         case checkHandover(ShardID, Epoch, from: GroupID, to: GroupID)
     }
 
-    /// How long one `holdCopy`, `holdFill` or `refill` stays in effect.
+    /// How long one `holdCopy`, `pauseSnapshot` or `restoreQuorumShard` stays in effect.
     public static let holdTime = Nanoseconds.seconds(3)
     public static let handoverCheckTime = Nanoseconds.milliseconds(500)
 
@@ -220,7 +220,7 @@ public struct NodeCommands: Hashable, Sendable {
                 placement.encode(into: &writer)
                 policy.encode(into: &writer)
                 writer.write(isFirst)
-            case .refill(let shard, let replica, let records, let awaited):
+            case .restoreQuorumShard(let shard, let replica, let records, let awaited):
                 writer.write(UInt8(24))
                 writer.write(shard)
                 writer.write(replica)
@@ -236,10 +236,10 @@ public struct NodeCommands: Hashable, Sendable {
                 writer.write(epoch)
                 writer.write(source)
                 writer.write(target)
-            case .tellShards(let group):
+            case .listShards(let group):
                 writer.write(UInt8(25))
                 writer.write(group)
-            case .holdFill(let group, let replica):
+            case .pauseSnapshot(let group, let replica):
                 writer.write(UInt8(26))
                 writer.write(group)
                 writer.write(replica)
@@ -251,7 +251,7 @@ public struct NodeCommands: Hashable, Sendable {
                 writer.write(UInt8(29))
                 source.encode(into: &writer)
                 writer.write(object)
-            case .fillFrom(let group, let replica, let sources):
+            case .snapshotSources(let group, let replica, let sources):
                 writer.write(UInt8(27))
                 writer.write(group)
                 writer.write(replica)
@@ -308,7 +308,7 @@ public struct NodeCommands: Hashable, Sendable {
                     try QuorumPlacement(from: &reader),
                     try QuorumPolicy(from: &reader), isFirst: try reader.readBool())
             case 24:
-                action = .refill(
+                action = .restoreQuorumShard(
                     try reader.read(), try reader.read(), from: try ArchivedRecords(from: &reader),
                     awaited: try reader.readList(elementBytesMin: 4))
             case 40: action = .checkSplit(try reader.read(), try reader.read())
@@ -316,10 +316,10 @@ public struct NodeCommands: Hashable, Sendable {
                 action = .checkHandover(
                     try reader.read(), try reader.read(), from: try reader.read(),
                     to: try reader.read())
-            case 25: action = .tellShards(try reader.read())
-            case 26: action = .holdFill(try reader.read(), try reader.read())
+            case 25: action = .listShards(try reader.read())
+            case 26: action = .pauseSnapshot(try reader.read(), try reader.read())
             case 27:
-                action = .fillFrom(
+                action = .snapshotSources(
                     try reader.read(), try reader.read(),
                     sources: try reader.readList(elementBytesMin: 4))
             case 28: action = .readFrom(try reader.read(), try RestoreSource(from: &reader))
@@ -412,14 +412,14 @@ extension NodeCommand {
         case .hold(let shard, _, _, let placement, _, _):
             128 + bytes(shard.range)
                 + 4 * (placement.sets.joined().count + placement.hintReplicas.count)
-        case .refill(_, _, let records, let awaited): 128 + bytes(records.keys) + 4 * awaited.count
-        case .fillFrom(_, _, let sources): 64 + 4 * sources.count
+        case .restoreQuorumShard(_, _, let records, let awaited): 128 + bytes(records.keys) + 4 * awaited.count
+        case .snapshotSources(_, _, let sources): 64 + 4 * sources.count
         case .readFrom(_, let source): 64 + source.encodedBytes
         case .probeSource(let source, let object): 64 + source.encodedBytes + object.utf8.count
         case .write(let operation): 64 + operation.count
         case .removeReplica(_, _, let reason), .setAside(_, _, let reason): 64 + reason.utf8.count
         case .nominate, .transferLeadership, .addLearner, .removeLearner, .shard, .holdCopy, .mark,
-            .tellShards, .holdFill, .checkSplit, .checkHandover:
+            .listShards, .pauseSnapshot, .checkSplit, .checkHandover:
             64
         }
     }

@@ -3,7 +3,7 @@
 import KVBase
 
 /// A shard's ownership state in a group, without the details that only replicas need.
-public enum ShardStanding: Hashable, Sendable {
+public enum OwnershipState: Hashable, Sendable {
     /// The group is the shard's only owner.
     case owned
     /// The shard is frozen for a move to `to`. During a rollback its records may be incomplete, and
@@ -18,21 +18,21 @@ public enum ShardStanding: Hashable, Sendable {
 public struct ShardInventory: Hashable, Sendable, ByteCodable {
     public var shard: Shard
     public var partitioning: Partitioning
-    public var standing: ShardStanding
+    public var ownership: OwnershipState
 
-    public init(shard: Shard, partitioning: Partitioning, standing: ShardStanding) {
+    public init(shard: Shard, partitioning: Partitioning, ownership: OwnershipState) {
         self.shard = shard
         self.partitioning = partitioning
-        self.standing = standing
+        self.ownership = ownership
     }
 
     /// Whether the shard's records are still being restored from a backup.
-    public var isRestoring: Bool { standing == .importing(from: .none) }
+    public var isRestoring: Bool { ownership == .importing(from: .none) }
 
     /// The group from which the shard's missing records are copied: `.none` for a backup, and nil
     /// if none are missing.
-    public var partner: GroupID? {
-        switch standing {
+    public var sourceGroup: GroupID? {
+        switch ownership {
         case .owned, .fenced(_, isWhole: true): nil
         case .fenced(let group, isWhole: false), .importing(let group): group
         }
@@ -40,14 +40,14 @@ public struct ShardInventory: Hashable, Sendable, ByteCodable {
 
     /// Whether the group serves requests for the shard.
     public var isServing: Bool {
-        if case .fenced = standing { return false }
+        if case .fenced = ownership { return false }
         return true
     }
 
     public func encode(into writer: inout ByteWriter) {
         shard.encode(into: &writer)
         partitioning.encode(into: &writer)
-        switch standing {
+        switch ownership {
         case .owned: writer.write(UInt8(0))
         case .fenced(let group, let isWhole):
             writer.write(UInt8(1))
@@ -63,9 +63,9 @@ public struct ShardInventory: Hashable, Sendable, ByteCodable {
         shard = try Shard(from: &reader)
         partitioning = try Partitioning(from: &reader)
         switch try reader.readUInt8() {
-        case 0: standing = .owned
-        case 1: standing = .fenced(to: try reader.read(), isWhole: try reader.readBool())
-        case 2: standing = .importing(from: try reader.read())
+        case 0: ownership = .owned
+        case 1: ownership = .fenced(to: try reader.read(), isWhole: try reader.readBool())
+        case 2: ownership = .importing(from: try reader.read())
         case let kind:
             throw DatabaseError(.malformed, "protocol error: unknown shard state \(kind)")
         }

@@ -21,10 +21,10 @@ public struct NodeRegistration: Hashable, Sendable {
     public var version = ""
     public var formatVersions = FormatVersionRange.first
     /// Where the node connected from. It is not sent, but filled in by the receiving controller.
-    public var sighting: Sighting?
+    public var origin: Origin?
 
     /// The machine of a node, as a controller sees it on the node's connection.
-    public struct Sighting: Hashable, Sendable {
+    public struct Origin: Hashable, Sendable {
         /// Identifies the node's machine. Empty if it is the controller's own machine.
         public var machine: String
         /// The host at which others reach the machine. Nil for the controller's own machine while
@@ -273,12 +273,12 @@ public struct RangeReport: Hashable, Sendable, ByteCodable {
     /// Whether this replica has copied its data to the joining owner, so that owners may switch.
     public var isFilled: Bool
     /// The number of hints that the replica holds for owners.
-    public var kept: UInt32
+    public var hintCount: UInt32
     /// The time of the oldest tombstone that cannot be purged yet, in Unix nanoseconds, or 0.
     public var oldestDelete: UInt64
     /// The replicas that are unreachable, or that anti-entropy has not compared since they were.
     /// Only the replica that runs the shard's anti-entropy reports them.
-    public var silent: [ReplicaID]
+    public var unreachable: [ReplicaID]
 
     public init(
         shard: ShardID, epoch: Epoch, isFilled: Bool = false, kept: UInt32 = 0,
@@ -287,27 +287,27 @@ public struct RangeReport: Hashable, Sendable, ByteCodable {
         self.shard = shard
         self.epoch = epoch
         self.isFilled = isFilled
-        self.kept = kept
+        self.hintCount = kept
         self.oldestDelete = oldestDelete
-        self.silent = silent
+        self.unreachable = silent
     }
 
     public func encode(into writer: inout ByteWriter) {
         writer.write(shard)
         writer.write(epoch)
         writer.write(isFilled)
-        writer.write(kept)
+        writer.write(hintCount)
         writer.write(oldestDelete)
-        writer.write(list: silent)
+        writer.write(list: unreachable)
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
         shard = try reader.read()
         epoch = try reader.read()
         isFilled = try reader.readBool()
-        kept = try reader.readUInt32()
+        hintCount = try reader.readUInt32()
         oldestDelete = try reader.readUInt64()
-        silent = try reader.readList(elementBytesMin: 4)
+        unreachable = try reader.readList(elementBytesMin: 4)
     }
 }
 
@@ -620,5 +620,5 @@ extension DatabaseError {
     /// The error with which a node closes its connection when it shuts down cleanly. Part of the
     /// protocol: controllers compare against it, and count any other end of the connection as a
     /// failure of the node.
-    public static let nodeStops = DatabaseError(.unavailable, "the node stops")
+    public static let nodeShutdown = DatabaseError(.unavailable, "the node stops")
 }

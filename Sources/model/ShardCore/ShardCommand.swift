@@ -216,7 +216,7 @@ extension KeyRange {
 
     /// Returns an error if these shard bounds are too long: a command with them would exceed a log
     /// entry at `formatVersion`, or a metadata record would exceed `recordBytesMax`.
-    public func objection(at formatVersion: FormatVersion, recordBytesMax: Int = .max)
+    public func sizeError(at formatVersion: FormatVersion, recordBytesMax: Int = .max)
         -> DatabaseError?
     {
         let bytes = byteCount

@@ -60,7 +60,7 @@ public struct Transaction {
             program = operations.removeLast()
         }
         try Self.check(operations) {
-            $0 != .list && $0 != .transact && $0 != .lookMany && !$0.isProgram && !$0.isEffect
+            $0 != .list && $0 != .transact && $0 != .readRecords && !$0.isProgram && !$0.isEffect
         }
         try Self.check(effects) { $0 == .store || $0 == .delete }
         let count = max(watched.count, operations.count)

@@ -45,7 +45,7 @@ public struct Usage: Hashable, Sendable {
         return rest
     }
 
-    public var isNothing: Bool { self == Usage() }
+    public var isZero: Bool { self == Usage() }
 
     /// The counters as the members of a JSON object, without its braces.
     public var json: String {
@@ -121,9 +121,9 @@ public struct UsageTotals<Key: Hashable & Comparable & Sendable>: Sendable {
     }
 
     /// Begins a new reporting span, and forgets the keys that were idle during the last two.
-    public mutating func turn() {
+    public mutating func rotate() {
         accounts = accounts.compactMapValues { account in
-            guard !account.recent.isNothing else { return nil }
+            guard !account.recent.isZero else { return nil }
             var next = account
             next.turn()
             return next
@@ -133,7 +133,7 @@ public struct UsageTotals<Key: Hashable & Comparable & Sendable>: Sendable {
 
     /// Returns the `count` busiest keys of this span and the last, and the sum of the others.
     public func busiest(_ count: Int) -> (lines: [Line], rest: Usage) {
-        let lines = lines(\.recent).filter { !$0.usage.isNothing }
+        let lines = lines(\.recent).filter { !$0.usage.isZero }
         var rest = others.recent
         for line in lines.dropFirst(count) { rest += line.usage }
         return (Array(lines.prefix(count)), rest)
@@ -163,7 +163,7 @@ public struct TableUsage: Sendable {
     }
 
     /// Switches to `table`, and returns the usage accumulated until now.
-    public mutating func turn(to table: TableID) -> Usage {
+    public mutating func switchTable(to table: TableID) -> Usage {
         defer { (self.table, usage) = (table, Usage()) }
         return usage
     }
@@ -183,7 +183,7 @@ public struct UsageSpan: Sendable {
 
     /// Begins a new span if a minute has passed, and then returns true, so that the caller also
     /// rotates its `UsageTotals`. `busy` is the loop's total working time, in nanoseconds.
-    public mutating func turn(now: Instant, busy: UInt64) -> Bool {
+    public mutating func rotate(now: Instant, busy: UInt64) -> Bool {
         guard now - newer.at >= Self.shortest else { return false }
         (older, newer) = (newer, (now, busy))
         return true

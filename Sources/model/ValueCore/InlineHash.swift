@@ -45,7 +45,7 @@ public struct InlineHash {
                         .malformed, "corrupt hash value: its fields are out of order")
                 }
                 last = name
-                guard !value.isOver(at: time) else { continue }
+                guard !value.isExpired(at: time) else { continue }
                 let bytes = UnsafeRawBufferPointer(rebasing: reader.buffer[start..<reader.offset])
                 return Field(name: name, value: value, bytes: bytes)
             }

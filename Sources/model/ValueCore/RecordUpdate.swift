@@ -25,11 +25,11 @@ public struct RecordUpdate {
 
     public var action: Action
     /// A dropped table, or `.none`. A key that is still reserved for it counts as free.
-    public var gone: TableID
+    public var droppedTable: TableID
 
     public init(_ action: Action, gone: TableID = .none) {
         self.action = action
-        self.gone = gone
+        self.droppedTable = gone
     }
 
     /// Applies the update to `record`, or to nil if there is none, identically on every replica. An
@@ -49,7 +49,7 @@ public struct RecordUpdate {
                 ValueResponse(existed: try find(record, at: time) != nil))
             outcome.response.isMet = options.allow(valueThere: outcome.response.existed)
             if outcome.response.isMet {
-                outcome.effect = value.isOver(at: time) ? .removed : .put(NewValue(value))
+                outcome.effect = value.isExpired(at: time) ? .removed : .put(NewValue(value))
             }
             return outcome
         case .claim(let table, let shard):
@@ -57,7 +57,7 @@ public struct RecordUpdate {
             if holder == table { return ValueOutcome(ValueResponse(existed: true)) }
             // Table IDs increase, so this is a late command, unless it names the holder. Controllers do that from
             // format version 6, after a swap.
-            if let holder, holder > table, holder != gone { throw .isTable(holder) }
+            if let holder, holder > table, holder != droppedTable { throw .isTable(holder) }
             if holder == nil, let value = try find(record, at: time) {
                 throw value.kind == .hash || value.kind == .pagedHash ? .isHash : .wrongKind
             }
@@ -73,7 +73,7 @@ public struct RecordUpdate {
             guard let record, try record.firstDeadline() < time else { return outcome }
             outcome.response.existed = true
             outcome.effect = .removed
-            if !record.isOver(at: time) {
+            if !record.isExpired(at: time) {
                 let hash = try InlineHash(record)
                 outcome.effect = try hash.renewed(until: hash.deadline, at: time)
             }
@@ -84,7 +84,7 @@ public struct RecordUpdate {
     private func find(
         _ record: StoredValue?, at time: Timestamp
     ) throws(DatabaseError) -> StoredValue? {
-        try record?.found(at: time, gone: gone)
+        try record?.found(at: time, gone: droppedTable)
     }
 
     private func apply(

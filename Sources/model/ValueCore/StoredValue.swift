@@ -89,14 +89,14 @@ public struct StoredValue {
         writer.writeRaw(content)
     }
 
-    public func isOver(at time: Timestamp) -> Bool { time > deadline }
+    public func isExpired(at time: Timestamp) -> Bool { time > deadline }
 
     /// Returns the value as a command sees it: nil if it has expired or names the dropped table
     /// `gone`. Throws `.isTable` if it names any other table.
     public func found(at time: Timestamp, gone: TableID = .none) throws(DatabaseError)
         -> StoredValue?
     {
-        if isOver(at: time) { return nil }
+        if isExpired(at: time) { return nil }
         guard let table = try table() else { return self }
         if table == gone { return nil }
         throw .isTable(table)

@@ -115,8 +115,8 @@ extension Lifetime {
 extension RecordUpdate {
     public func encode(into writer: inout ByteWriter) {
         func begin(_ code: ActionCode) {
-            writer.write(code.rawValue | (gone == .none ? 0 : ActionCode.goneFlag))
-            if gone != .none { writer.write(gone) }
+            writer.write(code.rawValue | (droppedTable == .none ? 0 : ActionCode.goneFlag))
+            if droppedTable != .none { writer.write(droppedTable) }
         }
         switch action {
         case .value(let update):
@@ -152,7 +152,7 @@ extension RecordUpdate {
         guard let code = ActionCode(rawValue: codes & ~ActionCode.goneFlag) else {
             throw DatabaseError(.malformed, "protocol error: unknown record update code \(codes)")
         }
-        gone = codes & ActionCode.goneFlag == 0 ? .none : try reader.readTable()
+        droppedTable = codes & ActionCode.goneFlag == 0 ? .none : try reader.readTable()
         switch code {
         case .value: action = .value(try ValueUpdate(from: &reader))
         case .fields:

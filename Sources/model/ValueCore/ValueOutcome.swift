@@ -32,7 +32,7 @@ public struct ValueResponse: Hashable, Sendable {
     /// Whether the update's conditions held.
     public var isMet = true
     /// Whether the value was removed because its new expiry time is in the past.
-    public var isOver = false
+    public var isExpired = false
     /// For field updates, whether the hash has outgrown its record and could become a table.
     public var isLarge = false
     /// The previous value if it was requested, or as text the sum of an increment or the length
@@ -43,7 +43,7 @@ public struct ValueResponse: Hashable, Sendable {
 
     /// The reply of HEXPIRE and related commands. For a key instead of a field, callers map 1 and 2
     /// to 1, and the rest to 0.
-    public var expireReply: Int { !existed ? -2 : !isMet ? 0 : isOver ? 2 : 1 }
+    public var expireReply: Int { !existed ? -2 : !isMet ? 0 : isExpired ? 2 : 1 }
     /// The reply of HPERSIST, given `ifWithDeadline`. For a key instead of a field, callers map
     /// anything but 1 to 0.
     public var persistReply: Int { !existed ? -2 : isMet ? 1 : -1 }
@@ -58,7 +58,7 @@ public struct ValueResponse: Hashable, Sendable {
     public func encode(into writer: inout ByteWriter) {
         writer.write(
             (existed ? Self.existedFlag : 0) | (isMet ? 0 : Self.unmetFlag)
-                | (isOver ? Self.expiredFlag : 0) | (isLarge ? Self.largeFlag : 0))
+                | (isExpired ? Self.expiredFlag : 0) | (isLarge ? Self.largeFlag : 0))
         writer.write(value)
     }
 
@@ -78,7 +78,7 @@ public struct ValueResponse: Hashable, Sendable {
         }
         var response = ValueResponse(existed: flags & Self.existedFlag != 0)
         response.isMet = flags & Self.unmetFlag == 0
-        response.isOver = flags & Self.expiredFlag != 0
+        response.isExpired = flags & Self.expiredFlag != 0
         response.isLarge = flags & Self.largeFlag != 0
         return (response, try reader.readBool() ? try reader.readSlice() : nil)
     }

@@ -8,9 +8,9 @@ extension ValueUpdate {
     public func apply(
         to present: StoredValue?, at time: Timestamp, isField: Bool
     ) throws(DatabaseError) -> ValueOutcome {
-        let present = present.flatMap { $0.isOver(at: time) ? nil : $0 }
+        let present = present.flatMap { $0.isExpired(at: time) ? nil : $0 }
         var outcome = ValueOutcome(ValueResponse(existed: present != nil))
-        if options.contains(.answersValue) {
+        if options.contains(.returnsValue) {
             outcome.response.value = present.map { Bytes($0.content) }
         }
         let old = present?.deadline ?? .never
@@ -48,7 +48,7 @@ extension ValueUpdate {
         }
 
         if lifetime.isOver(at: time) {
-            outcome.response.isOver = true
+            outcome.response.isExpired = true
             outcome.effect = .removed
         } else {
             outcome.effect = .put(NewValue(deadline: deadline, content: content))

@@ -39,7 +39,7 @@ public struct UpdateOptions: OptionSet, Hashable, Sendable {
     /// Requires that there is a value (XX of SET).
     public static let ifPresent = UpdateOptions(rawValue: 2)
     /// The response contains the previous value.
-    public static let answersValue = UpdateOptions(rawValue: 4)
+    public static let returnsValue = UpdateOptions(rawValue: 4)
     /// NX, XX, GT and LT of EXPIRE: the value has no expiry time, has one, or the new one is later
     /// or earlier. No expiry counts as later than any time.
     public static let ifWithoutDeadline = UpdateOptions(rawValue: 8)
@@ -49,7 +49,7 @@ public struct UpdateOptions: OptionSet, Hashable, Sendable {
 
     static let ofPresence: UpdateOptions = [.ifAbsent, .ifPresent]
     static let known: UpdateOptions = [
-        .ofPresence, .answersValue, .ifWithoutDeadline, .ifWithDeadline, .ifLater, .ifEarlier,
+        .ofPresence, .returnsValue, .ifWithoutDeadline, .ifWithDeadline, .ifLater, .ifEarlier,
     ]
 
     func allow(valueThere isThere: Bool) -> Bool {
@@ -112,7 +112,7 @@ public struct ValueUpdate {
     /// Whether the update interprets the value's bytes, which must then be a string.
     var readsValue: Bool {
         switch change {
-        case .keep, .set, .remove: options.contains(.answersValue)
+        case .keep, .set, .remove: options.contains(.returnsValue)
         case .add, .addDecimal, .append, .overwrite: true
         }
     }

@@ -182,7 +182,7 @@ public final class AdminServer: @unchecked Sendable {
     /// Uses this certificate for new connections. Does nothing for a plaintext server. Returns
     /// false, and keeps the previous certificate, if the new one cannot be used.
     @discardableResult
-    public func show(_ certificate: AdminCertificate) -> Bool {
+    public func setCertificate(_ certificate: AdminCertificate) -> Bool {
         guard isSecure else { return true }
         return servers.withLock { servers in
             guard servers.certificate != certificate else { return true }

@@ -199,7 +199,7 @@ public final class TCPConnection {
         let whole = loop.readBuffer
         guard let layer else { return whole }
         guard layer.mayRead else { return UnsafeMutableRawBufferPointer(rebasing: whole[..<0]) }
-        return UnsafeMutableRawBufferPointer(rebasing: whole[TLSSession.keptBytesMax...])
+        return UnsafeMutableRawBufferPointer(rebasing: whole[TLSSession.bufferedBytesMax...])
     }
 
     private func didRead(_ bytes: UnsafeRawBufferPointer) {

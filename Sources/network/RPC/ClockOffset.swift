@@ -84,7 +84,7 @@ public final class ClockOffset: Sendable {
     }
 
     /// Records that this daemon is the active controller, whose clock is the reference.
-    public func takeOwn(now: Instant) {
+    public func becomeReference(now: Instant) {
         record(RoundTrip(duration: .zero, peerWallClock: 0), from: "", now: now, wallClock: 0)
     }
 

@@ -11,7 +11,7 @@ public protocol ConnectionSecurity: AnyObject {
     var dialling: TLSContext? { get }
     /// The TLS context for accepted connections, or nil while this side has no certificate.
     var accepting: TLSContext? { get }
-    var takesPlainText: Bool { get }
+    var acceptsPlaintext: Bool { get }
     /// Returns why the peer may not send this hello, or nil if it may. `certificate` is its
     /// verified one, if any.
     func refusal(of hello: Hello, _ certificate: Certificate?) -> DatabaseError?
@@ -26,7 +26,7 @@ extension ConnectionSecurity {
 /// Who the peer of an RPC connection is, as far as it is authenticated.
 public enum RemotePeer: Hashable, Sendable {
     /// An unauthenticated peer where authentication is optional. Its hello is trusted.
-    case nobody
+    case anonymous
     /// An authenticated peer, which may send what `FramePermissions` allows.
     case member(Identity)
     /// A peer that has no certificate, and may only ask for one.

@@ -24,7 +24,7 @@ public final class RPCConnection {
     /// The peer's hello; nil until it has arrived.
     public private(set) var peer: Hello?
     /// The peer's identity, as far as it is authenticated.
-    public private(set) var speaker = RemotePeer.nobody
+    public private(set) var speaker = RemotePeer.anonymous
     public weak var delegate: (any RPCConnectionDelegate)?
     public var remoteAddress: SocketAddress { tcp.remoteAddress }
     /// This side's address; nil while the connection is not established.
@@ -118,7 +118,7 @@ public final class RPCConnection {
     ) {
         self.transport = transport
         self.hello = hello
-        self.avoided = transport.security?.takesPlainText == true ? avoided : nil
+        self.avoided = transport.security?.acceptsPlaintext == true ? avoided : nil
         self.delegate = delegate
         isDialled = true
         let wanted = transport.security?.dialling
@@ -287,8 +287,8 @@ public final class RPCConnection {
             speaker = .joiner
         } else if let identity = certificate?.identity {
             speaker = .member(identity)
-        } else if transport.security?.takesPlainText != false {
-            speaker = .nobody
+        } else if transport.security?.acceptsPlaintext != false {
+            speaker = .anonymous
         } else {
             throw DatabaseError(
                 .unauthenticated,
@@ -298,7 +298,7 @@ public final class RPCConnection {
                         : "give \(greeting.name) a token in join.token (create one with kvctl join-token create)")
             )
         }
-        roles = speaker == .nobody ? nil : (greeting.role, hello.role)
+        roles = speaker == .anonymous ? nil : (greeting.role, hello.role)
     }
 
     // MARK: Going over to TLS

@@ -13,7 +13,7 @@ public struct ControllerRole: Hashable, Sendable {
     /// know format versions.
     public var formatVersions: FormatVersions?
     /// Whether routers should send `clientHeat`. It follows `formatVersions`, and is false if absent.
-    public var takesClientHeat = false
+    public var wantsClientHeat = false
     /// The cluster's `copy.rate` in bytes per second, for nodes, from format version 7. It is sent last, and only
     /// with `formatVersions` and while it is set.
     public var copyRate: UInt64?
@@ -24,12 +24,12 @@ public struct ControllerRole: Hashable, Sendable {
         public var finalized: FormatVersion
         /// The number of the running upgrade finalization, or 0. A node marks its disks for the
         /// next format version, and then reports this number.
-        public var closing: UInt64
+        public var finalization: UInt64
 
-        public init(term: Term, finalized: FormatVersion, closing: UInt64 = 0) {
+        public init(term: Term, finalized: FormatVersion, finalization: UInt64 = 0) {
             self.term = term
             self.finalized = finalized
-            self.closing = closing
+            self.finalization = finalization
         }
     }
 
@@ -50,8 +50,8 @@ public struct ControllerRole: Hashable, Sendable {
         guard let formatVersions else { return }
         writer.write(formatVersions.term)
         writer.write(formatVersions.finalized.rawValue)
-        writer.write(formatVersions.closing)
-        writer.write(takesClientHeat)
+        writer.write(formatVersions.finalization)
+        writer.write(wantsClientHeat)
         if let copyRate { writer.write(copyRate) }
     }
 
@@ -62,9 +62,9 @@ public struct ControllerRole: Hashable, Sendable {
         if !reader.isAtEnd {
             formatVersions = FormatVersions(
                 term: try reader.read(), finalized: try reader.readEnum(),
-                closing: try reader.readUInt64())
+                finalization: try reader.readUInt64())
         }
-        if !reader.isAtEnd { takesClientHeat = try reader.readBool() }
+        if !reader.isAtEnd { wantsClientHeat = try reader.readBool() }
         if !reader.isAtEnd { copyRate = try reader.readUInt64() }
         guard copyRate != 0 else {
             throw DatabaseError(

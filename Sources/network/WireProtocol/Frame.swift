@@ -45,13 +45,13 @@ public enum FrameKind: UInt8, Sendable {
     case shardRecords = 22
     /// Operator tool to node: requests its inventory (no body). The response is a frame with the
     /// head of `NodeInventory`, one for each `ReplicaInventory`, and an empty one.
-    case holdingsRequest = 23
-    case holdings = 24
+    case inventoryRequest = 23
+    case inventory = 24
     /// Node to router, no body: the last frame before a clean shutdown. Requests without a response
     /// by now were not executed, and never will be.
     case finished = 25
     /// Controller to node or router: whether it is active, or else who is (`ControllerRole`).
-    case standing = 40
+    case controllerRole = 40
     /// Controller to controller: names the sender and the replica that it wants to reach
     /// (`ControllerIntroduction`). That replica responds with its id.
     case introduction = 41
@@ -71,7 +71,7 @@ public enum FrameKind: UInt8, Sendable {
     /// with sizes in bytes. A nonzero count adds the previous record: its sequencer 16 and the
     /// result of `OperationCode.look`, in which that many bytes precede the `get` result.
     case writeInquiry = 48
-    case writeFates = 49
+    case writeOutcomes = 49
     /// Controller to daemon: the cluster's current `SecurityState`.
     case security = 50
     /// Any client to controller, over TLS only: requests a certificate (`AdmissionRequest`). The
@@ -88,13 +88,13 @@ public enum FrameKind: UInt8, Sendable {
     /// Router or node to node: requests to the replicas of a quorum shard (`QuorumRequest`), and
     /// their responses (`QuorumReply`) on the same connection. Both are sequences in any order.
     case quorumRequests = 56
-    case quorumAnswers = 57
+    case quorumResponses = 57
     /// Router to a controller that asked for it: the load by client, a sequence of `ClientHeat`.
     case clientHeat = 58
     /// Node to node: a request for blocks of records, and the parts of its response, on a
     /// connection of their own.
     case pullRequest = 59
-    case pullAnswer = 60
+    case pullResponse = 60
     /// Node to node: replicas of one group coordinate a bulk transfer.
     case transferNotice = 61
     /// Controller to router: its part of every quota, a sequence of `QuotaShare`.
@@ -241,7 +241,7 @@ public struct Hello: Hashable, Sendable {
 
     public init(
         role: Role, cluster: UInt64, node: NodeID = .none, expects: NodeID = .none, name: String,
-        addresses: [String] = [], version: String = "", formatVersions: FormatVersionRange = .own(),
+        addresses: [String] = [], version: String = "", formatVersions: FormatVersionRange = .supported(),
         supportsTelemetry: Bool = false
     ) {
         precondition(addresses.count <= Self.addressesMax)

@@ -13,7 +13,7 @@ public enum FramePermissions {
         return switch kind {
         case .hello, .goodbye, .ping, .pong, .secure, .renewed: true
         case .requests, .writeInquiry, .hubInput: direction == (.router, .node)
-        case .responses, .requestCosts, .writeFates, .hubEvent: direction == (.node, .router)
+        case .responses, .requestCosts, .writeOutcomes, .hubEvent: direction == (.node, .router)
         // Tools that are connected to a node hear what it tells routers.
         case .leaderNotice, .finished:
             sender == .node && (receiver == .router || receiver == .operatorTool)
@@ -21,9 +21,9 @@ public enum FramePermissions {
         case .peerMessages, .snapshotChunk, .snapshotAck:
             direction == (.node, .node) || direction == (.controller, .controller)
         case .shardRead, .shardRecords, .backupProgress: direction == (.node, .node)
-        case .pullRequest, .pullAnswer, .transferNotice, .strain: direction == (.node, .node)
+        case .pullRequest, .pullResponse, .transferNotice, .strain: direction == (.node, .node)
         case .quorumRequests: receiver == .node && (sender == .router || sender == .node)
-        case .quorumAnswers: sender == .node && (receiver == .router || receiver == .node)
+        case .quorumResponses: sender == .node && (receiver == .router || receiver == .node)
         case .register, .nodeHeartbeat, .commandOutcomes: direction == (.node, .controller)
         case .registered, .nodeCommands: direction == (.controller, .node)
         case .watchMap, .unreachable, .telemetry:
@@ -32,12 +32,12 @@ public enum FramePermissions {
         case .tableRequest, .clientHeat, .quotaUsage, .transactionLinks:
             direction == (.router, .controller)
         case .tableResponse, .quotaShares: direction == (.controller, .router)
-        case .standing, .security: sender == .controller && receiver.isDaemon
+        case .controllerRole, .security: sender == .controller && receiver.isDaemon
         case .introduction, .introduced: direction == (.controller, .controller)
         case .adminRequest: direction == (.operatorTool, .controller)
         case .adminPiece, .adminResponse: direction == (.controller, .operatorTool)
-        case .holdingsRequest, .scrubRequest: direction == (.operatorTool, .node)
-        case .holdings, .scrubStatus: direction == (.node, .operatorTool)
+        case .inventoryRequest, .scrubRequest: direction == (.operatorTool, .node)
+        case .inventory, .scrubStatus: direction == (.node, .operatorTool)
         // A peer that has a certificate also asks for its next one.
         case .admission: receiver == .controller
         case .admitted: sender == .controller

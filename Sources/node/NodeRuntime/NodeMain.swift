@@ -119,7 +119,7 @@ public enum NodeMain {
             daemon.addReadinessCheck("node") { status.problem() }
             status.addPages(to: daemon)
             status.addConsole(to: daemon, name: nodeSettings.name)
-            daemon.learn(credentials)
+            daemon.setCredentials(credentials)
             try daemon.startAdmin()
             try daemon.serve { (loop) throws(DatabaseError) in
                 let server = try NodeServer(

@@ -204,7 +204,7 @@ struct NodeMetrics: Sendable {
             "kvnode_wal_fsync_duration_seconds", "Duration of log syncs, all disks.")
         checkpointDuration = registry.histogram(
             "kvnode_checkpoint_duration_seconds", "Duration of storage engine checkpoints.",
-            scale: .upkeep)
+            scale: .maintenance)
         peerRoundTrip = registry.histogram(
             "kvnode_peer_rtt_seconds",
             "Round-trip time of the pings sent to each other node once a second, including"

@@ -61,7 +61,7 @@ enum Replies {
 
     static func expiry(_ unit: ExpiryUnit, isField: Bool) -> ReplyFormat.Element {
         let query = TTLQuery(
-            asksMoment: unit.isPointInTime, inSeconds: unit.inSeconds, isField: isField)
+            isAbsolute: unit.isPointInTime, inSeconds: unit.inSeconds, isField: isField)
         return { (result, writer) throws(DatabaseError) in
             // The node found the value alive, even if `now` is from a clock that is ahead.
             writer.integer(try query.response(result.stored, at: min(result.now!, result.deadline)))

@@ -41,7 +41,7 @@ public struct StoreResult {
     @inlinable
     public init(_ response: ValueResponse, value: UnsafeRawBufferPointer?) {
         self.init(exists: response.existed, value: value, isApplied: response.isMet)
-        isExpired = response.isOver
+        isExpired = response.isExpired
     }
 
     var stored: StoredValue? {
@@ -51,7 +51,7 @@ public struct StoreResult {
     var response: ValueResponse {
         var response = ValueResponse(existed: exists)
         response.isMet = isApplied
-        response.isOver = isExpired
+        response.isExpired = isExpired
         return response
     }
 }

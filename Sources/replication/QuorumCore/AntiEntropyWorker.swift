@@ -9,7 +9,7 @@ import KVBase
 public struct AntiEntropyWorker: Sendable {
     public struct Tuning: Sendable {
         /// The pause before a request to an unresponsive replica is repeated.
-        public var patience = Nanoseconds.seconds(1)
+        public var retryDelay = Nanoseconds.seconds(1)
         /// A job is abandoned after this long without progress.
         public var silenceMax = Nanoseconds.seconds(10)
         /// The time between two checks of the hint replicas.
@@ -118,11 +118,11 @@ public struct AntiEntropyWorker: Sendable {
 
     // The rate limit, set by the caller before each event. Nothing is copied, repaired or compared
     // before this time.
-    public var restsUntil = Instant.origin
+    public var throttledUntil = Instant.origin
     /// The approximate size of a page of copied records.
     public var pageBytes = 64 << 10
     /// Whether the rate limit has paused the worker, which then needs a `tick` when the pause ends.
-    public var isResting: Bool { throttledSince != nil }
+    public var isThrottled: Bool { throttledSince != nil }
     private var throttledSince: Instant?
 
     public init(
@@ -147,10 +147,10 @@ public struct AntiEntropyWorker: Sendable {
     // MARK: Events
 
     /// Switches to a newer placement, and abandons the job of the former one.
-    public mutating func place(_ placement: QuorumPlacement) {
+    public mutating func setPlacement(_ placement: QuorumPlacement) {
         guard placement.epoch > self.placement.epoch else { return }
         self.placement = placement
-        rounds.place(placement, interrupted: compared != nil)
+        rounds.setPlacement(placement, interrupted: compared != nil)
         job = nil
         throttledSince = nil
         opened = []
@@ -160,7 +160,7 @@ public struct AntiEntropyWorker: Sendable {
     }
 
     /// Sets the members that are unreachable, or whose connection broke since the last call.
-    public mutating func miss(_ replicas: [ReplicaID], now: Instant) {
+    public mutating func setUnreachable(_ replicas: [ReplicaID], now: Instant) {
         rounds.miss(replicas, now: now)
         // An owner that returns before the comparison ends would wrongly count as compared.
         if compared?.contains(where: replicas.contains) == true {
@@ -225,7 +225,7 @@ public struct AntiEntropyWorker: Sendable {
             forget(question, now: now)
             job?.copy?.answered(request, page, by: question.replica)
         case (.step(let step), .floors(let floors)):
-            job?.round?.taken(step, by: question.replica, floors)
+            job?.round?.didComplete(step, by: question.replica, floors)
             forget(question, now: now)
         case (.compare(let compared), .parts(let parts)):
             job?.comparison?.answered(compared, parts, by: question.replica)
@@ -288,7 +288,7 @@ public struct AntiEntropyWorker: Sendable {
                 guard opened.contains(hintReplica) else {
                     turn += 1
                     let owner = present[turn % present.count]
-                    hintsAt = now + tuning.patience
+                    hintsAt = now + tuning.retryDelay
                     return begin(.open(hintReplica), RangeRound(opening: hintReplica, from: owner))
                 }
                 // Serve them in turn, each once per interval.
@@ -347,7 +347,7 @@ public struct AntiEntropyWorker: Sendable {
             let comparison = job.comparison ?? RangeComparison(of: range, members: round.members)
             self.job?.comparison = comparison
             guard comparison.isOver else {
-                guard let question = comparison.question else { return }
+                guard let question = comparison.nextRequest else { return }
                 return ask(.compare(question), comparison.waiting, now: now, into: &effects)
             }
             self.job?.comparison = nil
@@ -357,7 +357,7 @@ public struct AntiEntropyWorker: Sendable {
 
     /// Whether the worker may continue now. Client requests take priority.
     private mutating func mayContinue(now: Instant) -> Bool {
-        guard now < restsUntil else { return true }
+        guard now < throttledUntil else { return true }
         throttledSince = throttledSince ?? now
         return false
     }
@@ -377,7 +377,7 @@ public struct AntiEntropyWorker: Sendable {
     ) {
         for replica in replicas {
             let last = job?.pendingRequests.last { $0.replica == replica && $0.content == content }
-            if let last, now - last.askedAt < tuning.patience { continue }
+            if let last, now - last.askedAt < tuning.retryDelay { continue }
             send(content, to: replica, now: now, into: &effects)
         }
     }
@@ -407,7 +407,7 @@ public struct AntiEntropyWorker: Sendable {
             var members = job?.comparison?.members ?? placement.owners
             if case .deliver(let hintReplica) = job?.purpose { members.append(hintReplica) }
             let operation = QuorumOperation(
-                .repair(members), policy: policy, placement: placement, patience: tuning.patience,
+                .repair(members), policy: policy, placement: placement, patience: tuning.retryDelay,
                 deadline: now + tuning.silenceMax, now: now)
             job?.repairing.append(KeyRepair(kept: next, operation: operation))
             step(next.key, now: now, into: &effects) { operation, _, wanted in

@@ -54,7 +54,7 @@ public struct QuorumListing: Sendable {
     }
 
     /// Switches to a new placement. Responses from a former one no longer count.
-    public mutating func place(
+    public mutating func setPlacement(
         _ placement: QuorumPlacement, now: Instant, into effects: inout [Effect]
     ) {
         guard placement.epoch > self.placement.epoch, !isOver else { return }
@@ -125,14 +125,14 @@ extension RecordPage {
             guard let key = heads.min(by: { compareBytes($0, $1) < 0 }),
                 end.map({ compareBytes(key, $0) <= 0 }) ?? true
             else { return (merged, end) }
-            var held = Holding(record: nil, floor: .zero)
+            var held = KeyState(record: nil, floor: .zero)
             for (number, page) in pages.enumerated() {
                 var record: QuorumRecord?
                 if indexes[number] < page.entries.count, page.entries[indexes[number]].key == key {
                     record = page.entries[indexes[number]].record
                     indexes[number] += 1
                 }
-                held.merge(Holding(record: record, floor: page.floor))
+                held.merge(KeyState(record: record, floor: page.floor))
             }
             if let record = held.record { merged.append(Entry(key: key, record: record)) }
         }

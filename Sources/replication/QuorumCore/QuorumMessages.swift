@@ -76,7 +76,7 @@ public struct QuorumRequest: Hashable, Sendable {
         case fill([RecordPage.Entry], from: Bytes, to: Bytes?)
         /// From format version 6: `copies` for a shard that is restored from a backup, with the
         /// progress of the restore before these records.
-        case refill([RecordPage.Entry], after: RefillProgress)
+        case refill([RecordPage.Entry], after: QuorumRestoreProgress)
     }
 
     /// Identifies the response. The sender never reuses it on a connection.
@@ -105,17 +105,17 @@ public struct QuorumReply: Hashable, Sendable {
         case key(KeyReply)
         case floors(Floors)
         case parts([KeyPart])
-        /// At most `keptMax` hinted keys, in order. `end` is the last key examined, or nil if none
+        /// At most `hintsMax` hinted keys, in order. `end` is the last key examined, or nil if none
         /// is left.
         case kept([HintedKey], end: Bytes?)
         case page(RecordPage)
         /// The key at which the copy to a new owner continues; nil if the copy is complete.
         case cursor(Bytes?)
         /// The restored records are stored. It carries the furthest progress that the owner knows.
-        case refilled(RefillProgress)
+        case refilled(QuorumRestoreProgress)
     }
 
-    public static let keptMax = 1_024
+    public static let hintsMax = 1_024
 
     public var number: UInt64
     /// The replica's latest epoch. A requester with a lower one must refresh its map.
@@ -258,7 +258,7 @@ extension QuorumRequest.Content {
             self = .fill(
                 try reader.readEntries(), from: try reader.readBytes(),
                 to: try reader.readOptionalBytes())
-        case 16: self = .refill(try reader.readEntries(), after: try RefillProgress(from: &reader))
+        case 16: self = .refill(try reader.readEntries(), after: try QuorumRestoreProgress(from: &reader))
         default:
             throw DatabaseError(.malformed, "protocol error: unknown quorum request type \(code)")
         }
@@ -325,7 +325,7 @@ extension QuorumReply {
         switch try reader.readUInt8() {
         case 1:
             let record = try reader.readOptional(QuorumRecord.self)
-            let holding = Holding(record: record, floor: try reader.readSequencer())
+            let holding = KeyState(record: record, floor: try reader.readSequencer())
             content = .key(
                 .holding(
                     holding, sealed: try reader.readSequencer(), isBare: try reader.readBool()))
@@ -363,7 +363,7 @@ extension QuorumReply {
                     end: try reader.readOptionalBytes(),
                     floor: try reader.readSequencer()))
         case 10: content = .cursor(try reader.readOptionalBytes())
-        case 11: content = .refilled(try RefillProgress(from: &reader))
+        case 11: content = .refilled(try QuorumRestoreProgress(from: &reader))
         case let code:
             throw DatabaseError(.malformed, "protocol error: unknown quorum response type \(code)")
         }

@@ -21,7 +21,7 @@ public struct QuorumOperation: Sendable {
     public enum Outcome: Hashable, Sendable {
         /// A read's result. It has no record if none exists, or all deletes are at or below the
         /// floor.
-        case read(Holding)
+        case read(KeyState)
         case written(Sequencer)
         case repaired
         /// Too few replicas responded, and nothing was written.
@@ -57,7 +57,7 @@ public struct QuorumOperation: Sendable {
 
     private struct Response {
         var replica: ReplicaID
-        var holding: Holding
+        var holding: KeyState
         var sealed: Sequencer
         var isBare: Bool
     }
@@ -145,7 +145,7 @@ public struct QuorumOperation: Sendable {
     }
 
     /// Switches to a new placement. Responses from a former one no longer count.
-    public mutating func place(
+    public mutating func setPlacement(
         _ placement: QuorumPlacement, now: Instant, into effects: inout [Effect]
     ) {
         guard placement.epoch > self.placement.epoch, phase != .over else { return }
@@ -302,7 +302,7 @@ public struct QuorumOperation: Sendable {
 
     /// Merges the responses into one record. Returns nil if some responses lack their values and
     /// not all describe the same record.
-    private func mergedResponses() -> Holding? {
+    private func mergedResponses() -> KeyState? {
         let whole = responses.filter { !$0.isBare }
         guard var merged = whole.first?.holding else { return nil }
         for response in whole.dropFirst() { merged.merge(response.holding) }
@@ -330,8 +330,8 @@ public struct QuorumOperation: Sendable {
         let hasAll = targets.allSatisfy(holders.contains)
         switch goal {
         case .read:
-            guard isEnough(holders, of: placement.sets, \.shown) else { return }
-            finish(.read(Holding(record: record, floor: .zero)), into: &effects)
+            guard isEnough(holders, of: placement.sets, \.visibilityQuorum) else { return }
+            finish(.read(KeyState(record: record, floor: .zero)), into: &effects)
             phase = .over
         case .write, .put:
             if let sequencer, isEnough(holders, of: placement.sets, \.writes) {

@@ -37,7 +37,7 @@ public struct QuorumPolicy: Hashable, Sendable {
 
     /// The number of replicas that must have a value before a read may return it, so that later
     /// reads find it too.
-    public var shown: Int { isWeak ? 0 : copies - reads + 1 }
+    public var visibilityQuorum: Int { isWeak ? 0 : copies - reads + 1 }
 
     /// Adapts the quorums to fewer owners, as after an operator has given some up. Capping r and w
     /// at the new n preserves r + w > n.
@@ -180,7 +180,7 @@ public struct QuorumPlacement: Hashable, Sendable {
 
     /// Sets the hint replicas. Preconditions: no change of owners is in progress, and in a sloppy
     /// table, a hint replica that leaves is empty or lost.
-    public func substituting(_ hintReplicas: [ReplicaID]) -> QuorumPlacement {
+    public func withHintReplicas(_ hintReplicas: [ReplicaID]) -> QuorumPlacement {
         precondition(isSettled)
         var next = following()
         next.hintReplicas = hintReplicas

@@ -122,7 +122,7 @@ extension QuorumRecord {
 
 /// One replica's state of a key: its record, and the floor below which a missing write counts as
 /// deleted.
-public struct Holding: Hashable, Sendable {
+public struct KeyState: Hashable, Sendable {
     public var record: QuorumRecord?
     /// All owners were verified to be equal up to this sequencer, so an older write that is not in
     /// `record` was deleted.
@@ -144,7 +144,7 @@ public struct Holding: Hashable, Sendable {
 
     /// Keeps each value that both sides have, or that the other side has not seen. Merging is
     /// commutative and idempotent.
-    public mutating func merge(_ other: Holding) {
+    public mutating func merge(_ other: KeyState) {
         var values = (record?.values ?? []).filter {
             other.has($0.sequencer) || !other.covers($0.sequencer)
         }

@@ -21,7 +21,7 @@ public enum KeyRequest: Hashable, Sendable {
 public enum KeyReply: Hashable, Sendable {
     /// The replica's state of the key. `isBare` means that the values were omitted. New writes need
     /// a sequencer above `sealed`.
-    case holding(Holding, sealed: Sequencer, isBare: Bool)
+    case holding(KeyState, sealed: Sequencer, isBare: Bool)
     /// The record, or a newer version, is on disk.
     case stored
     /// The whole record after the put, and the put's sequencer.
@@ -53,7 +53,7 @@ public struct QuorumReplica: Hashable, Sendable {
     private var copyCursor: Bytes? = []
     /// The furthest restore progress received, in any epoch. Nil unless the shard came from a
     /// backup.
-    public private(set) var refilled: RefillProgress?
+    public private(set) var restoreProgress: QuorumRestoreProgress?
 
     /// `isFirst` means that the replica was created with the table, and so lacks nothing.
     public init(id: ReplicaID, epoch: Epoch, isFirst: Bool) {
@@ -85,14 +85,14 @@ public struct QuorumReplica: Hashable, Sendable {
 
     /// Records that restored records are stored, and returns the response with the furthest known
     /// progress.
-    public mutating func didRefill(after progress: RefillProgress, epoch: Epoch)
+    public mutating func didRestore(after progress: QuorumRestoreProgress, epoch: Epoch)
         -> QuorumReply.Content
     {
         guard epoch == self.epoch else { return .key(.notTaken) }
-        if let refilled, compareBytes(progress.cursor, refilled.cursor) < 0 {
-            return .refilled(refilled)
+        if let restoreProgress, compareBytes(progress.cursor, restoreProgress.cursor) < 0 {
+            return .refilled(restoreProgress)
         }
-        refilled = progress
+        restoreProgress = progress
         return .refilled(progress)
     }
 
@@ -126,15 +126,15 @@ public struct QuorumReplica: Hashable, Sendable {
         guard epoch == self.epoch else { return (.notTaken, held) }
         switch request {
         case .ask(let withValues):
-            var holding = Holding(record: held, floor: agreed)
+            var holding = KeyState(record: held, floor: agreed)
             if !withValues { holding.record?.empty() }
             return (.holding(holding, sealed: sealed ?? .zero, isBare: !withValues), held)
         case .store(let record, let isNew):
             if isNew, held?.covers(record.newest) != true {
                 guard let sealed, record.newest > sealed else { return (.notTaken, held) }
             }
-            var holding = Holding(record: held, floor: agreed)
-            holding.merge(Holding(record: record, floor: .zero))
+            var holding = KeyState(record: held, floor: agreed)
+            holding.merge(KeyState(record: record, floor: .zero))
             return (.stored, holding.record)
         case .put(let value, let context):
             return put(value, context, over: held, wallClock: wallClock)
@@ -194,12 +194,12 @@ extension QuorumReplica {
         let hasCursor = copyCursor != []
         var flags = sealed != nil ? Self.openFlag : 0
         if hasCursor { flags |= Self.cursorFlag }
-        if refilled != nil { flags |= Self.refillFlag }
+        if restoreProgress != nil { flags |= Self.refillFlag }
         writer.write(flags)
         writer.write(sealed ?? .zero)
         writer.write(agreed)
         if hasCursor { writer.write(copyCursor) }
-        refilled?.encode(into: &writer)
+        restoreProgress?.encode(into: &writer)
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -214,7 +214,7 @@ extension QuorumReplica {
         sealed = flags & Self.openFlag != 0 ? floor : nil
         agreed = try reader.readSequencer()
         if flags & Self.cursorFlag != 0 { copyCursor = try reader.readOptionalBytes() }
-        if flags & Self.refillFlag != 0 { refilled = try RefillProgress(from: &reader) }
+        if flags & Self.refillFlag != 0 { restoreProgress = try QuorumRestoreProgress(from: &reader) }
         guard agreed <= floor else {
             throw DatabaseError(
                 .malformed,

@@ -29,7 +29,7 @@ public struct RangeComparison: Sendable {
     public var isOver: Bool { ranges.isEmpty && repairing.isEmpty }
 
     /// The range to request from members that have not responded. Nil while keys are repaired.
-    public var question: ComparedRange? { repairing.isEmpty ? ranges.last : nil }
+    public var nextRequest: ComparedRange? { repairing.isEmpty ? ranges.last : nil }
 
     public var waiting: [ReplicaID] {
         members.filter { member in !responses.contains { $0.replica == member } }
@@ -40,7 +40,7 @@ public struct RangeComparison: Sendable {
     public mutating func answered(
         _ compared: ComparedRange, _ parts: [KeyPart], by replica: ReplicaID
     ) {
-        guard compared == question, waiting.contains(replica),
+        guard compared == nextRequest, waiting.contains(replica),
             parts.first?.start == compared.range.start,
             zip(parts, parts.dropFirst()).allSatisfy({ compareBytes($0.start, $1.start) < 0 })
         else { return }

@@ -41,7 +41,7 @@ struct RangeCopy {
         let page =
             asked
             ?? PageRequest(
-                range: rest, count: QuorumReply.keptMax, bytes: bytesMax, withValues: true)
+                range: rest, count: QuorumReply.hintsMax, bytes: bytesMax, withValues: true)
         asked = page
         return (.page(page), sources.filter { source in !pages.contains { $0.replica == source } })
     }

@@ -83,7 +83,7 @@ public struct RangeRound: Sendable {
     public var members: [ReplicaID] { steps.first?.members ?? [] }
 
     /// Records that `replica` has completed `step`, after which it had these `floors`.
-    public mutating func taken(_ step: Step, by replica: ReplicaID, _ floors: Floors) {
+    public mutating func didComplete(_ step: Step, by replica: ReplicaID, _ floors: Floors) {
         guard step == self.step, step != .compare else { return }
         if step == .tell { raise(to: floors) }
         waiting.removeAll { $0 == replica }

@@ -22,7 +22,7 @@ struct RoundSchedule: Sendable {
     }
 
     /// Switches to a new placement. `interrupted` means that a round was running.
-    mutating func place(_ placement: QuorumPlacement, interrupted: Bool) {
+    mutating func setPlacement(_ placement: QuorumPlacement, interrupted: Bool) {
         awaited.removeAll { !placement.members.contains($0) }
         unheard = []
         if interrupted { dueAt = .origin }
@@ -57,7 +57,7 @@ struct RoundSchedule: Sendable {
     mutating func fail(for replicas: [ReplicaID], now: Instant) {
         unheard = replicas
         wait(for: replicas)
-        dueAt = now + tuning.patience
+        dueAt = now + tuning.retryDelay
     }
 
     /// Records that these owners now hold the same records.

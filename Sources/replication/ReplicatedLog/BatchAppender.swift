@@ -122,7 +122,7 @@ final class BatchAppender {
     func markSynced() throws(DatabaseError) {
         prepareProbe()
         let written = directory.operations.write(file, parts, Int32(parts.count), Int64(offset))
-        guard written < 0, !StorageFault(errno: Int32(-written)).isPassing else { return }
+        guard written < 0, !StorageFault(errno: Int32(-written)).isTransient else { return }
         throw storageError("write", directory.path(of: segment), errno: Int32(-written))
     }
 

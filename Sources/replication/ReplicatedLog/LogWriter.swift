@@ -79,7 +79,7 @@ final class LogWriter: @unchecked Sendable {
 
     /// Waits briefly after a write ran out of space or descriptors, and returns whether to retry.
     private func wait(after error: DatabaseError) -> Bool {
-        guard waitsForSpace, error.fault?.isPassing == true else { return false }
+        guard waitsForSpace, error.fault?.isTransient == true else { return false }
         // The files are not restored here, because a batch may be half written.
         if Instant.monotonic >= lossWarningDue, !appender.segments.areAllPresent {
             warnOfLoss(error)
@@ -176,7 +176,7 @@ final class LogWriter: @unchecked Sendable {
             }
         }
         // The last chance to save deleted files, unless an I/O error has left their content unknown.
-        guard hasLostFiles || currentFailure.map({ $0.fault?.isPassing == true }) ?? true else {
+        guard hasLostFiles || currentFailure.map({ $0.fault?.isTransient == true }) ?? true else {
             return
         }
         do throws(DatabaseError) { try restoreFiles() } catch { warnOfLoss(error) }
@@ -296,7 +296,7 @@ final class LogWriter: @unchecked Sendable {
         do throws(DatabaseError) {
             try directory.retire(segments, sparingAbove: spareFreeBytesMin)
         } catch {
-            guard waitsForSpace, error.fault?.isPassing == true else { throw error }
+            guard waitsForSpace, error.fault?.isTransient == true else { throw error }
             return
         }
         obsolete = nil

@@ -227,7 +227,7 @@ public final class ReplicatedLog {
     /// Releases all entries of a stopped replica although its engine lacks them, so a later start
     /// finds the engine behind the log. Returns false, changing nothing, if there are none or if
     /// one lies after `committed`, up to which other replicas hold them.
-    public func giveUp(group: GroupID, committed: LogIndex) -> Bool {
+    public func releaseAll(group: GroupID, committed: LogIndex) -> Bool {
         guard let state = groups[group], state.last.index > state.compacted.index,
             state.last.index <= committed
         else { return false }

@@ -85,7 +85,7 @@ public struct RestoredState: Sendable {
 
     /// Discards a log that the engine is too far behind to use, and records its end as owed. This
     /// must be durable before the replica starts and truncates the log.
-    public mutating func oweLog() {
+    public mutating func discardLog() {
         if owed.map({ last.isUpToDate(with: $0) }) ?? true { owed = last }
     }
 

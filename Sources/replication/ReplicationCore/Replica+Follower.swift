@@ -100,7 +100,7 @@ extension Replica {
             return
         }
         promiseUntil = max(promiseUntil, now + tuning.leaseDuration)
-        boundUntil = max(boundUntil, now + tuning.bond(isBrief: isBrief))
+        boundUntil = max(boundUntil, now + tuning.promiseDuration(isBrief: isBrief))
         promisedTo = from
         commit = max(commit, min(leaderCommit, matched))
         if let heard {

@@ -7,10 +7,10 @@ import KVBase
 
 extension Replica {
     /// Whether the replica has lost entries that others may count on it to hold.
-    public var owesEntries: Bool { owed.map { !log.last.isUpToDate(with: $0) } ?? false }
+    public var hasLostEntries: Bool { owed.map { !log.last.isUpToDate(with: $0) } ?? false }
 
     /// The log position that a candidate must have reached to get this replica's vote.
-    var electionFloor: LogPosition { owesEntries ? owed ?? log.last : log.last }
+    var electionFloor: LogPosition { hasLostEntries ? owed ?? log.last : log.last }
 
     /// Discards the log without a restart, as `Restart.engineBehind` does with one.
     mutating func dropLog(keeping membership: Membership, now: Instant, into effects: inout Effects)

@@ -74,7 +74,7 @@ extension Leadership {
 }
 
 extension Replica {
-    public var hasRoomForRead: Bool { (leadership?.reads.count ?? 0) < tuning.quorumReadsMax }
+    public var canQueueRead: Bool { (leadership?.reads.count ?? 0) < tuning.quorumReadsMax }
 
     mutating func read(
         token: UInt64, mode: ReadMode, now: Instant, into effects: inout Effects
@@ -84,7 +84,7 @@ extension Replica {
             return
         }
         guard mode == .lease ? canServeReads(at: now) : isSettled,
-            hasRoomForRead
+            canQueueRead
         else {
             effects.readsRefused.append((token, .notReady))
             return

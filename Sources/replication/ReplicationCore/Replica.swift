@@ -67,7 +67,7 @@ public struct Replica: Sendable {
     var leadership: Leadership?
     /// The index that was durable on all voters when this replica last stopped leading.
     public internal(set) var lastStoredByAll = LogIndex.none
-    public private(set) var mandate = LeaderLeaseState.none
+    public private(set) var leaseState = LeaderLeaseState.none
     /// When `tick` is needed next; `distantFuture` for a replica that only responds to messages.
     public private(set) var deadline = Instant.distantFuture
 
@@ -117,9 +117,9 @@ public struct Replica: Sendable {
     }
 
     @inlinable public var term: Term { hardState.term }
-    @inlinable public var canPropose: Bool { mandate.canPropose }
+    @inlinable public var canPropose: Bool { leaseState.canPropose }
     @inlinable public func canServeReads(at now: Instant) -> Bool {
-        mandate.canServeReads(at: now)
+        leaseState.canServeReads(at: now)
     }
     @inlinable public var lastPosition: LogPosition { log.last }
     /// The position of the last entry that was compacted out of memory.
@@ -200,7 +200,7 @@ public struct Replica: Sendable {
         updateRole(now: now, into: &effects)
         flush(into: &effects)
         deadline = nextDeadline
-        mandate = LeaderLeaseState(
+        leaseState = LeaderLeaseState(
             canPropose: isSettled && acceptsProposals,
             lease: isSettled ? leadership?.lease : nil, tuning: tuning,
             provenAt: stateAge.provenAt)
@@ -300,7 +300,7 @@ public struct Replica: Sendable {
     }
 
     /// Whether this replica may stand for election: it is a voter, and has lost no entries.
-    var isElectable: Bool { memberships.isVoter(id, sinceCommit: commit) && !owesEntries }
+    var isElectable: Bool { memberships.isVoter(id, sinceCommit: commit) && !hasLostEntries }
 
     /// Switches between follower and learner after memberships changed or were committed.
     mutating func updateRole(now: Instant, into effects: inout Effects) {

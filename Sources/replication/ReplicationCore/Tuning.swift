@@ -63,11 +63,11 @@ public struct Tuning: Hashable, Sendable {
     public init() {}
 
     /// How long a follower that accepts a heartbeat promises not to vote for another leader.
-    public func bond(isBrief: Bool) -> Nanoseconds { isBrief ? briefLeaseDuration : leaseDuration }
+    public func promiseDuration(isBrief: Bool) -> Nanoseconds { isBrief ? briefLeaseDuration : leaseDuration }
 
     /// How long a leader relies on a follower's promise.
     func leaseLength(isBrief: Bool) -> Nanoseconds {
-        let bond = bond(isBrief: isBrief)
+        let bond = promiseDuration(isBrief: isBrief)
         return bond - Nanoseconds(bond.count / 1_000 * clockDriftPermille)
     }
 }

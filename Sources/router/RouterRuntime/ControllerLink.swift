@@ -146,12 +146,12 @@ final class ControllerLink {
             } else {
                 didClaimActive(index, in: Term(update.to.rawValue >> 32))
             }
-        case .standing:
+        case .controllerRole:
             let role = try ControllerRole(from: &reader)
             if let formatVersions = role.formatVersions {
                 router.raiseFormatVersion(to: formatVersions.finalized)
             }
-            ends[index].takesClientHeat = role.takesClientHeat
+            ends[index].takesClientHeat = role.wantsClientHeat
             guard role.isActive else {
                 ends[index].isWatched = false
                 choice.didStandBy(index)

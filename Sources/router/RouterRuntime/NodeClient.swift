@@ -93,8 +93,8 @@ final class NodeClient: RPCConnectionDelegate {
         switch kind {
         case .responses: try router.receiveResponses(from: node, body)
         case .requestCosts: try router.receiveCosts(from: node, body)
-        case .quorumAnswers: try router.receiveQuorumResponses(from: node, body)
-        case .writeFates: try router.receiveResolutions(from: node, body)
+        case .quorumResponses: try router.receiveQuorumResponses(from: node, body)
+        case .writeOutcomes: try router.receiveResolutions(from: node, body)
         case .hubEvent: try router.receiveHubEvent(from: node, body)
         case .leaderNotice:
             var reader = ByteReader(body)

@@ -152,7 +152,7 @@ final class RouterLoop: LoopService {
             role: .router, cluster: cluster, expects: node, name: options.core.name,
             addresses: [
                 (options.announced ?? localAddress).description, options.advertisedAdmin,
-            ], version: BuildInfo.version, formatVersions: .own(from: router.formatVersion),
+            ], version: BuildInfo.version, formatVersions: .supported(from: router.formatVersion),
             supportsTelemetry: true)
     }
 

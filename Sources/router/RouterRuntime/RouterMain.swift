@@ -113,7 +113,7 @@ public enum RouterMain {
             let credentials = try Credentials(
                 KeyringSettings(
                     ofRouter: daemon.settings, listening: inherited.compactMap(\.address)))
-            daemon.learn(credentials)
+            daemon.setCredentials(credentials)
             let adminPort = try daemon.startAdmin()
             var options = try RouterOptions(daemon.settings, adminPort: adminPort)
             options.inheritedSockets = inherited.map(\.descriptor)

@@ -29,7 +29,7 @@ public final class TLSSession {
     /// The most bytes that encryption adds to a record: the header, nonce and tag of TLS 1.2.
     private static let recordOverheadMax = 5 + 8 + 16
     /// The most received bytes that a session buffers, which is one incomplete record.
-    public static let keptBytesMax = 17 << 10
+    public static let bufferedBytesMax = 17 << 10
 
     /// `host` is the name that the peer's certificate must have, unless the context specifies one.
     public init(_ context: TLSContext, host: String? = nil) {
@@ -100,11 +100,11 @@ public final class TLSSession {
     public func begin() throws(DatabaseError) { try handshake() }
 
     /// Decrypts received bytes. `plain` gets the plaintext, valid only during the call, and returns
-    /// whether it wants more. `bytes` may lie in `buffer` after its first `keptBytesMax`, since
+    /// whether it wants more. `bytes` may lie in `buffer` after its first `bufferedBytesMax`, since
     /// input is always read before it is overwritten.
     ///
     /// Throws `.unauthenticated` when the other side, or this one, is not accepted, and `.malformed` for what is no TLS.
-    /// Precondition: `buffer` has room for `keptBytesMax` at least.
+    /// Precondition: `buffer` has room for `bufferedBytesMax` at least.
     public func receive(
         _ bytes: UnsafeRawBufferPointer, into buffer: UnsafeMutableRawBufferPointer,
         _ plain: (UnsafeRawBufferPointer) -> Bool

@@ -29,7 +29,7 @@ public struct FailedLogins: Sendable {
     }
 
     /// The failures since the last report; nil if there are none, or no report is due.
-    public mutating func takeReport(now: Instant) -> Report? {
+    public mutating func popReport(now: Instant) -> Report? {
         guard let report = pending, now >= nextReport else { return nil }
         if now - nextReport >= Self.retention { pause = Self.pauseMin }
         pending = nil

@@ -140,7 +140,7 @@ extension CertificateEnroller: RPCConnectionDelegate {
 extension CertificateEnroller: ConnectionSecurity {
     var dialling: TLSContext? { application?.context }
     var accepting: TLSContext? { nil }
-    var takesPlainText: Bool { false }
+    var acceptsPlaintext: Bool { false }
 
     /// Checks the controller before any secret is sent.
     func refusal(of hello: Hello, _ certificate: Certificate?) -> DatabaseError? {

@@ -22,7 +22,7 @@ public struct Credentials: Sendable {
     /// The join token, or nil if there is none.
     var token: Result<JoinToken, DatabaseError>?
     /// Warnings for the operator.
-    public internal(set) var remarks: [String]
+    public internal(set) var warnings: [String]
     /// The files that must be written.
     var unsaved: Set<SecurityDirectory.File> = []
     /// Whether this daemon and a controller rejected each other's certificates, because one was
@@ -42,12 +42,12 @@ public struct Credentials: Sendable {
     public init(_ settings: KeyringSettings) throws(DatabaseError) {
         self.settings = settings
         let read = try SecurityDirectory(settings.directories).read()
-        (content, remarks) = read
+        (content, warnings) = read
         state = SecurityState()
         if !read.remarks.isEmpty { unsaved = Set(SecurityDirectory.File.allCases) }
         token = Self.token(in: settings.token)
         if let files = settings.files {
-            try take(Self.read(files, for: settings.identity))
+            try adopt(Self.read(files, for: settings.identity))
         } else {
             forgetFormerName()
         }
@@ -62,7 +62,7 @@ public struct Credentials: Sendable {
     /// A renamed daemon is a new identity, so it joins again with a new key.
     private mutating func forgetFormerName() {
         guard let former = certificate?.identity, former != identity else { return }
-        remarks.append(
+        warnings.append(
             "the certificate in \(settings.directories.joined(separator: ", ")) belongs to"
                 + " \(former), not to \(identity): ignoring it")
         (content.key, content.chain, content.hostChain) = (nil, [], [])
@@ -165,7 +165,7 @@ public struct Credentials: Sendable {
 
     /// Adopts the files' contents, and returns whether anything changed.
     @discardableResult
-    mutating func take(_ shown: ExternalFiles) -> Bool {
+    mutating func adopt(_ shown: ExternalFiles) -> Bool {
         guard
             shown.chain.map(\.der) != content.chain.map(\.der)
                 || shown.roots.map(\.der) != roots.map(\.der)
@@ -440,7 +440,7 @@ extension Credentials {
     }
 
     /// Adopts the certificates and the state that a controller issued. Throws `.malformed` if they are inconsistent.
-    mutating func take(_ admission: Admission, _ claim: Claim) throws(DatabaseError) {
+    mutating func adopt(_ admission: Admission, _ claim: Claim) throws(DatabaseError) {
         func issuer(of certificate: Certificate) throws(DatabaseError) -> Certificate {
             let issuer = admission.state.authorities.lazy
                 .compactMap { Certificate(der: $0.certificate) }

@@ -92,7 +92,7 @@ public final class Keyring {
         directory = SecurityDirectory(credentials.settings.directories, operations: operations)
         jobs = BackgroundJobs(loop)
         enroller = CertificateEnroller(loop: loop, clock: clock)
-        for remark in credentials.remarks { log.warning(remark) }
+        for remark in credentials.warnings { log.warning(remark) }
         if credentials.settings.acceptsOtherClusters {
             log.notice(
                 "security.cluster is not set: certificates of other clusters under the same CA are accepted"
@@ -134,7 +134,7 @@ public final class Keyring {
     }
 
     /// The hosts that were refused repeatedly in the recent past, and why.
-    public var persistent: [(host: String, reason: String)] {
+    public var persistentRefusals: [(host: String, reason: String)] {
         repeated.list(now: loop.now)
     }
 
@@ -146,7 +146,7 @@ public final class Keyring {
         shared.refusals.withLock { $0[reason, default: 0] += 1 }
         // Without any authentication, a refusal is not a misconfiguration.
         guard state.number > 0,
-            let times = refusals.take(error.message, from: address.host, at: loop.now)
+            let times = refusals.record(error.message, from: address.host, at: loop.now)
         else { return }
         log.warning(
             "connection refused",
@@ -400,7 +400,7 @@ public final class Keyring {
         case .admitted(let admission):
             let before = credentials
             do throws(DatabaseError) {
-                try credentials.take(admission, claim)
+                try credentials.adopt(admission, claim)
             } catch {
                 return wait(for: error.message, Self.idleInterval)
             }
@@ -478,7 +478,7 @@ public final class Keyring {
                 } else {
                     problem = nil
                 }
-                guard credentials.take(shown) else { return }
+                guard credentials.adopt(shown) else { return }
                 log.notice("this daemon has a new certificate", event: .certificateRenewed)
                 didChange()
             }
@@ -498,7 +498,7 @@ extension Keyring: ConnectionSecurity {
     }
 
     public var accepting: TLSContext? { contexts.accepting }
-    public var takesPlainText: Bool { state.mode != .require }
+    public var acceptsPlaintext: Bool { state.mode != .require }
 
     public var own: (chain: [Certificate], key: PrivateKey)? {
         let content = credentials.content

@@ -24,7 +24,7 @@ struct RefusalLog {
 
     /// Counts a refusal. If it is due to be logged, returns the occurrences since the last log entry, including this
     /// one.
-    mutating func take(_ reason: String, from host: String, at now: Instant) -> Int? {
+    mutating func record(_ reason: String, from host: String, at now: Instant) -> Int? {
         let subject = Subject(host: host, reason: reason)
         let known = entries[subject]
         if let known, now - known.reportedAt < Self.interval {

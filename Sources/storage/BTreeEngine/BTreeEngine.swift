@@ -135,7 +135,7 @@ final class TreeStore: BaseStore, @unchecked Sendable {
     /// while writes are rate-limited. The size doubles with each memtable that waits, because every
     /// read has to search them all.
     private func transactionBytes(behind waiting: Int) -> Int {
-        guard let step = options.pacer?.stepBytes else { return options.transactionBytesMax }
+        guard let step = options.rateLimiter?.stepBytes else { return options.transactionBytesMax }
         return min((4 * step) << min(waiting, 8), options.transactionBytesMax)
     }
 

@@ -17,7 +17,7 @@ public struct BTreeOptions: Sendable {
     public var transactionBytesMax = 64 << 20
     /// The rate limiter of background writes. While it is active, transactions are small and
     /// followed by pauses.
-    public var pacer: WritePacer?
+    public var rateLimiter: WriteRateLimiter?
     /// The most snapshots that may be open at once.
     public var snapshotsMax = 500
     /// The percentage of free space in the file system below which the pages of deleted ranges are

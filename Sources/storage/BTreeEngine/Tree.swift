@@ -13,13 +13,13 @@ final class Tree: @unchecked Sendable {
     let path: String
     let environment: OpaquePointer
     let database: MDB_dbi
-    let pacer: WritePacer?
+    let pacer: WriteRateLimiter?
     /// An upper bound on the memory that LMDB keeps until close, from its largest transaction.
     let keptBytes = Atomic<Int>(0)
 
     init(path: String, options: BTreeOptions) throws(DatabaseError) {
         self.path = path
-        pacer = options.pacer
+        pacer = options.rateLimiter
         var mapBytes =
             options.mapBytes
             ?? BTreeOptions.mapBytes(forFileSystemOf: FileSystemSize(at: path)?.totalBytes ?? 0)

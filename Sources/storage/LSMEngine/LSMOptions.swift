@@ -42,13 +42,13 @@ struct CompactionDeferral: Sendable {
 }
 
 /// The rate limiters of an engine's background writes.
-public struct LSMPacers: Sendable {
+public struct LSMRateLimiters: Sendable {
     /// Limits the writing of table files for checkpoints and slices.
-    let tableFiles: WritePacer
+    let tableFiles: WriteRateLimiter
     /// Limits compactions and the deletion of table files.
-    let compactions: WritePacer
+    let compactions: WriteRateLimiter
 
-    public init(tableFiles: WritePacer, compactions: WritePacer) {
+    public init(tableFiles: WriteRateLimiter, compactions: WriteRateLimiter) {
         self.tableFiles = tableFiles
         self.compactions = compactions
     }
@@ -82,7 +82,7 @@ public struct LSMOptions: Sendable {
     public var levelZeroSlowdownFiles = 40
     public var levelZeroStopFiles = 60
     /// The rate limiters of background writes. Nil writes at full speed.
-    public var pacers: LSMPacers?
+    public var rateLimiters: LSMRateLimiters?
     /// Whether a thread samples RocksDB's figures, so that `statistics` and `isHeldUp` never wait
     /// for RocksDB. Those figures are then as old as the previous call.
     public var samplesStatistics = false

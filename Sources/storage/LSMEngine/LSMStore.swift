@@ -52,7 +52,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         var pacedFiles: PacedFiles?
         var sampler: StatisticsSampler?
         do throws(DatabaseError) {
-            if let pacers = options.pacers {
+            if let pacers = options.rateLimiters {
                 pacedFiles = try PacedFiles(pacers, descriptorsMax: options.openFilesMax / 4)
                 pacedFiles?.attach(to: patience)
             }

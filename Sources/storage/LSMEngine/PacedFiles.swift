@@ -7,14 +7,14 @@ import StorageAPI
 /// Rate-limits RocksDB's writes and deletions of table files, through callbacks that run on any
 /// thread.
 final class PacedFiles: Sendable {
-    private let pacers: LSMPacers
+    private let pacers: LSMRateLimiters
     /// Deletes files in the background. The last thread to release a file deletes it, and that may
     /// be the event loop.
-    private let deleter: PacedDeleter
+    private let deleter: RateLimitedDeleter
 
-    init(_ pacers: LSMPacers, descriptorsMax: Int) throws(DatabaseError) {
+    init(_ pacers: LSMRateLimiters, descriptorsMax: Int) throws(DatabaseError) {
         self.pacers = pacers
-        deleter = try PacedDeleter(
+        deleter = try RateLimitedDeleter(
             pacers.compactions, threadName: "lsm-delete", descriptorsMax: descriptorsMax)
     }
 
@@ -27,9 +27,9 @@ final class PacedFiles: Sendable {
                 return files.pacer(of: String(cString: path!), isCompaction: isCompaction != 0)
                     .map { Unmanaged.passUnretained($0).toOpaque() }
             },
-            step_bytes: { pacer in (object(at: pacer) as WritePacer).stepBytes ?? 0 },
+            step_bytes: { pacer in (object(at: pacer) as WriteRateLimiter).stepBytes ?? 0 },
             did_sync: { pacer, bytes, nanoseconds, cpuNanoseconds in
-                (object(at: pacer) as WritePacer)
+                (object(at: pacer) as WriteRateLimiter)
                     .rest(
                         afterSyncing: bytes, in: .nanoseconds(nanoseconds),
                         computing: .nanoseconds(cpuNanoseconds))
@@ -45,7 +45,7 @@ final class PacedFiles: Sendable {
 
     /// Returns the rate limiter for a table file, or nil for other files such as the manifest,
     /// which are small and which writers wait for.
-    private func pacer(of path: String, isCompaction: Bool) -> WritePacer? {
+    private func pacer(of path: String, isCompaction: Bool) -> WriteRateLimiter? {
         guard path.hasSuffix(".sst") || path.hasSuffix("/" + LSMStore.unfinishedName) else {
             return nil
         }

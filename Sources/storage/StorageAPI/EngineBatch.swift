@@ -99,13 +99,13 @@ public struct EngineBatch: Sendable {
     }
 
     /// The size of all retained batches.
-    public var keptByteCount: Int { start }
+    public var retainedByteCount: Int { start }
 
     /// Empties the batch, and returns the earlier batches that `retainOperations` kept. Later ones
     /// get a new buffer.
-    public mutating func takeKept() -> KeptBatches {
+    public mutating func removeRetained() -> RetainedBatches {
         removeAll()
-        let kept = KeptBatches(bytes: bytes)
+        let kept = RetainedBatches(bytes: bytes)
         bytes = []
         // About as much comes until the next call, and one that grows is copied.
         bytes.reserveCapacity(2 * kept.byteCount)
@@ -149,7 +149,7 @@ public struct EngineBatch: Sendable {
 }
 
 /// Batches that an engine has applied, concatenated in one buffer.
-public struct KeptBatches: Sendable {
+public struct RetainedBatches: Sendable {
     fileprivate let bytes: Bytes
 
     public var byteCount: Int { bytes.count }

@@ -115,7 +115,7 @@ public protocol StorageEngine: EngineReader {
 
     /// Whether so much is unflushed that another batch might block. Ask before each batch that can
     /// wait, since the calls also measure how long writes are held back.
-    var isHeldUp: Bool { get }
+    var isStalled: Bool { get }
 
     var statistics: EngineStatistics { get }
 

@@ -115,7 +115,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
             }
         } catch {
             // After a transient fault the batch is still accepted, and the next checkpoint retries.
-            guard error.fault?.isPassing == true else { throw error }
+            guard error.fault?.isTransient == true else { throw error }
         }
     }
 
@@ -159,7 +159,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
             do throws(DatabaseError) {
                 try base.write(writes, waitsForSpace: waitsForSpace)
             } catch {
-                let isPassing = error.fault?.isPassing == true
+                let isPassing = error.fault?.isTransient == true
                 layers.withLock { layers in
                     layers.lacksSpace = isPassing
                     // A sync that failed once is never trusted again.
@@ -182,7 +182,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
 
     private var lacksSpace: Bool { base.lacksSpace || layers.withLock { $0.lacksSpace } }
 
-    public final var isHeldUp: Bool {
+    public final var isStalled: Bool {
         layers.withLock { layers in
             let isHeldUp = layers.memoryBytes > bounds.heldUpBytes
             // A full disk is no stall.
@@ -241,7 +241,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
         do throws(DatabaseError) {
             try base.write(slice)
         } catch {
-            if error.fault?.isPassing != true { layers.withLock { $0.failure = error } }
+            if error.fault?.isTransient != true { layers.withLock { $0.failure = error } }
             throw error
         }
     }

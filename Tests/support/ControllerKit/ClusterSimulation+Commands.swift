@@ -17,7 +17,7 @@ extension ClusterSimulation {
         case .shard(let group, let shardCommand):
             enqueue(shardCommand, in: group, at: index, controllerTerm: term, id: command.id)
             return nil
-        case .tellShards(let group): outcome.shards = states[group]?.state.inventories ?? []
+        case .listShards(let group): outcome.shards = states[group]?.state.inventories ?? []
         // Its voters are bound to a leader that only the controller does not hear.
         case .nominate(let group, _, _) where hasCutOffLeader(group): return outcome
         default: break
@@ -72,14 +72,14 @@ extension ClusterSimulation {
             shells[index].ranges[replica.id]?.remove(shard.id)
         case .hold(let shard, _, let replica, let placement, let policy, let isFirst):
             return hold(shard, replica, placement, policy, isFirst: isFirst, at: index)
-        case .refill(let shard, let replica, _, _): return refill(shard, replica, at: index)
+        case .restoreQuorumShard(let shard, let replica, _, _): return refill(shard, replica, at: index)
         case .write(let operation): return write(operation, at: index)
         case .removeReplica(_, let replica, _): shells[index].ranges[replica] = nil
         case .holdCopy(let group, let shard):
             holdCount += 1
             shells[index].digestsAsked[shard] = nil
             states[group]?.heldUntil[shard] = now + NodeCommand.holdTime
-        case .holdFill: holdCount += 1
+        case .pauseSnapshot: holdCount += 1
         default: break
         }
         return nil

@@ -21,7 +21,7 @@ extension ClusterSimulation {
     func checkFormatVersions() {
         guard let controller else { return }
         let own = FormatUpgrade.Daemon(
-            kind: .controller, name: "controller-1", version: "", formatVersions: .own(),
+            kind: .controller, name: "controller-1", version: "", formatVersions: .supported(),
             isUp: true,
             // Its copy of the metadata is marked by what it finds there.
             marked: controller.formatUpgrade.closing?.number ?? 0)

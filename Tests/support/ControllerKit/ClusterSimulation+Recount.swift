@@ -72,8 +72,8 @@ extension ClusterSimulation {
                 } ?? false
             }
             expect(
-                node.pledges == pledges,
-                "node \(id) counts \(node.pledges) nominees, has \(pledges)")
+                node.pendingNominations == pledges,
+                "node \(id) counts \(node.pendingNominations) nominees, has \(pledges)")
         }
     }
 }

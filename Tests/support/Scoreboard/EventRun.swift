@@ -142,7 +142,7 @@ struct EventRun {
         for _ in 0..<5 {
             bed.fleet.kill(node)
             try bed.advance(seconds: 4)
-            bed.fleet.revive(node)
+            bed.fleet.restart(node)
             var hasLed = false
             for _ in 0..<16 {
                 try bed.advance()

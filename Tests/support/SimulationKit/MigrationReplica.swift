@@ -57,7 +57,7 @@ struct MigrationReplica {
         }
         state.encodeCursors(into: &writer)
         try ByteReader.decode(writer.take()) { (reader) throws(DatabaseError) in
-            try copy.state.takeCursors(from: &reader)
+            try copy.state.mergeCursors(from: &reader)
         }
         return copy
     }
@@ -280,7 +280,7 @@ struct MigrationReplica {
         at time: Timestamp,
         _ present: MigrationRecord?
     ) throws(DatabaseError) -> WriteDecision {
-        guard operation.code == .update || operation.code == .updateName else {
+        guard operation.code == .update || operation.code == .updateKey else {
             return try owned.decide(
                 operation, sequencer: sequencer, at: time, routedKey: operation.key,
                 asksPrevious: true, present: { () throws(DatabaseError) in present?.version })

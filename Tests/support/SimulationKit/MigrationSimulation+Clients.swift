@@ -241,14 +241,14 @@ extension MigrationSimulation {
         var version = record?.version
         let time = ReadTime(floor: groups[group].state.floor, clock: clock(group))
         let standing = try record?.withStored { record in
-            record.map { time.standing(of: $0.value) }
+            record.map { time.expiry(of: $0.value) }
         }
         switch standing {
         case .ending:
             var update = ByteWriter()
             RecordUpdate(.expire).encode(into: &update)
             let expiry = Self.operation(
-                .updateName, shard: request.shard, epoch: request.epoch, key: request.key,
+                .updateKey, shard: request.shard, epoch: request.epoch, key: request.key,
                 value: update.take())
             propose(group, [(expiry, .none)])
             return send(.request(request))

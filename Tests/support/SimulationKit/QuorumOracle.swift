@@ -64,17 +64,17 @@ struct QuorumOracle {
 
     // MARK: Reads
 
-    mutating func read(_ held: Holding, key: Int, since start: Start) throws(Violation) {
+    mutating func read(_ held: KeyState, key: Int, since start: Start) throws(Violation) {
         if !policy.isSloppy { try check(held, key: key, since: start, "read") }
     }
 
     /// All is healed, and an owner holds this.
-    mutating func rests(_ held: Holding, key: Int) throws(Violation) {
+    mutating func rests(_ held: KeyState, key: Int) throws(Violation) {
         try check(held, key: key, since: self.start(key), "final state")
     }
 
     private mutating func check(
-        _ held: Holding, key: Int, since start: Start, _ reader: String
+        _ held: KeyState, key: Int, since start: Start, _ reader: String
     ) throws(Violation) {
         if policy.conflicts == .keep {
             let values = held.record?.values.map(\.bytes) ?? []

@@ -128,7 +128,7 @@ extension QuorumSimulation {
             var reply = reply
             if isUnasked, case .write = core.goal, case .holding = reply {
                 reply = .holding(
-                    Holding(record: nil, floor: .zero), sealed: .zero, isBare: true)
+                    KeyState(record: nil, floor: .zero), sealed: .zero, isBare: true)
             }
             core.receive(
                 reply, from: message.to, epoch: message.epoch, clock: &clock, now: instant,
@@ -141,7 +141,7 @@ extension QuorumSimulation {
         let delay = isFaulty ? options.mapMax : 100
         heap.push(.map(coordinator), at: now + 1 + random.below(delay))
         guard coordinator < Self.routerCount else {
-            return keepers[coordinator - Self.routerCount].core.place(placement)
+            return keepers[coordinator - Self.routerCount].core.setPlacement(placement)
         }
         guard coordinators[coordinator].placement.epoch < placement.epoch else { return }
         coordinators[coordinator].placement = placement
@@ -149,7 +149,7 @@ extension QuorumSimulation {
         for number in coordinators[coordinator].operations.keys.sorted() {
             let placement = shuffled(placement)
             try step(coordinator, number) { core, _, effects in
-                core.place(placement, now: instant, into: &effects)
+                core.setPlacement(placement, now: instant, into: &effects)
             }
         }
     }

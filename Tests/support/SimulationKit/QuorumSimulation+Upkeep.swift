@@ -12,7 +12,7 @@ struct SimulatedKeeper {
 extension QuorumSimulation {
     func newKeeper() -> SimulatedKeeper {
         var tuning = AntiEntropyWorker.Tuning()
-        tuning.patience = .milliseconds(30)
+        tuning.retryDelay = .milliseconds(30)
         tuning.silenceMax = .seconds(3)
         tuning.repairingMax = 4
         // What is under way may be at or below the floor now and then.
@@ -39,7 +39,7 @@ extension QuorumSimulation {
         // To the others connections seem to stand.
         if index == 0 {
             let away = placement.members.filter { !members[self.position($0)].isUp }
-            keepers[index].core.miss(away, now: instant)
+            keepers[index].core.setUnreachable(away, now: instant)
         }
         keepers[index].core.tick(newestDelete: newest(), now: instant, into: &effects)
         try carryOut(effects, of: index)

@@ -219,7 +219,7 @@ public final class QuorumSimulation {
             }
         }
         for (index, key) in Self.keys.enumerated() {
-            let held = Holding(record: first.records[key], floor: first.core.agreed)
+            let held = KeyState(record: first.records[key], floor: first.core.agreed)
             try oracle.rests(held, key: index)
         }
         return nil

@@ -107,7 +107,7 @@ final class SimulatedNode {
         case .whole, .snapshotTaken: break
         case .engineBehind:
             precondition(isPutBack, "an engine lost what it held")
-            restored.oweLog()
+            restored.discardLog()
             owed = restored.owed
         case .logBehind, .unreadable:
             precondition(canary == .lyingDisk, "a log lost what it held")

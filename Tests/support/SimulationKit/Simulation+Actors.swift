@@ -30,7 +30,7 @@ extension Simulation {
     private func readAnywhere() throws(Violation) {
         let node = nodes[Int(readerRandom.below(UInt64(nodes.count)))]
         guard node.isRunning, let replica = node.replica,
-            let age = replica.mandate.stateAge(at: node.localTime(time))?.count
+            let age = replica.leaseState.stateAge(at: node.localTime(time))?.count
         else { return }
         try checkers.readState(
             of: node.id, at: node.machine.position.index,

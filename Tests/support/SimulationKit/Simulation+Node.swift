@@ -123,7 +123,7 @@ extension Simulation {
         }
         node.seenTerm = replica.term
         node.seenCommit = replica.commit
-        if node.isPutBack, !replica.owesEntries { node.isPutBack = false }
+        if node.isPutBack, !replica.hasLostEntries { node.isPutBack = false }
         guard replica.applied <= replica.commit, replica.compacted.index <= replica.applied,
             replica.lastPosition == node.log.last
         else {

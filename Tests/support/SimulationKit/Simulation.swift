@@ -249,7 +249,7 @@ public final class Simulation {
                 + " term \(replica.term) last \(replica.lastPosition.index)"
                 + " commit \(replica.commit) applied \(replica.applied)"
                 + " voters \(lists[0])/\(lists[1])"
-                + (replica.owesEntries ? " owes \(node.conduct.heldBefore.index)" : "")
+                + (replica.hasLostEntries ? " owes \(node.conduct.heldBefore.index)" : "")
         }.joined(separator: "; ") + "; writes left \(writesLeft) reads \(settledReads)"
     }
 }

@@ -21,7 +21,7 @@ public final class MemoryEngine: StorageEngine {
 
     public init() {}
 
-    public var isHeldUp: Bool { false }
+    public var isStalled: Bool { false }
     public func endWaiting() {}
 
     public func scrub(_ rateLimiter: any ScrubRateLimiter) -> Bool { true }

@@ -108,7 +108,7 @@ struct MetadataMaker {
         for shard in controller.shards.elements {
             guard let table = controller.tables[shard.table] else { continue }
             shardsOf[shard.group, default: []].append(
-                ShardInventory(shard: shard, partitioning: table.partitioning, standing: .owned))
+                ShardInventory(shard: shard, partitioning: table.partitioning, ownership: .owned))
         }
         let records = controller.nodes.elements.map(\.record)
         var model = fleet.model
@@ -123,7 +123,7 @@ struct MetadataMaker {
                 isControlled: false, mapRevision: controller.mapRevision, nodes: records,
                 tables: controller.tables.elements.map { $0 },
                 groups: controller.groups.elements.map(\.record))
-            Frame.append(.holdings, to: &writer) { head.encodeHead(into: &$0) }
+            Frame.append(.inventory, to: &writer) { head.encodeHead(into: &$0) }
             for report in model.heartbeat(of: index).replicas {
                 guard let group = controller.groups[report.group]?.record,
                     let own = group.placements.first(where: { $0.replica == report.replica })
@@ -132,9 +132,9 @@ struct MetadataMaker {
                     group: group.id, replica: report.replica, engine: group.engine, disk: own.disk,
                     isServing: report.role == .leader, term: report.term, applied: report.applied,
                     voters: group.placements, learners: [], shards: shardsOf[group.id] ?? [])
-                Frame.append(.holdings, to: &writer) { inventory.encode(into: &$0) }
+                Frame.append(.inventory, to: &writer) { inventory.encode(into: &$0) }
             }
-            Frame.append(.holdings, to: &writer) { _ in }
+            Frame.append(.inventory, to: &writer) { _ in }
             let port = String(record.rpcAddress.split(separator: ":").last ?? "")
             bytes += writer.count
             try DurableFile.replace(

@@ -64,9 +64,9 @@ final class ServedNode: RPCConnectionDelegate {
             let outcomes = fleet.execute(try NodeCommands(from: &reader), on: node)
             guard !outcomes.isEmpty else { return }
             connection.send(.commandOutcomes) { CommandOutcome.encode(outcomes, into: &$0) }
-        case .standing:
+        case .controllerRole:
             let role = try ControllerRole(from: &reader)
-            if let formatVersions = role.formatVersions { marked = formatVersions.closing }
+            if let formatVersions = role.formatVersions { marked = formatVersions.finalization }
             // A standby forgets registrations. Reconnecting registers again.
             if !role.isActive { connection.close() }
         default: break

@@ -23,7 +23,7 @@ private struct StoringNodes {
         var lastObject: UInt64 = 0
         var noted: [(group: GroupID, position: LogPosition)] = []
         var neededLog: [GroupID: LogPosition] = [:]
-        var sending: ChangeTap.Shipment?
+        var sending: ChangeTap.Upload?
     }
 
     private let bounds: ChangeTap.Bounds
@@ -131,14 +131,14 @@ private struct StoringNodes {
         look(node)
     }
 
-    private mutating func store(_ shipment: ChangeTap.Shipment) {
+    private mutating func store(_ shipment: ChangeTap.Upload) {
         if shipment.spooled == nil { check(shipment) }
         for part in shipment.parts {
             stored[Int(part.run.group.rawValue) - 1].append(part.run)
         }
     }
 
-    private mutating func check(_ shipment: ChangeTap.Shipment) {
+    private mutating func check(_ shipment: ChangeTap.Upload) {
         for part in shipment.parts {
             var found: Set<UInt64> = []
             func record(_ change: ChangeList.Change) { found.insert(change.sequencer.time) }
@@ -178,7 +178,7 @@ private struct StoringNodes {
         relieve(node)
         nodes[node].noted = nodes[node].tap.stored
         nodes[node].neededLog = nodes[node].tap.neededLog(at: now)
-        for number in nodes[node].tap.takeNeedless() { nodes[node].objects[number] = nil }
+        for number in nodes[node].tap.removeObsoleteObjects() { nodes[node].objects[number] = nil }
     }
 
     private mutating func checkpoint(_ node: Int) {

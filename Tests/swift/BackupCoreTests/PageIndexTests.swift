@@ -79,7 +79,7 @@ import Testing
         var book = PageIndex()
         book.renew(range(2, 4), of: table)
         for (page, wanted) in [(range(0, 3), KeyRange.all), (range(1, nil), range(0, 6))] {
-            book.learn(self.page(page, 5), in: wanted)
+            book.adopt(self.page(page, 5), in: wanted)
         }
         #expect(book.holes(in: .all, of: table) == [range(6, nil)])
         book.add(page(range(6, nil), 5))

@@ -93,7 +93,7 @@ private struct Streams {
 
     @Test func substitutesAreReadAndDoNotCount() {
         var streams = Streams()
-        let placement = Streams.first.substituting(ids(8, 9))
+        let placement = Streams.first.withHintReplicas(ids(8, 9))
         for (replica, end) in [(1, 90), (2, 50), (3, 40), (8, 90), (9, 90)] as [(UInt32, UInt64)] {
             streams.run(replica, 0, end, [1: placement])
         }
@@ -211,7 +211,7 @@ private struct Streams {
         #expect(weak.copies(50).isEnough && !weak.copies(50).hasEveryWrite)
         var sloppy = Streams(QuorumPolicy(isSloppy: true))
         for (replica, end) in [(1, 90), (2, 90), (3, 40), (8, 60)] as [(UInt32, UInt64)] {
-            sloppy.run(replica, 0, end, [1: Streams.first.substituting(ids(8))])
+            sloppy.run(replica, 0, end, [1: Streams.first.withHintReplicas(ids(8))])
         }
         #expect(sloppy.copies(60).hasEveryWrite)
         #expect(sloppy.copies(70).isEnough && !sloppy.copies(70).hasEveryWrite)

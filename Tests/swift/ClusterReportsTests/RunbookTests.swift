@@ -40,7 +40,7 @@ import Testing
     private func view(
         _ code: String, _ severity: String = "warning", cases: [AlertState.Case] = [],
         isOver: Bool = false, worst: AlertState.Case? = nil, present: [[String: String]] = [],
-        standing: (RunbookStep) -> RunbookStep.Standing = { _ in .due }
+        standing: (RunbookStep) -> RunbookStep.Progress = { _ in .due }
     ) -> RunbookView {
         RunbookView(
             Runbook(code, page: Self.page, index: "- [\(code)](\(code).md) (\(severity)): down\n"),
@@ -70,7 +70,7 @@ import Testing
 
     @Test func stepsAreTickedInTheirOrder() {
         func steps(
-            _ first: RunbookStep.Standing, _ second: RunbookStep.Standing,
+            _ first: RunbookStep.Progress, _ second: RunbookStep.Progress,
             present: [String: String] = ["node": "a'; b"]
         ) -> [StepView] {
             view("KVDown", present: [present]) { $0 == .replace(node: "a'; b") ? first : second }
@@ -97,7 +97,7 @@ import Testing
         }
         #expect(step("replace a --wait") == .replace(node: "a"))
         #expect(step("ops apply 7") == .apply(OperationID(7)))
-        #expect(step("node remove a --yes") == .forget(node: "a"))
+        #expect(step("node remove a --yes") == .remove(node: "a"))
         #expect(step("node maintenance a --for 30m") == .maintain(node: "a", seconds: 1_800))
         #expect(step("replace --group 2 --replica a") == .replaceReplica(GroupID(2), node: "a"))
         for other in [

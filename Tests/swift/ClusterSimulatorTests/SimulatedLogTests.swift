@@ -90,7 +90,7 @@ import Testing
                 log.stage(group: group, replica: replica, persist: persist)
                 spans[group] = (index, index)
             case 2:
-                let gaveUp = log.giveUp(group: group, committed: position.index)
+                let gaveUp = log.releaseAll(group: group, committed: position.index)
                 results.append("\(gaveUp)")
                 if gaveUp { spans[group] = (last, last) }
             case 3, 4:

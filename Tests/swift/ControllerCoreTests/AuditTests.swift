@@ -173,7 +173,7 @@ import Testing
             former.write(text)
         }
         former.write(Bytes())
-        #expect(entry(nil).sealedBytes == former.take())
+        #expect(entry(nil).hashedBytes == former.take())
     }
 
     /// The mark of a move and the audit log's word on it come together, and only if nobody came in between.

@@ -16,7 +16,7 @@ import Testing
         bench.controller.records.nodes.update(NodeID(3)) { $0.isHeld = true }
         bench.step(.clock(1_800_000_000_000))
         for node in [1, 2, 3] as [UInt32] {
-            bench.controller.records.nodes.update(NodeID(node)) { $0.formatVersions = .own() }
+            bench.controller.records.nodes.update(NodeID(node)) { $0.formatVersions = .supported() }
         }
         bench.holdsStores = true
         let requests: [OperationRequest] = [

@@ -102,7 +102,7 @@ import Testing
         // It goes after all: the attempt in its place is over.
         beatAll(bench, leader: 2, term: 2)
         #expect(bench.controller.groups[GroupID(1)]?.attempt == nil)
-        #expect(bench.controller.nodes.elements.allSatisfy { $0.pledges == 0 })
+        #expect(bench.controller.nodes.elements.allSatisfy { $0.pendingNominations == 0 })
         effects = bench.pass(.milliseconds(120)) + beatAll(bench, leader: 2, term: 2)
         #expect(transfers(effects).isEmpty && effects.nominations.isEmpty)
     }
@@ -333,7 +333,7 @@ import Testing
         options.nodes = 3 + Int(draw.below(3))
         options.spares = 1 + Int(draw.below(2))
         options.settings.degradedAfter = .seconds(3)
-        options.settings.wellAfter = .seconds(1)
+        options.settings.recoveryTime = .seconds(1)
         options.settings.repairAfter = .seconds(1)
         options.settings.nodeDownAfter = .seconds(2)
         options.lostPerMille = draw.chance(1, in: 2) ? draw.below(100) : 0

@@ -154,14 +154,14 @@ import Testing
         var told: [UInt64] = []
         for second: UInt64 in 0..<600
         where pace.allows(Instant(nanoseconds: second * 1_000_000_000)) {
-            pace.told(Instant(nanoseconds: second * 1_000_000_000))
+            pace.recordEntry(Instant(nanoseconds: second * 1_000_000_000))
             told.append(second)
         }
         #expect(told.prefix(8) == [0, 1, 3, 7, 15, 31, 63, 123])
         #expect(zip(told.dropFirst(7), told.dropFirst(8)).allSatisfy { $1 - $0 == 60 })
         // After a rest it is news again.
         let later = Instant(nanoseconds: 800_000_000_000)
-        pace.told(later)
+        pace.recordEntry(later)
         #expect(pace.allows(later + .seconds(1)))
     }
 
@@ -170,7 +170,7 @@ import Testing
     @Test func daemonsComeAndGo() {
         func router(_ name: String, _ version: String, isUp: Bool = true) -> FormatUpgrade.Daemon {
             FormatUpgrade.Daemon(
-                kind: .router, name: name, version: version, formatVersions: .own(), isUp: isUp,
+                kind: .router, name: name, version: version, formatVersions: .supported(), isUp: isUp,
                 marked: nil
             )
         }
@@ -178,7 +178,7 @@ import Testing
         func news(_ seconds: UInt64, _ daemons: [FormatUpgrade.Daemon], isSettling: Bool = false)
             -> [String]
         {
-            changes.news(
+            changes.changesToLog(
                 of: daemons, isSettling: isSettling,
                 now: Instant(nanoseconds: seconds * 1_000_000_000))
         }
@@ -222,7 +222,7 @@ import Testing
         var next = FindingChanges(bench.store.durable.decisions)
         finding.text = formatVersion == .sixth ? "reworded" : "x is down for 9 s"
         for seconds: UInt64 in [0, 20, 40] {
-            #expect(next.news(of: [finding], next: 9, now: .origin + .seconds(seconds)) == [])
+            #expect(next.changesToLog(of: [finding], next: 9, now: .origin + .seconds(seconds)) == [])
             (finding.text, finding.links) = ("reworded again", Self.about("x"))
         }
     }
@@ -256,10 +256,10 @@ import Testing
         // The next controller knows what was told.
         var next = FindingChanges(bench.store.durable.decisions)
         let later = Instant(nanoseconds: 1)
-        #expect(next.news(of: [], next: 9, now: later) == [])
+        #expect(next.changesToLog(of: [], next: 9, now: later) == [])
         #expect(
-            next.news(of: [], next: 9, now: later + .seconds(10)) == [
-                .over(found.event, found.links, told: found.number)
+            next.changesToLog(of: [], next: 9, now: later + .seconds(10)) == [
+                .resolved(found.event, found.links, loggedAs: found.number)
             ])
         find(40, nil)
         find(51, nil)
@@ -267,7 +267,7 @@ import Testing
         #expect(over.cause == found.number && over.event == .plain(.resolved))
         #expect(over.text.hasSuffix(found.text))
         var third = FindingChanges(bench.store.durable.decisions)
-        #expect(third.news(of: [], next: 9, now: later + .seconds(60)) == [])
+        #expect(third.changesToLog(of: [], next: 9, now: later + .seconds(60)) == [])
     }
 
     @Test func thousandsOfFindingsAreNotToldOneByOne() {
@@ -275,8 +275,8 @@ import Testing
         let all = (0..<1_000).map {
             ObservedFinding(code: "RK011", text: "lacks a replica", links: Self.about("\($0)"))
         }
-        #expect(changes.news(of: all, next: 1, now: .origin) == [])
-        #expect(changes.news(of: all, next: 1, now: .origin + .seconds(10)).count == 8)
+        #expect(changes.changesToLog(of: all, next: 1, now: .origin) == [])
+        #expect(changes.changesToLog(of: all, next: 1, now: .origin + .seconds(10)).count == 8)
     }
 
     /// Nodes are restarted one after the other, some in a moment; then one fails.
@@ -291,7 +291,7 @@ import Testing
                     node.map {
                         [ObservedFinding(code: "RK020", text: "down", links: Self.about($0))]
                     } ?? []
-                return changes.news(of: findings, next: 1, now: now)
+                return changes.changesToLog(of: findings, next: 1, now: now)
             }
         }
         for node in 1...12 {
@@ -311,9 +311,9 @@ import Testing
         var alert = Alert(name: "Odd (reason disk: full)", summary: "a: b", isFiring: true)
         bench.step(.alerts([alert]))
         var next = AlertChanges(bench.store.durable.decisions)
-        #expect(next.news(of: [alert], next: 9) == [])
+        #expect(next.changesToLog(of: [alert], next: 9) == [])
         alert.isFiring = false
-        #expect(next.news(of: [alert], next: 9).count == 1)
+        #expect(next.changesToLog(of: [alert], next: 9).count == 1)
     }
 
     @Test func anAlertIsToldWhenItBeginsAndWhenItIsOver() throws {
@@ -334,11 +334,11 @@ import Testing
         // Another controller goes on.
         let again = Alert(name: "KVNodeDown (instance a:1)", summary: "a is down", isFiring: true)
         var next = AlertChanges(bench.store.durable.decisions)
-        #expect(next.news(of: [again], next: 9) == [])
+        #expect(next.changesToLog(of: [again], next: 9) == [])
         send(false)
         #expect(Self.told(bench, .relief).map(\.cause) == [told.number])
         next = AlertChanges(bench.store.durable.decisions)
-        #expect(next.news(of: [again], next: 9) == [.found(told.event, again.links)])
+        #expect(next.changesToLog(of: [again], next: 9) == [.found(told.event, again.links)])
     }
 
     // MARK: Records

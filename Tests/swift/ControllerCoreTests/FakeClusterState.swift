@@ -54,7 +54,7 @@ struct FakeClusterState {
         guard quorum != nil else { return }
         let replicas = [11, 12, 13].map { ReplicaID($0) }
         let placement = QuorumPlacement(epoch: Epoch(1), owners: replicas, hintReplicas: [])
-        owners.keep(
+        owners.applyStored(
             OwnerRecord(shard: ShardID(1), placement: placement, firsts: replicas), in: GroupID(1))
     }
 
@@ -113,7 +113,7 @@ extension FakeClusterState: ReplacementCluster, NodeDrainCluster, OwnerRecoveryC
     func bytes(of group: GroupID) -> UInt64 { 4_096 }
     func isLagging(_ replica: ReplicaID) -> Bool { false }
     func isGood(_ index: Int, in group: GroupStatus) -> Bool { true }
-    func needlessness(of record: OperationRecord, in group: GroupStatus) -> String? { nil }
+    func reasonToAbandon(of record: OperationRecord, in group: GroupStatus) -> String? { nil }
     func isHeldUp(_ status: OperationStatus) -> Bool { false }
     func checkServes(_ group: GroupStatus) {}
     func checkMajority(of group: GroupStatus) {}
@@ -129,7 +129,7 @@ extension FakeClusterState: ReplacementCluster, NodeDrainCluster, OwnerRecoveryC
         -> String?
     { nil }
 
-    func places(now: Instant) -> ReplicaPlacer {
+    func placer(now: Instant) -> ReplicaPlacer {
         let sites = nodes.elements.filter { $0.record.isSpare && $0.isLive }.map {
             ReplicaPlacer.Site(node: $0.record.id, disks: [ReplicaPlacer.Disk()])
         }
@@ -154,7 +154,7 @@ extension FakeClusterState: ReplacementCluster, NodeDrainCluster, OwnerRecoveryC
         for record: OperationRecord, only: NodeID, avoiding avoided: [NodeID], allowsDegraded: Bool,
         now: Instant
     ) -> Result<Replacement, DatabaseError> {
-        choose(record.group, record.old, avoiding: avoided, places(now: now))
+        choose(record.group, record.old, avoiding: avoided, placer(now: now))
     }
 
     func replacement(

@@ -127,7 +127,7 @@ private final class GrayCluster {
         var registration = ControllerBench.registration(
             "node-\(node)", node: NodeID(node), cluster: 0xC1,
             incarnation: 1 + restarts[node, default: 0], isSpare: node == 4)
-        registration.formatVersions = .own()
+        registration.formatVersions = .supported()
         step(.register(connection(node), registration))
     }
 
@@ -381,7 +381,7 @@ private final class GrayCluster {
                 Node(
                     id: id, name: "node-\(id)", rpcAddress: "host:1", adminAddress: "host:2",
                     zone: "", isSpare: index >= holders, diskCount: 1), now: .origin)
-            if index < holders { nodes.place(GroupID(1), on: id) }
+            if index < holders { nodes.addReplica(GroupID(1), on: id) }
             let disk = DiskReport(
                 path: "/disk", state: delay > 500 ? .slow : .healthy, totalBytes: 1, freeBytes: 1,
                 dataBytes: 0, engineDelay: .milliseconds(delay))
@@ -455,7 +455,7 @@ private final class GrayCluster {
         cluster.logDelay = [1: 600, 4: 600]
         cluster.run(seconds: 4)
         func form(isOptional: Bool) -> [UInt32] {
-            var placer = cluster.bench.controller.records.places(now: cluster.bench.now)
+            var placer = cluster.bench.controller.records.placer(now: cluster.bench.now)
             return placer.form(
                 count: 4, sparesKept: 1, space: .beyondReserve, isOptional: isOptional
             ).map(\.node.rawValue)
@@ -673,7 +673,7 @@ private final class GrayCluster {
         let cluster = try GrayCluster()
         for _ in 0..<2 { cluster.restart([1]) }
         func form(_ count: Int, _ space: ReplicaPlacer.SpaceRequirement) -> [UInt32] {
-            var placer = cluster.bench.controller.records.places(now: cluster.bench.now)
+            var placer = cluster.bench.controller.records.placer(now: cluster.bench.now)
             return placer.form(count: count, space: space).map(\.node.rawValue)
         }
         #expect(form(3, .beyondReserve) == [2, 3], "for balancing")
@@ -690,7 +690,7 @@ private final class GrayCluster {
             (sites[2].isLastResort, sites[2].isReplacementDue) = (true, isDue)
             sites[3].isSpare = true
             let placer = ReplicaPlacer(sites, reservedPercent: 5)
-            let wish = ReplicaPlacer.Wish(
+            let wish = ReplicaPlacer.Constraints(
                 group: GroupID(1), preference: .share, beside: [NodeID(1), NodeID(2)])
             return (isOptional ? placer.withinShares() : placer).best(for: wish).place?.node
                 .rawValue

@@ -178,7 +178,7 @@ import Testing
 
     @Test func oneThatIsNotKnownKeepsAControllerFromActing() throws {
         func level(_ number: UInt8) throws -> FormatVersion {
-            let mark = FormatVersionMarker(level: number, version: "0.4.0")
+            let mark = FormatVersionMarker(formatVersion: number, version: "0.4.0")
             // Later versions have records that are not known here.
             let later = FormatVersion(rawValue: number) == nil ? [Bytes("future/1".utf8)] : []
             let records = (later + [FormatVersionMarker.key]).map {
@@ -213,7 +213,7 @@ import Testing
     // MARK: Time
 
     private static let controller = FormatUpgrade.Daemon(
-        kind: .controller, name: "controller-1", version: "", formatVersions: .own(), isUp: true,
+        kind: .controller, name: "controller-1", version: "", formatVersions: .supported(), isUp: true,
         marked: 0)
 
     /// In a cluster with a router that is still to be upgraded.
@@ -317,7 +317,7 @@ import Testing
             settings: bench.controller.settings, snapshot: bench.store.snapshot, lease: LeaseID(2),
             clusterCandidate: 1, now: bench.now)
         bench.step(.start)
-        (other.formatVersions, other.isUp) = (.own(), true)
+        (other.formatVersions, other.isUp) = (.supported(), true)
         #expect(look(at: 3_000) == .closing)
     }
 

@@ -43,7 +43,7 @@ import Testing
         let start = Instant(nanoseconds: 100_000_000_000)
         var known = Shards(nil, [shard(1, in: 1, epoch: 1)])
         var loads = Loads()
-        loads.take(
+        loads.observe(
             LoadReport(
                 groups: [GroupLoad(group: GroupID(1), reads: 1_000, writes: 0)],
                 shards: [ShardLoad(shard: ShardID(1), epoch: Epoch(1), reads: 800, writes: 0)]),
@@ -60,7 +60,7 @@ import Testing
 
         // Its leader may tell of the time before; later it knows better.
         func send(after seconds: UInt64) {
-            loads.take(
+            loads.observe(
                 LoadReport(
                     groups: [GroupLoad(group: GroupID(5), reads: 0, writes: 0)], shards: []),
                 of: NodeID(2), now: start + .seconds(seconds), isElsewhere: { $0 == ShardID(1) })

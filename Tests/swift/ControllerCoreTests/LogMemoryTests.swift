@@ -23,7 +23,7 @@ import Testing
 
     private func held(after reports: ReplicaReport...) -> [UInt64?] {
         var memory = LogMemory()
-        for report in reports { memory.hear(report) }
+        for report in reports { memory.observe(report) }
         return (1...3).map { memory.reminder(of: ReplicaID($0))?.index.rawValue }
     }
 

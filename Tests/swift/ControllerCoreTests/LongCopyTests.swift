@@ -87,7 +87,7 @@ private final class CopyBench {
     @Test(arguments: [FormatVersion.fifth, .sixth])
     func aPauseReachesTheLeaderAndDoesNotTimeOut(formatVersion: FormatVersion) throws {
         let cluster = try CopyBench(formatVersion: formatVersion)
-        let hold = NodeCommand.Action.holdFill(GroupID(1), ReplicaID(4))
+        let hold = NodeCommand.Action.pauseSnapshot(GroupID(1), ReplicaID(4))
         cluster.ask(.pause(OperationID(1)))
         let holds = cluster.pass(60).count { $0 == hold }
         #expect(holds == (formatVersion == .sixth ? 60 : 0))
@@ -101,7 +101,7 @@ private final class CopyBench {
         let cluster = try CopyBench(formatVersion: formatVersion)
         func sources(after seconds: Int) -> [UInt32]? {
             cluster.pass(seconds).compactMap { action -> [UInt32]? in
-                guard case .fillFrom(_, _, let nodes) = action else { return nil }
+                guard case .snapshotSources(_, _, let nodes) = action else { return nil }
                 return nodes.map(\.rawValue).sorted()
             }.last
         }
@@ -298,7 +298,7 @@ private final class CopyBench {
         var rates = CopyRates()
         #expect(rates.seconds(toMove: 1 << 30) == nil)
         let speed = CopySpeed(bytesPerSecond: 32 << 20)
-        (rates.move, rates.fill) = (speed, speed)
+        (rates.move, rates.snapshot) = (speed, speed)
         #expect(rates.seconds(toMove: 1 << 30) == 45)
         rates.didVerify(256 << 20, copiedAt: speed, in: .seconds(1))
         rates.didVerify(1_000, copiedAt: speed, in: .seconds(1))
@@ -314,8 +314,8 @@ private final class CopyBench {
                 group: GroupID(1), old: .nowhere, node: NodeID(4), disk: $0, isSpare: true,
                 bytes: 1 << 30, freeBytes: nil, skipped: [])
         }
-        #expect(rates.seconds(toFill: plans, parallelMax: 4) == 64)
-        #expect(rates.seconds(toFill: plans, parallelMax: 1) == 128)
+        #expect(rates.seconds(toCopyReplicas: plans, parallelMax: 4) == 64)
+        #expect(rates.seconds(toCopyReplicas: plans, parallelMax: 1) == 128)
     }
 
     @Test(arguments: [nil, BackupReport()])

@@ -382,7 +382,7 @@ extension MetadataRecovery.Request {
             modRevision: Revision(1), lease: .none)
         #expect(try level(older.records + [closing], of: 1) == .first)
         #expect(try level(older.records, of: 2) == .second)
-        let mark = FormatVersionMarker(level: 2, version: "0.2.0")
+        let mark = FormatVersionMarker(formatVersion: 2, version: "0.2.0")
         let raised = MetadataRecord(
             key: FormatVersionMarker.key, value: mark.encode(), createRevision: Revision(1),
             modRevision: Revision(1), lease: .none)
@@ -489,7 +489,7 @@ extension MetadataRecovery.Request {
         for node in inventories.indices {
             for index in inventories[node].replicas.indices
             where inventories[node].replicas[index].group == GroupID(1) {
-                inventories[node].replicas[index].shards[0].standing = .fenced(
+                inventories[node].replicas[index].shards[0].ownership = .fenced(
                     to: GroupID(2), isWhole: isWhole)
             }
         }
@@ -508,7 +508,7 @@ extension MetadataRecovery.Request {
             where inventories[node].replicas[index].group == GroupID(2) {
                 inventories[node].replicas[index].shards.append(
                     ShardInventory(
-                        shard: shard.shard, partitioning: shard.partitioning, standing: .owned))
+                        shard: shard.shard, partitioning: shard.partitioning, ownership: .owned))
             }
         }
         let recovered = try MetadataRecovery.recover(

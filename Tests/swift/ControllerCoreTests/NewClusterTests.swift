@@ -69,7 +69,7 @@ extension ControllerBench {
     /// Reports this controller as the only daemon, with its copy of the metadata marked.
     func advanceUpgrade() {
         let own = FormatUpgrade.Daemon(
-            kind: .controller, name: "controller-1", version: "", formatVersions: .own(),
+            kind: .controller, name: "controller-1", version: "", formatVersions: .supported(),
             isUp: true, marked: controller.formatUpgrade.closing?.number ?? 0)
         step(.daemons([own]))
     }

@@ -67,7 +67,7 @@ import Testing
             #expect(value.rawValue == stored)
             #expect(value.wireName == published)
             #expect("\(value)" == published)
-            #expect(Value.words(for: published) == value.words)
+            #expect(Value.displayName(for: published) == value.displayName)
         }
     }
 }

@@ -10,7 +10,7 @@ import Testing
         var probation = Probation()
         var now = Instant.origin + .seconds(1_000)
         for _ in 0..<10 {
-            _ = probation.noteNetworkFault(now: now)
+            _ = probation.recordNetworkFault(now: now)
             now = now + .seconds(pause)
             probation.recordFailure(now: now)
             now = now + .seconds(3)

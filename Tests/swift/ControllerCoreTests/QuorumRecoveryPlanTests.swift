@@ -168,7 +168,7 @@ import Testing
         for node in nodes {
             var registration = ControllerBench.registration(
                 "node-\(node)", node: NodeID(node), cluster: 0xC1)
-            registration.formatVersions = .own()
+            registration.formatVersions = .supported()
             effects += bench.register(UInt64(node) + 10, registration)
         }
         for _ in 0..<20 {
@@ -266,7 +266,7 @@ import Testing
         for node in nodes {
             var registration = ControllerBench.registration(
                 "node-\(node)", node: NodeID(node), cluster: 0xC1)
-            registration.formatVersions = .own()
+            registration.formatVersions = .supported()
             bench.register(UInt64(node) + 10, registration)
         }
     }
@@ -352,7 +352,7 @@ import Testing
         let bench = try ControllerBench.threeNodes()
         bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: .second)
         var registration = ControllerBench.registration("node-4")
-        registration.formatVersions = .own()
+        registration.formatVersions = .supported()
         bench.register(4, registration)
         bench.beat(4, node: 4)
         bench.step(

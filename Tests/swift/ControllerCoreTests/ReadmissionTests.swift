@@ -84,11 +84,11 @@ import Testing
         bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: .second)
         if !hasMajority { bench.step(.connectionClosed(ConnectionID(2))) }
         bench.beat(4, node: 4, incarnation: 4)
-        bench.controller.records.pendingDeletions.keep(
+        bench.controller.records.pendingDeletions.add(
             RetiredReplica(
                 group: GroupID(1), replica: ReplicaID(9), node: NodeID(4), reason: "replaced",
                 end: nil))
-        bench.controller.records.pendingDeletions.retiredLookAt = .origin
+        bench.controller.records.pendingDeletions.retiredSweepAt = .origin
         let commands = (bench.pass(.milliseconds(40)) + bench.beat(4, node: 4, incarnation: 4))
             .commands
         let isDeleted = commands.contains {
@@ -104,7 +104,7 @@ import Testing
             try secure.certify(identity, "a", .membership, isPresent: true)
             secure.bench.step(.connectionClosed(ConnectionID(1)))
             var successor = ControllerBench.registration("node-1", incarnation: 7)
-            successor.formatVersions = .own()
+            successor.formatVersions = .supported()
             #expect(secure.bench.register(7, successor).admissions.count == 1)
             secure.bench.step(.connectionClosed(ConnectionID(7)))
             secure.bench.step(.operationRequest(RequestID(99), .removeNode(removed)))

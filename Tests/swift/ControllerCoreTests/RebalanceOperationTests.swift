@@ -192,7 +192,7 @@ import Testing
     @Test func aForecastOfAnyLoadIsMade() {
         let most = UInt32.max
         var loads = Loads()
-        loads.take(
+        loads.observe(
             LoadReport(
                 groups: [
                     GroupLoad(group: GroupID(1), reads: most, writes: 5),

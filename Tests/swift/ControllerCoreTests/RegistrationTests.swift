@@ -140,7 +140,7 @@ import Testing
             name, node: node, cluster: node == .none ? 0 : 0xC1, incarnation: incarnation)
         registration.rpcAddress = address
         registration.adminAddress = "[::]:7401"
-        registration.sighting = .init(machine: machine, host: host)
+        registration.origin = .init(machine: machine, host: host)
         return bench.register(connection, registration)
     }
 

@@ -386,7 +386,7 @@ import Testing
         var isCancelled: Bool { simulation.controller?.operations[copy]?.record.step == .cancelled }
         func postponeDeletions() {
             guard isDeletionLate, let now = simulation.controller?.now else { return }
-            simulation.controller?.records.pendingDeletions.retiredLookAt = now + .milliseconds(200)
+            simulation.controller?.records.pendingDeletions.retiredSweepAt = now + .milliseconds(200)
         }
         simulation.run(for: .seconds(15)) {
             postponeDeletions()
@@ -649,7 +649,7 @@ import Testing
     @Test func aRefusalIsSaidAgainOnceItHasLeftTheLog() {
         var refusals = Refusals()
         func take(decision: UInt64, oldest: UInt64, after minutes: UInt64) -> Bool {
-            refusals.take(
+            refusals.record(
                 .repair, .cluster, "no", decision: decision, oldest: oldest,
                 now: Instant.origin + .seconds(minutes * 60))
         }
@@ -665,7 +665,7 @@ import Testing
         var newest: UInt64 = 0
         for round: UInt64 in 0..<3 {
             for group: UInt32 in 1...1_100 {
-                let isNews = refusals.take(
+                let isNews = refusals.record(
                     .repair, .group(GroupID(group)), "no", decision: newest + 1,
                     oldest: newest > 1_000 ? newest - 999 : 1,
                     now: Instant.origin + .seconds(round * 70))

@@ -10,7 +10,7 @@ import Testing
 @Suite struct ReplicaPlacerTests {
     typealias Disk = ReplicaPlacer.Disk
     typealias Site = ReplicaPlacer.Site
-    typealias Wish = ReplicaPlacer.Wish
+    typealias Wish = ReplicaPlacer.Constraints
 
     private static let gigabyte: UInt64 = 1 << 30
 
@@ -170,7 +170,7 @@ import Testing
         var placer = Self.places([("", false, disks)])
         let wish = Wish(bytes: 30 * Self.gigabyte, preference: .share)
         #expect(placer.best(for: wish).place?.disk == 0)
-        placer.take(Placement(replica: .none, node: NodeID(1), disk: 0), bytes: wish.bytes)
+        placer.reserve(Placement(replica: .none, node: NodeID(1), disk: 0), bytes: wish.bytes)
         // The first two share their space: 70 GiB are left to both.
         #expect(placer.best(for: wish).place?.disk == 2)
         placer.expect(20 * Self.gigabyte, at: Placement(replica: .none, node: NodeID(1), disk: 2))

@@ -32,14 +32,14 @@ import Testing
         let actions = try advance(operation(at: .adding), in: FakeClusterState())
         #expect(
             actions.nodeCommands == [
-                .fillFrom(GroupID(1), new.replica, sources: [NodeID(1), NodeID(2)]),
+                .snapshotSources(GroupID(1), new.replica, sources: [NodeID(1), NodeID(2)]),
                 .addLearner(GroupID(1), new),
             ])
     }
 
     @Test func theSwapWaitsUntilTheLearnerHasTheLog() throws {
         var cluster = FakeClusterState()
-        cluster.groups.keep(newcomer: FakeClusterState.report(of: new.replica))
+        cluster.groups.observe(newcomer: FakeClusterState.report(of: new.replica))
         cluster.report(members: [(14, .learner, match: 500)])
         #expect(try advance(operation(at: .catchingUp), in: cluster).storedChange == nil)
         cluster.report(members: [(14, .learner, match: 1_000)])

@@ -89,7 +89,7 @@ final class SecurityBench {
     /// On connection 1.
     func register(_ name: String) {
         var registration = ControllerBench.registration(name)
-        registration.formatVersions = .own()
+        registration.formatVersions = .supported()
         bench.register(1, registration)
     }
 
@@ -97,7 +97,7 @@ final class SecurityBench {
     func know(controllers: [String]) {
         let daemons = controllers.map {
             FormatUpgrade.Daemon(
-                kind: .controller, name: $0, version: "", formatVersions: .own(), isUp: true,
+                kind: .controller, name: $0, version: "", formatVersions: .supported(), isUp: true,
                 marked: 0)
         }
         bench.step(.daemons(daemons))
@@ -639,7 +639,7 @@ private let node2 = Identity(.node, "node-2")
         // The node is not asked to mark its disks here.
         bench.controller.records.formatUpgrade = try FormatUpgrade { key in
             key == StoreKey.formatVersion
-                ? FormatVersionMarker(level: 3, version: "").encode()
+                ? FormatVersionMarker(formatVersion: 3, version: "").encode()
                 : bench.store.records[key]?.value
         }
         let isPublished = bench.step(.foundSecurity(Self.founded)).contains { effect in

@@ -61,7 +61,7 @@ import Testing
             return sources.obstacle(toReading: ShardID(1), work, of: OperationID(1))?.code
         }
         #expect(order() == .unavailable)
-        sources.keep(RestoreSource.Secrets(keys: "key"), for: OperationID(1))
+        sources.setSecrets(RestoreSource.Secrets(keys: "key"), for: OperationID(1))
         #expect(order() == nil)
         sources.observe(
             CommandOutcome(id: 1, controllerTerm: .none, error: DatabaseError(.damaged, "lost")),

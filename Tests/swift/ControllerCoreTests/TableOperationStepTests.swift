@@ -44,7 +44,7 @@ import Testing
         }
         #expect(advance().requestedCommands.count == 1)
         #expect(advance(confirming: true).requestedCommands.isEmpty)
-        _ = cluster.shards.take(
+        _ = cluster.shards.observe(
             CopyReport(
                 shard: shard, epoch: Epoch(1), isWhole: true, bytes: 64, records: 2,
                 isThrottled: false))
@@ -85,7 +85,7 @@ import Testing
         _ = drill.advance(operation, in: cluster, now: now)
         let record = drill.advance(operation, in: cluster, now: now).metadataChange?.record
         #expect(record?.step == .copying && record?.restore?.table == TableID(10))
-        #expect(record?.restore?.proofs == [ShardRestorePoint(floor: floor, digest: 9, records: 2)])
+        #expect(record?.restore?.restorePoints == [ShardRestorePoint(floor: floor, digest: 9, records: 2)])
     }
 
     @Test(arguments: [false, true]) func aSwapNeedsBothEpochsInTime(confirmsBoth: Bool) throws {
@@ -138,9 +138,9 @@ import Testing
         let operation = operation(.reconcile, .moving)
         var reconciliation = Reconciliation()
         let first = reconciliation.advance(operation, in: cluster, now: now)
-        #expect(first.requestedCommands == [.tellShards(group)])
+        #expect(first.requestedCommands == [.listShards(group)])
         let inventory = ShardInventory(
-            shard: try #require(cluster.shards[shard]), partitioning: .range, standing: .owned)
+            shard: try #require(cluster.shards[shard]), partitioning: .range, ownership: .owned)
         var outcome = CommandOutcome.success
         outcome.shards = isHeld ? [inventory] : []
         _ = reconciliation.commandEnded(

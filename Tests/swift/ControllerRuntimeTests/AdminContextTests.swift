@@ -27,7 +27,7 @@ import Testing
         var accepted: [String: Bool] = [:]
         func set(_ name: String) {
             let caller = HTTPCall(
-                sessions.issueID(), .peer(.nobody), tool: "test",
+                sessions.issueID(), .peer(.anonymous), tool: "test",
                 AdminHTTP.AdminRequest(method: "POST", path: "/", fields: []), now: core.loop.now
             ) { accepted[name] = APIRoute.errorCode(in: $0) == nil }
             sessions.httpCalls[caller.id] = caller

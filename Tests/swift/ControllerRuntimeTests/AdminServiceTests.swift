@@ -12,7 +12,7 @@ import Trust
 @Suite struct AdminServiceTests {
     private final class Caller: AdminCaller {
         let id = ConnectionID(1)
-        var principal = Principal.peer(.nobody)
+        var principal = Principal.peer(.anonymous)
         let name = "test"
         let address = SocketAddress(host: "10.0.0.1", port: 1)
         var requestsWaiting = 0
@@ -51,7 +51,7 @@ import Trust
                 )
                 send(change)
                 send(#"{"verb":"status"}"#)
-                caller.principal = .peer(.nobody)
+                caller.principal = .peer(.anonymous)
                 send(change)
                 return true
             },

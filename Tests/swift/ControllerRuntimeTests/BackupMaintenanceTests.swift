@@ -153,10 +153,10 @@ private struct Fleet {
         if isCatalogued { _ = try fleet.round(at: 1) }
         let name = fleet.unfolded[0]
         fleet.bucket.state.withLock { $0.archived = [name] }
-        #expect(try fleet.round(at: 700).placeProblem?.contains(name) == true)
+        #expect(try fleet.round(at: 700).destinationProblem?.contains(name) == true)
         #expect(try fleet.archive.load().unusable == [name])
         fleet.bucket.state.withLock { $0.archived = [] }
-        #expect(try fleet.round(at: 700).placeProblem == nil)
+        #expect(try fleet.round(at: 700).destinationProblem == nil)
         #expect(try fleet.archive.load().unusable == [])
         #expect(fleet.unfolded == [name])
     }

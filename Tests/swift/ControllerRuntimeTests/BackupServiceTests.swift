@@ -199,7 +199,7 @@ private final class HeldStore: ObjectStore {
         let store = HeldStore(isHeld: false, mayDelete: false)
         var settings = BackupSettings()
         settings.snapshotEvery = 300
-        settings.keep = 0
+        settings.retention = 0
         var refusedAt: UInt64?
         try keep(store, settings) { status, revision in
             if store.refused > 0, refusedAt == nil { refusedAt = revision }

@@ -112,8 +112,8 @@ private final class SmallStore: ObjectStore {
     /// A mount that is not there leaves a directory, to which a node can write as well.
     @Test func whatWasStoredElsewhereIsNoticed() throws {
         try storeChanges(3)
-        #expect(try keep(Self.hour, stored: [Self.group: LogIndex(3)]).placeProblem == nil)
+        #expect(try keep(Self.hour, stored: [Self.group: LogIndex(3)]).destinationProblem == nil)
         let found = try keep(Self.hour, stored: [Self.group: LogIndex(4)])
-        #expect(found.placeProblem?.contains("same shared destination") == true)
+        #expect(found.destinationProblem?.contains("same shared destination") == true)
     }
 }

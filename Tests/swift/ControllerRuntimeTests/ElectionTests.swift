@@ -20,7 +20,7 @@ import Testing
                 election.freeze(DatabaseError(.unavailable, "migrating"))
                 election.leadershipChanged()
                 #expect(core.controller == nil && frozenChanges == 1)
-                #expect(core.notActing.code == .notLeader)
+                #expect(core.notActiveError.code == .notLeader)
                 election.unfreeze()
                 election.leadershipChanged()
                 return true

@@ -65,7 +65,7 @@ final class SingleController {
 /// Discards its responses.
 final class SilentCaller: AdminCaller {
     let id = ConnectionID(1)
-    let principal = Principal.peer(.nobody)
+    let principal = Principal.peer(.anonymous)
     let name = "test"
     let address = SocketAddress(host: "10.0.0.1", port: 1)
     var requestsWaiting = 0

@@ -12,7 +12,7 @@ private final class Wire {
     private(set) var atClient: Bytes = []
     private(set) var atServer: Bytes = []
     private let buffer = UnsafeMutableRawBufferPointer.allocate(
-        byteCount: TLSSession.keptBytesMax, alignment: 1)
+        byteCount: TLSSession.bufferedBytesMax, alignment: 1)
     /// The most that arrives at once.
     private let pieceBytes: Int
 
@@ -136,7 +136,7 @@ struct TLSTests {
         try wire.client.send([4])
         let second = wire.client.output()
         let buffer = UnsafeMutableRawBufferPointer.allocate(
-            byteCount: TLSSession.keptBytesMax, alignment: 1)
+            byteCount: TLSSession.bufferedBytesMax, alignment: 1)
         defer { buffer.deallocate() }
         switch harm {
         case "changed": first[6] ^= 1
@@ -224,14 +224,14 @@ struct TLSTests {
         }
         let room = 60_000
         let buffer = UnsafeMutableRawBufferPointer.allocate(
-            byteCount: TLSSession.keptBytesMax + room, alignment: 1)
+            byteCount: TLSSession.bufferedBytesMax + room, alignment: 1)
         defer { buffer.deallocate() }
         var rest = wire.client.output()[...]
         while !rest.isEmpty {
             let piece = rest.prefix(min(room, 1 + Int(random.below(1 << random.below(18)))))
             rest = rest.dropFirst(piece.count)
             let place = UnsafeMutableRawBufferPointer(
-                rebasing: buffer[TLSSession.keptBytesMax...].prefix(piece.count))
+                rebasing: buffer[TLSSession.bufferedBytesMax...].prefix(piece.count))
             piece.withUnsafeBytes { place.copyMemory(from: $0) }
             try wire.server.receive(UnsafeRawBufferPointer(place), into: buffer) {
                 received += $0

@@ -12,13 +12,13 @@ import Testing
         var copy = SampleCluster.copy(of: fleet)
         SampleCluster.burden(&copy, fleet, GroupID(1), requests: 5, bytes: 1 << 20)
         copy.settings.nodeDownAfter = .seconds(7)
-        copy.replicaPace = 1_000_000
+        copy.replicaCopyRate = 1_000_000
         let read = try ClusterCopy(copy.encode())
         #expect(read.members == copy.members)
         #expect(read.records.map(\.key) == copy.records.map(\.key))
         #expect(read.records.map(\.value) == copy.records.map(\.value))
         #expect(read.settings.nodeDownAfter == .seconds(7))
-        #expect(read.replicaPace == 1_000_000 && read.shardPace == nil)
+        #expect(read.replicaCopyRate == 1_000_000 && read.shardCopyRate == nil)
         #expect(read.at == copy.at)
         #expect(read.members.count == 4)
     }

@@ -126,7 +126,7 @@ import Testing
         }
         var question = Question()
         (question.nodes, question.seconds) = (["node-0"], 5)
-        let forecast = try Forecaster.response(question, about: copy, SampleCluster.controllers)
+        let forecast = try Forecaster.forecast(question, about: copy, SampleCluster.controllers)
         #expect(forecast.outages.filter { $0.lasts == nil }.flatMap(\.groups) == [1, 2])
     }
 }

@@ -17,7 +17,7 @@ import Testing
     ) throws -> Forecast {
         var question = Question()
         body(&question)
-        return try Forecaster.response(question, about: copy, SampleCluster.controllers)
+        return try Forecaster.forecast(question, about: copy, SampleCluster.controllers)
     }
 
     @Test func aSpareTakesOverFromANodeThatDies() throws {
@@ -75,7 +75,7 @@ import Testing
         group(9, ["node-0", "node-1", "node-2"], writes: 3)
         var question = Question()
         question.nodes = ["node-1"]
-        let forecast = try Forecaster.response(
+        let forecast = try Forecaster.forecast(
             question, about: SampleCluster.copy(of: SampleCluster.fleet()), controllers)
         let outage = try #require(forecast.outages.first { $0.tables == ["q8"] })
         #expect(outage.groups == [8] && outage.lasts == nil)
@@ -101,7 +101,7 @@ import Testing
         ]
         var question = Question()
         (question.nodes, question.seconds) = (lost, 1)
-        let forecast = try Forecaster.response(
+        let forecast = try Forecaster.forecast(
             question, about: SampleCluster.copy(of: SampleCluster.fleet()), controllers)
         #expect(forecast.outages.first { $0.groups == [7] }?.tables == stopped)
         // The weak one is served on, by the last owner.
@@ -279,7 +279,7 @@ import Testing
         do throws(DatabaseError) {
             var question = Question()
             question.data = [.init(table: "orders", percent: 200)]
-            _ = try Forecaster.response(question, about: copy, SampleCluster.controllers)
+            _ = try Forecaster.forecast(question, about: copy, SampleCluster.controllers)
             Issue.record("there is no such table")
         } catch {
             #expect(Golden.mismatch(error.message, "unknown table") == nil)
@@ -364,7 +364,7 @@ import Testing
         fleet.begin()
         fleet.pass(milliseconds: 20_000)
         copy = SampleCluster.copy(of: fleet)
-        let (fact, _) = try Forecaster.fact(copy, losing: ["node-0"], since: SampleCluster.madeAt)
+        let (fact, _) = try Forecaster.actualOutage(copy, losing: ["node-0"], since: SampleCluster.madeAt)
         #expect(fact.left == 0 && fact.wholeAfter == 0, "\(fact)")
         let course = try ask(copy) { $0.nodes = ["node-0"] }.course
         #expect(course.missedAt == nil && course.replaced == 0, "that was no part of the forecast")
@@ -384,7 +384,7 @@ import Testing
         fleet.begin()
         fleet.kill(0)
         fleet.pass(milliseconds: 30_000)
-        let (fact, nodes) = try Forecaster.fact(
+        let (fact, nodes) = try Forecaster.actualOutage(
             SampleCluster.copy(of: fleet), losing: ["node-0"], since: SampleCluster.madeAt)
         #expect(fact.replaced == forecast.course.replaced && fact.left == 0)
         let (came, foretold) = (fact.wholeAfter ?? 0, forecast.course.wholeAfter ?? .max)

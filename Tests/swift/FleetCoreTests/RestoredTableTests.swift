@@ -23,7 +23,7 @@ import Testing
         fleet.pass(milliseconds: 2_000)
         #expect(fleet.failure == nil)
         #expect(fleet.controller.storedOperations.last?.record.step == .copying)
-        let forecast = try Forecaster.response(
+        let forecast = try Forecaster.forecast(
             Question(), about: SampleCluster.copy(of: fleet), SampleCluster.controllers)
         #expect(!forecast.events.contains { $0.kind == "operation" })
     }

@@ -24,7 +24,7 @@ enum SampleCluster {
 
     /// As its controller hands it out at the highest level.
     static func copy(of fleet: SimulatedFleet) -> ClusterCopy {
-        let mark = FormatVersionMarker(level: FormatVersion.highest.rawValue, version: "")
+        let mark = FormatVersionMarker(formatVersion: FormatVersion.highest.rawValue, version: "")
         let record = MetadataRecord(
             key: FormatVersionMarker.key, value: mark.encode(), createRevision: Revision(1),
             modRevision: Revision(1), lease: .none)

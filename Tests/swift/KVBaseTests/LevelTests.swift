@@ -3,7 +3,7 @@ import Testing
 
 struct LevelTests {
     @Test func aMarkComesBackWhateverFollowsIt() throws {
-        let mark = FormatVersionMarker(level: 2, version: "0.2.0")
+        let mark = FormatVersionMarker(formatVersion: 2, version: "0.2.0")
         #expect(try FormatVersionMarker(mark.encode()) == mark)
         #expect(try FormatVersionMarker(mark.encode() + [1, 2, 3]) == mark)
         for count in 0..<mark.encode().count {
@@ -14,9 +14,9 @@ struct LevelTests {
     }
 
     @Test func aLevelAboveTheOwnIsRefusedWithWhatToInstall() throws {
-        let own = FormatVersionMarker(level: FormatVersion.highest.rawValue, version: "0.2.0")
+        let own = FormatVersionMarker(formatVersion: FormatVersion.highest.rawValue, version: "0.2.0")
         #expect(try own.known(in: "/data") == .highest)
-        let newer = FormatVersionMarker(level: FormatVersion.highest.rawValue + 1, version: "0.4.0")
+        let newer = FormatVersionMarker(formatVersion: FormatVersion.highest.rawValue + 1, version: "0.4.0")
         let error = #expect(throws: DatabaseError.self) {
             try newer.known(in: "/data")
         }

@@ -237,7 +237,7 @@ private struct Bench {
     @Test func snapshotsComeByTimeAndByLogsAndOldOnesGo() throws {
         var settings = BackupSettings()
         settings.snapshotEvery = 2_000
-        settings.keep = 5_000
+        settings.retention = 5_000
         settings.logsMax = 30
         var bench = Bench(settings)
         _ = try bench.writer.begin()
@@ -405,26 +405,26 @@ private struct Bench {
             bench.change()
             try bench.writer.flush()
         }
-        #expect(try bench.writer.look())
+        #expect(try bench.writer.checkDestination())
         // A log in the midst, then everything.
         let third = try BackupArchive(bench.store).catalog().logs[2].text
         bench.store.objects.withLock { $0[third] = nil }
         bench.change()
-        #expect(try !bench.writer.look())
+        #expect(try !bench.writer.checkDestination())
         #expect(bench.writer.status.revision == Revision(2))
         #expect(bench.writer.isBehind && bench.writer.wantsSnapshot(now: bench.now))
         let (taken, at) = (bench.states[6], bench.now)
         try bench.writer.store(taken, at: at)
         try bench.writer.flush()
-        #expect(try bench.writer.look())
+        #expect(try bench.writer.checkDestination())
         for revision in [0, 2, 6, 7] {
             #expect(try bench.restored(revision) == bench.states[revision].records)
         }
         bench.store.objects.withLock { $0.removeAll() }
-        #expect(try !bench.writer.look())
+        #expect(try !bench.writer.checkDestination())
         #expect(bench.writer.status.revision == .none && bench.writer.status.snapshotAt == 0)
         try bench.snapshot()
-        #expect(try bench.writer.look())
+        #expect(try bench.writer.checkDestination())
         #expect(try bench.restored(7) == bench.states[7].records)
         #expect(try BackupArchive(bench.store).verify().findings.isEmpty)
     }
@@ -432,7 +432,7 @@ private struct Bench {
     @Test func nothingNewIsNotStoredAgainAndRetentionGoesOn() throws {
         var settings = BackupSettings()
         settings.snapshotEvery = 1_000
-        settings.keep = 5_000
+        settings.retention = 5_000
         var bench = Bench(settings)
         _ = try bench.writer.begin()
         for _ in 1...40 {
@@ -461,7 +461,7 @@ private struct Bench {
     func aClockThatWasAheadCostsNoHistory(isReplaced: Bool) throws {
         var settings = BackupSettings()
         settings.snapshotEvery = 1_000
-        settings.keep = 20_000
+        settings.retention = 20_000
         var bench = Bench(settings)
         _ = try bench.writer.begin()
         func goOn(_ count: Int) throws {

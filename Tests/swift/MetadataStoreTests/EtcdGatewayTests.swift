@@ -89,7 +89,7 @@ private func etcd(
         var settings = EtcdSettings(endpoints: endpoints, prefix: "r/")
         settings.user = user
         settings.password = user
-        settings.patience = .seconds(2)
+        settings.totalTimeout = .seconds(2)
         return try EtcdGateway(settings)
     }
 
@@ -127,7 +127,7 @@ private func etcd(
         defer { server.close() }
         var settings = EtcdSettings(endpoints: [server.url], prefix: "r/")
         (settings.user, settings.password) = ("root", "root")
-        (settings.attemptTimeout, settings.patience) = (.milliseconds(400), .seconds(30))
+        (settings.attemptTimeout, settings.totalTimeout) = (.milliseconds(400), .seconds(30))
         #expect(try EtcdGateway(settings).keepAlive(7) == 3)
     }
 
@@ -190,7 +190,7 @@ private func etcd(
         defer { for server in servers { server.close() } }
         for server in servers {
             let failure = #expect(throws: EtcdFailure.self) {
-                try gateway([server.url]).keepAlive(7, patience: .milliseconds(90))
+                try gateway([server.url]).keepAlive(7, timeout: .milliseconds(90))
             }
             #expect(failure?.message.hasSuffix(EtcdError.gatewayAdvice) == true)
         }

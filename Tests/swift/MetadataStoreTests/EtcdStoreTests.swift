@@ -106,7 +106,7 @@ import Testing
         let proxy = FaultyProxy(to: EtcdServer.shared.port)
         var settings = settings([proxy.endpoint])
         settings.attemptTimeout = .milliseconds(300)
-        settings.patience = .milliseconds(900)
+        settings.totalTimeout = .milliseconds(900)
         let store = try WaitingEtcdStore(settings)
         defer { store.close() }
         proxy.stall(true)

@@ -77,7 +77,7 @@ import Testing
         defer { remove(directory) }
         let path = directory.path + "/quorum"
         var marked = identity
-        marked.mark = FormatVersionMarker(level: 2, version: "0.2.0")
+        marked.mark = FormatVersionMarker(formatVersion: 2, version: "0.2.0")
         do {
             let files = try files(directory)
             var image = image(1)
@@ -96,7 +96,7 @@ import Testing
             try files.write(identity)
             #expect(try files.identity() == identity)
             marked.mark = FormatVersionMarker(
-                level: FormatVersion.highest.rawValue + 1, version: "0.9.0")
+                formatVersion: FormatVersion.highest.rawValue + 1, version: "0.9.0")
             try files.write(marked)
         }
         unlink(path + "/LOCK")

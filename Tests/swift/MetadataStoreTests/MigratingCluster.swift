@@ -37,7 +37,7 @@ final class MigratingCluster {
         state.apply(.changes([.put("test/before", "")]), now: .origin)
         switch source {
         case .etcd:
-            try transfer.bring(state, id: .max, cluster: Self.cluster)
+            try transfer.stage(state, id: .max, cluster: Self.cluster)
             try transfer.complete(id: .max)
         case .embedded:
             state.apply(.leaseGranted(LeaseID(1), ttl: .seconds(3)), now: .origin)
@@ -59,7 +59,7 @@ final class MigratingCluster {
     func openBackends() throws -> [MetadataBackendKind] {
         var open: [MetadataBackendKind] =
             group?.state.hasLeft(.embedded) == false ? [.embedded] : []
-        if case .metadata = try transfer.look() { open.append(.etcd) }
+        if case .metadata = try transfer.inspect() { open.append(.etcd) }
         return open
     }
 
@@ -157,10 +157,10 @@ final class MigratingCluster {
             step("copy partly", then: nil) { [self] in
                 var partial = RevisionedState()
                 partial.apply(.changes([.put("test/leftover", "")]), now: .origin)
-                try transfer.bring(partial, id: move.id, cluster: move.cluster)
+                try transfer.stage(partial, id: move.id, cluster: move.cluster)
             }
                 + step("copy", then: .copiedToEtcd) { [self] in
-                    try transfer.bring(state, id: move.id, cluster: move.cluster)
+                    try transfer.stage(state, id: move.id, cluster: move.cluster)
                 }
         case .digest(let state, _): step("digest") { .digested(Self.digest(state)) }
         case .prepare(let member, let move, let marker):
@@ -198,7 +198,7 @@ final class MigratingCluster {
     /// Lets a controller act on its data directory and the old backend. Returns the backend that it then uses.
     func recover(_ name: String) throws -> MetadataBackendKind {
         var found = try files(name).move() ?? follower(name, group?.state).committedMove()
-        if found == nil, source == .etcd, case .moved(let move) = try transfer.look() {
+        if found == nil, source == .etcd, case .moved(let move) = try transfer.inspect() {
             found = move
         }
         for step in found.map({ steps(toFollow: $0, on: name) }) ?? [] { _ = try step.run() }
@@ -235,7 +235,7 @@ final class MigratingCluster {
     }
 
     private func place(_ name: String) throws -> MetadataStartAction {
-        try files(name).place(configured: source, prefix: settings.prefix, name: name)
+        try files(name).startAction(configured: source, prefix: settings.prefix, name: name)
     }
 
     private func follower(_ name: String, _ state: RevisionedState?) throws -> MigrationFollower {

@@ -199,7 +199,7 @@ import Testing
         let directory = TemporaryDirectory()
         let files = MoveFiles(data: directory.path)
         func place(_ configured: MetadataBackendKind) throws(DatabaseError) -> MetadataStartAction {
-            try files.place(configured: configured, prefix: "rk/", name: "c2")
+            try files.startAction(configured: configured, prefix: "rk/", name: "c2")
         }
         #expect(try place(.embedded) == .configured)
         do {
@@ -267,19 +267,19 @@ import Testing
         let prefix = EtcdServer.shared.newPrefix()
         let transfer = try EtcdTransfer(settings(prefix))
         try transfer.check(cluster: 0xC1, name: "c1")
-        #expect(try transfer.look() == .nothing)
+        #expect(try transfer.inspect() == .nothing)
         // An attempt that came to nothing, with more records than the one that is completed.
-        try transfer.bring(state(300), id: 0xB, cluster: 0xC1)
+        try transfer.stage(state(300), id: 0xB, cluster: 0xC1)
         #expect(throws: DatabaseError.self) { try transfer.check(cluster: 0xC2, name: "c1") }
-        #expect(throws: DatabaseError.self) { try transfer.bring(state(1), id: 1, cluster: 0xC2) }
+        #expect(throws: DatabaseError.self) { try transfer.stage(state(1), id: 1, cluster: 0xC2) }
         let (moved, mark) = marked(move(to: .etcd, revision: 205))
         var seen: [Int] = []
-        try transfer.bring(moved, id: 0xA, cluster: 0xC1) { seen.append($0) }
+        try transfer.stage(moved, id: 0xA, cluster: 0xC1) { seen.append($0) }
         #expect(seen.last == moved.records.count && seen.count > 1)
-        #expect(try transfer.look() == .incoming(id: 0xA, cluster: 0xC1))
+        #expect(try transfer.inspect() == .incoming(id: 0xA, cluster: 0xC1))
         #expect(throws: DatabaseError.self) { try transfer.complete(id: 0xB) }
         for _ in 0..<2 { try transfer.complete(id: 0xA) }
-        #expect(try transfer.look() == .metadata(revision: Revision(205)))
+        #expect(try transfer.inspect() == .metadata(revision: Revision(205)))
         #expect(throws: DatabaseError.self) { try transfer.check(cluster: 0xC1, name: "c1") }
         let store = try WaitingEtcdStore(settings(prefix))
         defer { store.close() }
@@ -302,7 +302,7 @@ import Testing
         let prefix = EtcdServer.shared.newPrefix()
         let transfer = try EtcdTransfer(settings(prefix))
         let before = state(5)
-        try transfer.bring(before, id: 1, cluster: 0xC1)
+        try transfer.stage(before, id: 1, cluster: 0xC1)
         try transfer.complete(id: 1)
         let store = try WaitingEtcdStore(settings(prefix))
         defer { store.close() }
@@ -319,9 +319,9 @@ import Testing
         #expect(throws: DatabaseError.self) {
             try transfer.close(with: records, move: mark, election: 77)
         }
-        #expect(try transfer.look() == .metadata(revision: Revision(5)))
+        #expect(try transfer.inspect() == .metadata(revision: Revision(5)))
         for _ in 0..<2 { try transfer.closeOrClosed(with: records, move: mark) }
-        #expect(try transfer.look() == .moved(mark))
+        #expect(try transfer.inspect() == .moved(mark))
         var responses: [Result<Revision, MetadataError>] = []
         store.commit(MetadataTransaction(changes: [.put("k", "v")])) { responses.append($0) }
         store.flush()
@@ -340,7 +340,7 @@ extension EtcdTransfer {
     fileprivate func closeOrClosed(
         with records: [MetadataRecord], move: MetadataMove
     ) throws(DatabaseError) {
-        guard try look() == .moved(move) else {
+        guard try inspect() == .moved(move) else {
             return try close(with: records, move: move, election: 0)
         }
         #expect(throws: DatabaseError.self) {

@@ -276,7 +276,7 @@ private final class QuorumOracle {
         }
         put("a")
         world.pass(.seconds(5))
-        #expect(old.replica?.stands(at: world.now) == true)
+        #expect(old.replica?.isStalled(at: world.now) == true)
         if members == 1 {
             #expect(world.leader?.id == old.id && responses.isEmpty)
         } else {
@@ -291,7 +291,7 @@ private final class QuorumOracle {
         put("c")
         world.pass(.seconds(1))
         #expect((try? responses["c"]?.get()) != nil)
-        #expect(old.replica?.stands(at: world.now) == false)
+        #expect(old.replica?.isStalled(at: world.now) == false)
         #expect(old.store?.state.get(Bytes("c".utf8)) != nil, "it has caught up")
     }
 

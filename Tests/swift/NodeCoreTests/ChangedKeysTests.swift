@@ -101,7 +101,7 @@ import ValueCore
         RecordUpdate(.claim(TableID(8), into: ShardID(2))).encode(into: &update)
         let changed = try #require(
             ChangedKeys(
-                entries([[write(.updateName, [1], value: update.take())], []]), shards: shards))
+                entries([[write(.updateKey, [1], value: update.take())], []]), shards: shards))
         #expect(changed.keys == [ShardID(1): [[1]]])
         #expect(changed.grown == [ShardID(2)])
         // An empty entry is a mark too.

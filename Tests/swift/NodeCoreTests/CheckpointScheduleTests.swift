@@ -16,7 +16,7 @@ import Testing
             let now = Instant(nanoseconds: (1_000 + second) * 1_000_000_000)
             if let last = begun.last, second == last + lasting { schedule.end() }
             schedule.didLog(bytes: logs(second))
-            if schedule.look(at: now, loggedBytesMax: 100, engines: engines(second)) {
+            if schedule.poll(at: now, loggedBytesMax: 100, engines: engines(second)) {
                 schedule.begin(at: now)
                 begun.append(second)
             }
@@ -52,12 +52,12 @@ import Testing
     private func staggered(seed: UInt64, by limit: Limit, period: Int = 300) -> [Int] {
         var schedule = CheckpointSchedule(seed: seed)
         var (begun, tenth) = ([0], 0)
-        _ = schedule.look(at: .origin + .seconds(1), loggedBytesMax: .max, engines: .nothing)
+        _ = schedule.poll(at: .origin + .seconds(1), loggedBytesMax: .max, engines: .nothing)
         while begun.count <= 200 {
             tenth += 1
             let now = Instant.origin + .milliseconds(1_000 + 100 * UInt64(tenth))
             schedule.didLog(bytes: 1_000)
-            let isDue = schedule.look(
+            let isDue = schedule.poll(
                 at: now, loggedBytesMax: limit == .log ? 1_000 * period : .max,
                 memtablePercent: limit == .memtable ? 100 * (tenth - begun.last!) / period : 0,
                 engines: .nothing)

@@ -164,7 +164,7 @@ import Testing
             record([1, 7], .put(at: 9))
             for first in 4..<8 as Range<UInt8> { record([first, 7], .deleted) }
             #expect(effects()[1] == .put(at: 9) && effects()[7] == .deleted)
-            touched.takeBack()
+            touched.rollBack()
             #expect(effects() == before)
         }
         touched.mark()
@@ -193,7 +193,7 @@ import Testing
             touched.mark()
             record(50..<500, .deleted)
             #expect(areAll(0..<50, .put(at: 1)) && areAll(50..<500, .deleted))
-            touched.takeBack()
+            touched.rollBack()
             #expect(areAll(0..<100, .put(at: 1)) && areAll(100..<500, nil))
             touched.removeAll()
             #expect(areAll(0..<500, nil))

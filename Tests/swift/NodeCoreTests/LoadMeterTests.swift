@@ -245,7 +245,7 @@ private struct MeteredNode {
         #expect(node.report().shards.map(\.cost) == [whole.share(500), whole.share(500)])
         node.meter.merge(ShardID(1), with: ShardID(2))
         #expect(node.report().groups.map(\.cost) == [whole])
-        node.meter.leave(ShardID(1), from: node.group)
+        node.meter.didHandOver(ShardID(1), from: node.group)
         #expect(node.report().groups.map(\.cost) == [.zero])
     }
 
@@ -310,7 +310,7 @@ private struct MeteredNode {
     @Test func whatAShardTookUpBeforeItLeftIsTold() {
         var node = MeteredNode([Self.shard(1), Self.shard(2)], seed: 8)
         for _ in 0..<40 { node.count(0, Self.key(1)) }
-        node.meter.leave(ShardID(1), from: node.group)
+        node.meter.didHandOver(ShardID(1), from: node.group)
         node.count(1, Self.key(1))
         for reads in [[40, 1], []] as [[UInt64]] {
             node.now = node.now + .seconds(10)
@@ -523,10 +523,10 @@ private struct MeteredNode {
         for _ in 0..<(20 + seconds) {
             _ = (serve(&source, [100, 300]), serve(&target, [100, 0]))
         }
-        source.meter.leave(ShardID(2), from: source.group)
+        source.meter.didHandOver(ShardID(2), from: source.group)
         for second in 0..<25 {
             // The command may be repeated.
-            target.meter.come(ShardID(2), to: target.group, now: target.now)
+            target.meter.didAcquire(ShardID(2), to: target.group, now: target.now)
             let (before, after) = (serve(&source, [100, 0]), serve(&target, [100, 300]))
             #expect(before.groups.map(\.reads) == [100], "second \(second)")
             #expect(before.shards.map(\.shard) == [ShardID(1)])
@@ -557,8 +557,8 @@ private struct MeteredNode {
                 let left = ShardID(1 + UInt32(generator.below(250)))
                 let right = ShardID(1 + UInt32(generator.below(250)))
                 switch generator.below(6) {
-                case 0: node.meter.come(left, to: node.group, now: node.now)
-                case 1: node.meter.leave(left, from: node.group)
+                case 0: node.meter.didAcquire(left, to: node.group, now: node.now)
+                case 1: node.meter.didHandOver(left, from: node.group)
                 case 2, 3: node.meter.split(left, at: Self.key(generator.below(1_000)), into: right)
                 default: if left != right { node.meter.merge(left, with: right) }
                 }

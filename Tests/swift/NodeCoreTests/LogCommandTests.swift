@@ -88,8 +88,8 @@ import ValueCore
         // A shard that is there can go, whatever the level.
         let drop = try LogCommand.dropShard(shard.shard).encoded(for: GroupID(1), at: .first)
         #expect(drop.count < 100)
-        #expect(shard.shard.range.objection(at: .first) != nil)
-        #expect(shard.shard.range.objection(at: .second) == nil)
+        #expect(shard.shard.range.sizeError(at: .first) != nil)
+        #expect(shard.shard.range.sizeError(at: .second) == nil)
     }
 
     /// What the doors let through at a level can be logged there: shard bounds at their edge.
@@ -99,7 +99,7 @@ import ValueCore
             2 * Limits.keyBytesMax, Limits.shardCommandBytesMax(at: formatVersion) - 256)
         let low = Bytes(repeating: 1, count: most / 2)
         let shard = owned(low, Bytes(repeating: 2, count: most / 2))
-        #expect(shard.shard.range.objection(at: formatVersion) == nil)
+        #expect(shard.shard.range.sizeError(at: formatVersion) == nil)
         let commands: [LogCommand] = [
             .createShard(shard),
             .shard(.activate(shard.shard, .range, from: GroupID(2), floor: .zero)),
@@ -196,7 +196,7 @@ import ValueCore
             self.imported(.zero, flags: isTombstone ? 1 : 0, key: [], value: [])
         }
         func update(_ action: RecordUpdate.Action) -> Bytes {
-            released(OperationCode.updateName.rawValue) { RecordUpdate(action).encode(into: &$0) }
+            released(OperationCode.updateKey.rawValue) { RecordUpdate(action).encode(into: &$0) }
         }
         let command = released(18) { ShardCommand.finish(ShardID(7), Epoch(3)).encode(into: &$0) }
         #expect(entry([write(.delete), command, write(.put)]).addsRecords)

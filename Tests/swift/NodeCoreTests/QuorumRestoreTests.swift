@@ -62,8 +62,8 @@ private func at(_ time: UInt64) -> Sequencer { Sequencer(time: time, counter: 0,
         #expect(found.values.map(\.bytes) == [[2], [3]])
         #expect(put([4], by: 3, at: 20, over: found, context: found.marks)?.values.count == 1)
         // An owner of both tables, which was away while this one was restored.
-        var whole = Holding(record: found, floor: .zero)
-        whole.merge(Holding(record: put([5], by: 1, at: 20), floor: .zero))
+        var whole = KeyState(record: found, floor: .zero)
+        whole.merge(KeyState(record: put([5], by: 1, at: 20), floor: .zero))
         #expect(whole.record?.values.map(\.bytes) == [[2], [3], [5]])
     }
 }
@@ -129,15 +129,15 @@ private func at(_ time: UInt64) -> Sequencer { Sequencer(time: time, counter: 0,
     @Test func progressCoversOnlyPagesOnAQuorum() {
         var refill = begun()
         store(&refill, on: [1], settled)
-        #expect(refill.progress == RefillProgress(cursor: [], records: 0, bytes: 0))
+        #expect(refill.progress == QuorumRestoreProgress(cursor: [], records: 0, bytes: 0))
         store(&refill, on: [2], settled)
-        #expect(refill.progress == RefillProgress(cursor: [5], records: 1, bytes: 2))
+        #expect(refill.progress == QuorumRestoreProgress(cursor: [5], records: 1, bytes: 2))
     }
 
     @Test func aNewSenderResumesFromARestartedOwnerInANewEpoch() throws {
-        let reached = RefillProgress(cursor: [9], records: 40, bytes: 80)
+        let reached = QuorumRestoreProgress(cursor: [9], records: 40, bytes: 80)
         var owner = QuorumReplica(id: ReplicaID(1), epoch: Epoch(2), isFirst: true)
-        _ = owner.didRefill(after: reached, epoch: Epoch(2))
+        _ = owner.didRestore(after: reached, epoch: Epoch(2))
         owner.adopt(Epoch(3))
         var writer = ByteWriter()
         owner.encode(into: &writer)
@@ -146,7 +146,7 @@ private func at(_ time: UInt64) -> Sequencer { Sequencer(time: time, counter: 0,
         }
         var refill = begun()
         let start = try #require(refill.progress)
-        let responses = [Epoch(2), Epoch(3)].map { owner.didRefill(after: start, epoch: $0) }
+        let responses = [Epoch(2), Epoch(3)].map { owner.didRestore(after: start, epoch: $0) }
         #expect(responses == [.key(.notTaken), .refilled(reached)])
         refill.resume(after: reached)
         refill.read(entries, from: [9], to: nil)

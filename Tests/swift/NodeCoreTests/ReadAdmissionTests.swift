@@ -65,8 +65,8 @@ import Testing
     }
 
     @Test func onlyPlainReadsOfOwnedShardsAreImmediate() throws {
-        #expect(try path(code: .look, flags: .withoutValue) == .now)
-        #expect(try path(code: .look, flags: .watches) == .ordered)
+        #expect(try path(code: .readRecord, flags: .withoutValue) == .now)
+        #expect(try path(code: .readRecord, flags: .watches) == .ordered)
         #expect(try path(code: .list) == .ordered)
         #expect(try path(phase: nil) == .ordered)
         #expect(try path(phase: importing(upTo: "a")) == .ordered)

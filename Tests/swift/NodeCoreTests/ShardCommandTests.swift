@@ -59,8 +59,8 @@ import Testing
             state.inventories.map(\.shard) == [
                 part(1, [], [3], epoch: 1), middle, part(3, [6], nil, epoch: 1),
             ])
-        let frozen = ShardStanding.fenced(to: .none, isWhole: true)
-        #expect(state.inventories.map(\.standing) == [frozen, .owned, frozen])
+        let frozen = OwnershipState.fenced(to: .none, isWhole: true)
+        #expect(state.inventories.map(\.ownership) == [frozen, .owned, frozen])
         // Repeated, and late.
         _ = try state.apply(.split(ShardID(2), Epoch(4), at: [5], into: ShardID(9)), sequencer: low)
         let before = state.inventories
@@ -84,7 +84,7 @@ import Testing
         #expect(effect.finished?.shard == whole)
         #expect(
             state.inventories == [
-                ShardInventory(shard: whole, partitioning: .range, standing: .owned)
+                ShardInventory(shard: whole, partitioning: .range, ownership: .owned)
             ])
         _ = try state.apply(.dropShard(whole), sequencer: low)
         expectRefusal(&state, .adopt(whole, .range, next: .none), .fenced)
@@ -331,7 +331,7 @@ import Testing
             try GroupState(from: &reader, applied: LogPosition(), floor: low)
         }
         try ByteReader.decode(cursors.take()) { (reader) throws(DatabaseError) in
-            try read.takeCursors(from: &reader)
+            try read.mergeCursors(from: &reader)
         }
         #expect(Array(read.shards.elements) == Array(state.shards.elements))
     }
@@ -380,7 +380,7 @@ import Testing
         // The newest counts, and one from before the state changes nothing.
         for cursors in positions.reversed() {
             try ByteReader.decode(cursors) { (reader) throws(DatabaseError) in
-                try restored.takeCursors(from: &reader)
+                try restored.mergeCursors(from: &reader)
             }
             #expect(Array(restored.shards.elements) == Array(state.shards.elements))
         }

@@ -6,11 +6,11 @@ import Testing
     @Test(arguments: [64 << 20, 10 << 30, 4 << 40] as [UInt64])
     func restoresEndWhileClientsWrite(total: UInt64) {
         var space = DiskSpace()
-        _ = space.look(total: total, free: DiskSpace.spare(of: total) - 1)
+        _ = space.update(total: total, free: DiskSpace.spare(of: total) - 1)
         #expect(!space.isFull)
-        _ = space.look(total: total, free: 0)
+        _ = space.update(total: total, free: 0)
         #expect(space.isFull)
-        _ = space.look(total: total, free: DiskSpace.spare(of: total) - 1)
+        _ = space.update(total: total, free: DiskSpace.spare(of: total) - 1)
         #expect(!space.isFull)
     }
 }

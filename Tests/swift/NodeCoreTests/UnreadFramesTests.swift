@@ -30,7 +30,7 @@ import Testing
         var frames = UnreadFrames()
         for bytes: Bytes in [[1, 2], [3], [4, 0, 5], [6]] { try append(bytes, 0, to: &frames) }
         var seen: Bytes = []
-        let looked = frames.look(atMost: count) { (reader, _) throws(DatabaseError) in
+        let looked = frames.peek(atMost: count) { (reader, _) throws(DatabaseError) in
             let byte = try reader.readUInt8()
             guard byte > 0 else { throw DatabaseError(.malformed, "no request") }
             seen.append(byte)
@@ -38,7 +38,7 @@ import Testing
         }
         #expect(seen == Bytes([1, 2, 3, 4].prefix(count)))
         #expect(looked == min(count, 5))
-        let accepted = frames.look(atMost: count) { (reader, _) throws(DatabaseError) in
+        let accepted = frames.peek(atMost: count) { (reader, _) throws(DatabaseError) in
             try reader.readUInt8() != 3
         }
         #expect(accepted == min(count, 2))

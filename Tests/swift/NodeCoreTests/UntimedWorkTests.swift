@@ -19,7 +19,7 @@ import Testing
             reading.requests += NodeTime(timed: timed * 1_000_000, weight: weight * 1_000_000)
             reading.appliedEntries += entries
             now = now + .seconds(1)
-            let taken = work.take(reading, now: now)
+            let taken = work.advance(reading, now: now)
             return [taken.cpuTime / 1_000_000, taken.weight / 1_000_000]
         }
     }

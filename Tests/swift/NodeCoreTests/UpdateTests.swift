@@ -101,7 +101,7 @@ import ValueCore
         let expire = encoded(RecordUpdate.Action.expire)
         let present = record(60, "10", until: 100)
         func effect(_ time: UInt64, in owned: OwnedShard) throws -> WriteDecision.Effect {
-            try update(expire, as: .updateName, at: time, in: owned, present).effect
+            try update(expire, as: .updateKey, at: time, in: owned, present).effect
         }
         #expect(try effect(100, in: shard()) == .none)
         #expect(try effect(101, in: shard()) == .remove)
@@ -142,7 +142,7 @@ import ValueCore
         // A count of more bytes than there are.
         let fields = encoded(RecordUpdate.Action.fields([]))
         let error = #expect(throws: DatabaseError.self) {
-            try update(fields, as: .updateName, at: 9, in: shard(), record(1, "~~", flags: hash))
+            try update(fields, as: .updateKey, at: 9, in: shard(), record(1, "~~", flags: hash))
         }
         #expect(error?.code == .malformed)
     }
@@ -172,8 +172,8 @@ import ValueCore
         var state = GroupState(membership: .empty)
         state.floor = sequencer(100)
         let time = ReadTime(floor: state.floor, clock: 200 * 1_000_000)
-        func standing(_ deadline: UInt64, _ time: ReadTime) -> ReadTime.Standing {
-            time.standing(
+        func standing(_ deadline: UInt64, _ time: ReadTime) -> ReadTime.Expiry {
+            time.expiry(
                 of: StoredValue(
                     deadline: Timestamp(milliseconds: deadline),
                     content: UnsafeRawBufferPointer(start: nil, count: 0)))
@@ -193,7 +193,7 @@ import ValueCore
         func demand(_ code: OperationCode, _ value: Bytes) throws -> WriteDemand {
             try with(code, value) { try $0.demand() }
         }
-        for code in [OperationCode.update, .updateName] {
+        for code in [OperationCode.update, .updateKey] {
             #expect(throws: DatabaseError.self) { try demand(code, [99, 0]) }
             #expect(throws: DatabaseError.self) { try demand(code, []) }
         }
@@ -201,8 +201,8 @@ import ValueCore
             try demand(.update, encoded(ValueUpdate(.overwrite(offset: 1_000, $0))))
         }
         #expect(far.written > 1_000 && far.growth == 0 && far.needsSpace && !far.answersValue)
-        let removal = ValueUpdate(.remove, nil, .answersValue)
-        let taken = try demand(.updateName, encoded(RecordUpdate.Action.value(removal)))
+        let removal = ValueUpdate(.remove, nil, .returnsValue)
+        let taken = try demand(.updateKey, encoded(RecordUpdate.Action.value(removal)))
         #expect(!taken.needsSpace && taken.answersValue)
         #expect(throws: DatabaseError.self) {
             try demand(.update, encoded(ValueUpdate(.add(1))) + [0])
@@ -215,12 +215,12 @@ import ValueCore
         let content: Bytes = [1, 19, 97, 150, 0, 0, 0, 0, 0, 0, 0, 49, 1, 2, 98, 50]
         func finding(
             group: UInt64, clock: UInt64, _ names: Bytes, flags: OperationFlags = []
-        ) throws -> (ReadTime.Standing, Bytes?) {
+        ) throws -> (ReadTime.Expiry, Bytes?) {
             try content.withUnsafeBytes { content in
                 let time = ReadTime(floor: sequencer(group), clock: clock * 1_000_000)
                 let hash = StoredValue(kind: .hash, content: content)
-                let (standing, excerpt) = try with(.look, names, flags: flags) {
-                    try time.standing(of: hash, $0.fieldNames())
+                let (standing, excerpt) = try with(.readRecord, names, flags: flags) {
+                    try time.expiry(of: hash, $0.fieldNames())
                 }
                 return (standing, excerpt?.body)
             }
@@ -240,12 +240,12 @@ import ValueCore
                 == (.there, [4] + content[12...]))
     }
 
-    /// `look` answers what `get` leaves out.
+    /// `readRecord` answers what `get` leaves out.
     @Test func readsAnswerWhatTheyAskFor() throws {
         func answers(_ record: Bytes) -> [Bytes] {
             record.withUnsafeBytes { bytes in
                 guard let stored = StoredRecord(bytes) else { return [] }
-                return [(OperationCode.get, false), (.get, true), (.look, false), (.look, true)].map
+                return [(OperationCode.get, false), (.get, true), (.readRecord, false), (.readRecord, true)].map
                 {
                     Bytes(stored.response(to: $0.0, withoutValue: $0.1))
                 }
@@ -261,7 +261,7 @@ import ValueCore
         #expect(answers(record(1, "7000", flags: 8))[2...] == [claim, claim])
         // Who asks for fields wants none of a string's bytes.
         for (record, response) in [(record(1, "ab"), [0]), (record(1, "7000", flags: 8), claim)] {
-            let told = try with(.look, [0, 0, 0, 0]) { operation in
+            let told = try with(.readRecord, [0, 0, 0, 0]) { operation in
                 record.withUnsafeBytes {
                     StoredRecord($0).map { Bytes($0.response(to: operation)) }
                 }

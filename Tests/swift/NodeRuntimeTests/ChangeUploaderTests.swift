@@ -72,7 +72,7 @@ private final class AwaitedStore: ObjectStore {
             }
         }
         let first = try keeper()
-        first.take(applied)
+        first.receive(applied)
         first.close()
         #expect(try store.list().isEmpty)
         let spool = DirectoryStore(path: "\(directory.path)/data-backup")
@@ -99,7 +99,7 @@ private final class AwaitedStore: ObjectStore {
         #expect(set.runs == [run])
         #expect(set.parts.map(\.changes) == [2])
         // The next process knows what is stored, and that nothing is missing since.
-        let noted = ChangeSpool(in: directory.path, on: volume, bytesMax: 0).noted()
+        let noted = ChangeSpool(in: directory.path, on: volume, bytesMax: 0).savedProgress()
         #expect(noted.map(\.stored) == [run.end])
     }
 
@@ -114,7 +114,7 @@ private final class AwaitedStore: ObjectStore {
         // The regular save of the progress is due at the first tick, and then not for ten seconds.
         uploader.tick(at: start)
         uploader.beginFirstCapture(run.group, at: first)
-        uploader.take(
+        uploader.receive(
             try fixture.noting(run, at: 6) { store in
                 try fixture.with(fixture.bytes(.put, "a", [1])) {
                     try store.apply($0, fixture.at(6), nil)
@@ -127,7 +127,7 @@ private final class AwaitedStore: ObjectStore {
             uploader.tick(at: start + .seconds(1))
             usleep(10_000)
         }
-        let noted = ChangeSpool(in: directory.path, on: volume, bytesMax: 0).noted()
+        let noted = ChangeSpool(in: directory.path, on: volume, bytesMax: 0).savedProgress()
         #expect(noted.map(\.stored) == [run.end])
     }
 }

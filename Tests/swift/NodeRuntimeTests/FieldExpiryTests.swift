@@ -16,7 +16,7 @@ import ValueCore
     private func change(_ action: RecordUpdate.Action) -> Bytes {
         var writer = ByteWriter()
         RecordUpdate(action).encode(into: &writer)
-        return fixture.bytes(.updateName, "h", writer.take())
+        return fixture.bytes(.updateKey, "h", writer.take())
     }
 
     /// Of a leader with this clock, in milliseconds: no sequencer is below one that was applied.
@@ -29,7 +29,7 @@ import ValueCore
         var names = ByteWriter()
         names.write(list: [field]) { writer, name in writer.write(name) }
         let time = ReadTime(floor: fixture.store.state.floor, clock: clock * 1_000_000)
-        return try fixture.with(fixture.bytes(.look, "h", names.bytes)) { operation in
+        return try fixture.with(fixture.bytes(.readRecord, "h", names.bytes)) { operation in
             _ = try fixture.store.locate(operation)
             let names = try operation.fieldNames()
             var excerpt: HashExcerpt?
@@ -37,7 +37,7 @@ import ValueCore
             try fixture.engine.get(fixture.store.key.bytes) { bytes in
                 Result {
                     guard let record = bytes.flatMap({ StoredRecord($0) }) else { return }
-                    let (standing, fields) = try time.standing(of: record.value, names)
+                    let (standing, fields) = try time.expiry(of: record.value, names)
                     excerpt = fields
                     isEnding = standing == .ending
                 }

@@ -56,7 +56,7 @@ final class FullEngine: StorageEngine {
     func prepareCheckpoint() -> PreparedCheckpoint { engine.prepareCheckpoint() }
     func reclaim(_ ranges: [KeyRange]) {}
     func scrub(_ rateLimiter: any ScrubRateLimiter) throws(DatabaseError) -> Bool { true }
-    var isHeldUp: Bool { isFull }
+    var isStalled: Bool { isFull }
     var statistics: EngineStatistics { engine.statistics }
     func endWaiting() {}
     func close() {}

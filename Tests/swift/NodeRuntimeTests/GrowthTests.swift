@@ -40,7 +40,7 @@ private func raw(_ text: String) -> UnsafeRawBufferPointer {
     private func operation(_ action: RecordUpdate.Action, flags: OperationFlags = []) -> Bytes {
         var writer = ByteWriter()
         RecordUpdate(action).encode(into: &writer)
-        return fixture.bytes(.updateName, "h", writer.take(), flags: flags)
+        return fixture.bytes(.updateKey, "h", writer.take(), flags: flags)
     }
 
     private func set(_ name: String, _ value: String, _ lifetime: Lifetime? = nil) -> FieldUpdate {
@@ -52,7 +52,7 @@ private func raw(_ text: String) -> UnsafeRawBufferPointer {
         _ key: String, in shard: UInt32, at time: UInt64
     ) throws -> (NewValue, Sequencer)? {
         fixture.store.begin()
-        return try fixture.with(fixture.bytes(.look, key, [], shard: shard)) { operation in
+        return try fixture.with(fixture.bytes(.readRecord, key, [], shard: shard)) { operation in
             var found: (NewValue, Sequencer)?
             try fixture.store.read(operation, fixture.at(time)) { record, _ in
                 found = record.map { (NewValue($0.value), $0.sequencer) }
@@ -103,7 +103,7 @@ private func raw(_ text: String) -> UnsafeRawBufferPointer {
             store.changes.recordsChanges = true
             try fixture.with(claim) { try store.apply($0, fixture.at(106), .noOne) }
         }
-        #expect(fixture.store.changes.noted.map(\.sequencer) == [fixture.at(106), fixture.at(106)])
+        #expect(fixture.store.changes.recorded.map(\.sequencer) == [fixture.at(106), fixture.at(106)])
         #expect(try record("a", in: 2, at: 107)?.1 == fixture.at(100))
 
         // The same when the changes are recovered from the engine after a restart.
@@ -188,7 +188,7 @@ private func raw(_ text: String) -> UnsafeRawBufferPointer {
                 .set(raw("\(step)")), .set(raw("x")), .add(3), .append(raw("1")), .keep, .remove,
             ]
             let lifetimes: [Lifetime?] = [nil, .kept, .dropped, .lasting(random.below(30))]
-            let options: [UpdateOptions] = [[], [], .answersValue, .ifAbsent, .ifPresent, .ifLater]
+            let options: [UpdateOptions] = [[], [], .returnsValue, .ifAbsent, .ifPresent, .ifLater]
             let name = names[Int(random.below(5))]
             let update = ValueUpdate(
                 changes[Int(random.below(6))], lifetimes[Int(random.below(4))],

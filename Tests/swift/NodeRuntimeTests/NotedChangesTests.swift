@@ -23,9 +23,9 @@ extension StoreFixture {
         let changes = store.changes
         let start = changes.batch.retainOperations()
         return AppliedChanges(
-            batches: changes.batch.takeKept(), noted: changes.noted,
+            batches: changes.batch.removeRetained(), noted: changes.recorded,
             parts: [
-                AppliedChanges.Part(run: run, start: start, noted: 0..<changes.noted.count)
+                AppliedChanges.Part(run: run, start: start, noted: 0..<changes.recorded.count)
             ], time: .origin)
     }
 }

@@ -33,7 +33,7 @@ import WireProtocol
     private func change(_ key: String, _ action: RecordUpdate.Action) -> Bytes {
         var writer = ByteWriter()
         RecordUpdate(action).encode(into: &writer)
-        return fixture.bytes(.updateName, key, writer.take())
+        return fixture.bytes(.updateKey, key, writer.take())
     }
 
     /// The payload for each operation that is answered, "-" where no record is found. All others have to stay, in their
@@ -116,7 +116,7 @@ import WireProtocol
     @Test func whatTheLoopWouldRefuseStays() throws {
         let reads = [
             fixture.bytes(.get, "a", [], epoch: Epoch(2)), fixture.bytes(.get, "a", [], shard: 2),
-            fixture.bytes(.look, "c", [9]), get("b"),
+            fixture.bytes(.readRecord, "c", [9]), get("b"),
         ]
         #expect(try answers(reads) == [nil, nil, nil, "b"])
     }

@@ -161,7 +161,7 @@ import Testing
         let error = #expect(throws: DatabaseError.self) {
             try engine.ingest(slice(1, [3], value: [1]), permit: IngestPermit(), replaces: nil)
         }
-        #expect(error?.fault?.isPassing == true)
+        #expect(error?.fault?.isTransient == true)
         #expect(try engine.ingest(slice(1, [5], value: [1]), permit: IngestPermit(), replaces: nil))
         try engine.prepareCheckpoint()()
         #expect(try engine.ingest(slice(1, [3], value: [1]), permit: IngestPermit(), replaces: nil))

@@ -198,7 +198,7 @@ final class SnapshotSimulation {
         keptViews[source] = query.progress.isSettling ? view : nil
         let sink = CollectedRecords(bytesMax: 1 + Int(random.below(150)))
         let response = try SnapshotResponse.decode(
-            SnapshotPullReader(view, into: sink, bounds).response(query).encoded())
+            SnapshotPullReader(view, into: sink, bounds).respond(query).encoded())
         guard response.kind == .scan || response.kind == .changes else {
             source = (source + 1) % sources.count
             return

@@ -48,7 +48,7 @@ struct SnapshotTransferTests {
         return try SnapshotPullReader(
             StoreView(of: source.store), into: CollectedRecords(bytesMax: bytesMax)
         )
-        .response(query)
+        .respond(query)
     }
 
     private func advance(_ source: StoreFixture, to index: UInt64, term: UInt64) throws {

@@ -75,10 +75,10 @@ private final class Owner {
             events: changes.events.map { $0.inStream(of: store.replica) })
         let start = changes.batch.retainOperations()
         let part = AppliedChanges.Part(
-            run: run, start: start, noted: 0..<changes.noted.count,
+            run: run, start: start, noted: 0..<changes.recorded.count,
             floors: changes.recordedFloors)
         let applied = AppliedChanges(
-            batches: changes.batch.takeKept(), noted: changes.noted, parts: [part], time: .origin)
+            batches: changes.batch.removeRetained(), noted: changes.recorded, parts: [part], time: .origin)
         var list = ChangeList()
         applied.add(part, to: &list)
         waiting.append((run, list))

@@ -50,7 +50,7 @@ import ValueCore
                 fixture.bytes(.get, "a", []), update("b", .add(1)),
                 fixture.bytes(.put, "c", Bytes("x".utf8)), update("c", .add(1)),
                 fixture.bytes(.delete, "b", [], flags: .wantsPrevious),
-                fixture.bytes(.look, "b", []),
+                fixture.bytes(.readRecord, "b", []),
             ]), at: 50)
         #expect(outcome?.error == nil && outcome?.sequencer == fixture.at(50))
         try (outcome?.response ?? []).withUnsafeBytes { bytes in
@@ -88,12 +88,12 @@ import ValueCore
                         FieldUpdate(b, ValueUpdate(.add(2))),
                     ])
                 ).encode(into: &writer)
-                return fixture.bytes(.updateName, "h", writer.take())
+                return fixture.bytes(.updateKey, "h", writer.take())
             }
         }
         var names = ByteWriter()
         names.write(list: [b, a, Bytes("c".utf8)]) { writer, name in writer.write(name) }
-        let read = fixture.bytes(.look, "h", names.bytes, flags: .withoutValue)
+        let read = fixture.bytes(.readRecord, "h", names.bytes, flags: .withoutValue)
         let deadline: Bytes = [55, 0, 0, 0, 0, 0, 0, 0]
         for (time, operations, expected) in [
             (50, [write, read], [4, 1, 19, 97] + deadline + [49, 1, 2, 98, 50]),
@@ -110,7 +110,7 @@ import ValueCore
     private func named(_ name: String, _ action: RecordUpdate.Action) -> Bytes {
         var writer = ByteWriter()
         RecordUpdate(action).encode(into: &writer)
-        return fixture.bytes(.updateName, name, writer.take())
+        return fixture.bytes(.updateKey, name, writer.take())
     }
 
     private func field(_ hash: String, _ field: String, _ update: ValueUpdate) -> Bytes {
@@ -147,7 +147,7 @@ import ValueCore
                         ? { named($0, .value(ValueUpdate(.keep, .lasting(5)))) }
                         : { field($0, name, update) })
             }
-            let look = { (name: String) in fixture.bytes(.look, name, []) }
+            let look = { (name: String) in fixture.bytes(.readRecord, name, []) }
             let joined = try answers(
                 operations.flatMap { [$0("a"), $0("c")] } + [look("a"), look("c")], at: time)
             let alone = try answers(
@@ -193,7 +193,7 @@ import ValueCore
         func name(_ action: RecordUpdate.Action) -> Bytes {
             var writer = ByteWriter()
             RecordUpdate(action).encode(into: &writer)
-            return fixture.bytes(.updateName, "h", writer.take())
+            return fixture.bytes(.updateKey, "h", writer.take())
         }
         let users = TableID(7)
         try fixture.write(name(.claim(users)), at: 10)
@@ -204,10 +204,10 @@ import ValueCore
             name(.fields([FieldUpdate($0, ValueUpdate(.add(1)))]))
         }
         for (time, operation, code) in [
-            (11, updating, .isTable), (12, fixture.bytes(.look, "h", names.bytes), .isTable),
-            (13, fixture.bytes(.look, "h", []), nil), (14, name(.value(ValueUpdate(.add(1)))), nil),
+            (11, updating, .isTable), (12, fixture.bytes(.readRecord, "h", names.bytes), .isTable),
+            (13, fixture.bytes(.readRecord, "h", []), nil), (14, name(.value(ValueUpdate(.add(1)))), nil),
             // TTL names no field.
-            (15, fixture.bytes(.look, "h", [0, 0, 0, 0], flags: .withoutValue), nil),
+            (15, fixture.bytes(.readRecord, "h", [0, 0, 0, 0], flags: .withoutValue), nil),
         ] as [(UInt64, Bytes, ErrorCode?)] {
             let put = fixture.bytes(.put, "\(time)", [65])
             let outcome = try fixture.write(transaction([put, operation]), at: time)

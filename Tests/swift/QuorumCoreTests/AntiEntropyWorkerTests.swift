@@ -42,7 +42,7 @@ import Testing
             // As an engine that has deleted records in front.
             case .kept(nil): return .kept([], end: [])
             case .kept(let last):
-                let keptMax = QuorumReply.keptMax
+                let keptMax = QuorumReply.hintsMax
                 let behind = sorted.filter { key in last.map { compareBytes($0, key) < 0 } ?? true }
                 return .kept(
                     behind.prefix(keptMax).map { HintedKey(key: $0, marks: records[$0]!.marks) },
@@ -113,7 +113,7 @@ import Testing
         func place(_ next: QuorumPlacement) {
             placement = next
             for replica in hosts.keys { hosts[replica]?.core.adopt(next.epoch) }
-            worker.place(next)
+            worker.setPlacement(next)
         }
 
         func write(_ key: Bytes, _ value: Bytes?, at time: UInt64, on replicas: [UInt32]) {
@@ -128,7 +128,7 @@ import Testing
             while now < end {
                 now = now + .milliseconds(100)
                 var effects: [AntiEntropyWorker.Effect] = []
-                worker.miss(placement.members.filter { hosts[$0]?.isConnected != true }, now: now)
+                worker.setUnreachable(placement.members.filter { hosts[$0]?.isConnected != true }, now: now)
                 worker.tick(newestDelete: newestDelete, now: now, into: &effects)
                 while !effects.isEmpty {
                     let batch = effects
@@ -248,7 +248,7 @@ import Testing
 
     @Test(arguments: Interruption.allCases)
     func aCopyResumesAtTheNewOwnersCursor(after interruption: Interruption) {
-        let (world, new, page, total) = (World(), ReplicaID(4), QuorumReply.keptMax, 1_500)
+        let (world, new, page, total) = (World(), ReplicaID(4), QuorumReply.hintsMax, 1_500)
         for number in 0..<total { world.write(key(number), [1], at: 10, on: [1, 2, 3]) }
         world.add(new, isFirst: false)
         world.place(world.placement.filling(new, for: ReplicaID(3)))
@@ -409,7 +409,7 @@ import Testing
         world.hosts[ReplicaID(3)]!.refusesToCompare = true
         for number in 0..<100 { world.write(key(number), [1], at: 10, on: [1]) }
         for _ in 0..<40 {
-            world.worker.restsUntil = world.now + .milliseconds(300)
+            world.worker.throttledUntil = world.now + .milliseconds(300)
             world.run(seconds: 1)
         }
         #expect(world.records(2).count == 100 && world.worker.silent == [ReplicaID(3)])
@@ -422,11 +422,11 @@ import Testing
         let new = ReplicaID(5)
         world.add(new, isFirst: false)
         world.place(world.placement.filling(new, for: ReplicaID(3)))
-        world.worker.restsUntil = world.now + .seconds(60)
+        world.worker.throttledUntil = world.now + .seconds(60)
         world.run(seconds: 50)
-        #expect(world.worker.isResting && world.records(5).isEmpty)
+        #expect(world.worker.isThrottled && world.records(5).isEmpty)
         world.run(seconds: 20)
-        #expect(world.worker.isFilled && !world.worker.isResting)
+        #expect(world.worker.isFilled && !world.worker.isThrottled)
         #expect(world.records(5).count == 100)
     }
 }

@@ -57,11 +57,11 @@ import Testing
         let contents: [QuorumReply.Content] = [
             .key(
                 .holding(
-                    Holding(record: record, floor: .zero), sealed: Self.second, isBare: false)),
+                    KeyState(record: record, floor: .zero), sealed: Self.second, isBare: false)),
             .key(
-                .holding(Holding(record: bare, floor: .zero), sealed: Self.second, isBare: true)),
+                .holding(KeyState(record: bare, floor: .zero), sealed: Self.second, isBare: true)),
             .key(
-                .holding(Holding(record: nil, floor: Self.first), sealed: .zero, isBare: false)),
+                .holding(KeyState(record: nil, floor: Self.first), sealed: .zero, isBare: false)),
             .key(.stored), .key(.put(record, Self.first)), .key(.notTaken),
             .key(.refused(DatabaseError(.tooLarge, "no"))),
             .floors(Floors(sealed: Self.second, agreed: Self.first)),

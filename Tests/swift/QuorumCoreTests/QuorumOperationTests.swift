@@ -72,7 +72,7 @@ private struct Bench {
     mutating func place(_ placement: QuorumPlacement) {
         for index in replicas.indices { replicas[index].adopt(placement.epoch) }
         var effects: [QuorumOperation.Effect] = []
-        operation.place(placement, now: now, into: &effects)
+        operation.setPlacement(placement, now: now, into: &effects)
         perform(effects)
     }
 }
@@ -82,7 +82,7 @@ private struct Bench {
     private let new = QuorumRecord(sequencer(7), value: [7])
 
     private func read(_ record: QuorumRecord?) -> [QuorumOperation.Outcome] {
-        [.read(Holding(record: record, floor: .zero))]
+        [.read(KeyState(record: record, floor: .zero))]
     }
 
     /// One round trip, and one value on the wire.
@@ -217,7 +217,7 @@ private struct Bench {
             .put([1], context: []), epoch: Epoch(1), held: nil, wallClock: 1)
         bench.held[0] = record
         bench.sent = []
-        bench.place(Bench.placement.substituting([]))
+        bench.place(Bench.placement.withHintReplicas([]))
         #expect(bench.sent.isEmpty)
         var effects: [QuorumOperation.Effect] = []
         bench.operation.receive(
@@ -231,7 +231,7 @@ private struct Bench {
 
     @Test(arguments: [1, 2, 3] as [UInt32])
     func aPutSurvivesTheReplacementOfAnOwner(leaving: UInt32) {
-        let filling = Bench.placement.substituting([])
+        let filling = Bench.placement.withHintReplicas([])
             .filling(ReplicaID(4), for: ReplicaID(leaving))
         var bench = Bench(.put([1], context: []), placement: filling)
         bench.tick()
@@ -246,7 +246,7 @@ private struct Bench {
     }
 
     @Test func aLeavingOwnerTakesAPutThatTheOthersRefuse() {
-        let filling = Bench.placement.substituting([]).filling(ReplicaID(4), for: ReplicaID(1))
+        let filling = Bench.placement.withHintReplicas([]).filling(ReplicaID(4), for: ReplicaID(1))
         var bench = Bench(.put([1], context: []), placement: filling)
         bench.tick()
         bench.refuse(2)
@@ -306,7 +306,7 @@ private struct Bench {
         bench.held = [new, new, new, nil]
         bench.tick()
         bench.respond(1)
-        bench.place(Bench.placement.substituting([]))
+        bench.place(Bench.placement.withHintReplicas([]))
         bench.respond(2)
         #expect(bench.outcomes == [])
         bench.respond(1)

@@ -25,8 +25,8 @@ func owner(_ id: UInt32, epoch: UInt32 = 1) -> QuorumReplica {
     }
 
     private func merged(_ records: QuorumRecord?...) -> QuorumRecord? {
-        var holding = Holding(record: nil, floor: .zero)
-        for record in records { holding.merge(Holding(record: record, floor: .zero)) }
+        var holding = KeyState(record: nil, floor: .zero)
+        for record in records { holding.merge(KeyState(record: record, floor: .zero)) }
         return holding.record
     }
 
@@ -100,10 +100,10 @@ func owner(_ id: UInt32, epoch: UInt32 = 1) -> QuorumReplica {
 
     /// What is below the floor and not there was deleted, whoever still shows it.
     @Test func theFloorStandsForForgottenDeletes() {
-        var old = Holding(record: QuorumRecord(sequencer(5), value: [5]), floor: .zero)
-        old.merge(Holding(record: nil, floor: sequencer(8)))
-        #expect(old == Holding(record: nil, floor: sequencer(8)))
-        old.merge(Holding(record: QuorumRecord(sequencer(9), value: [9]), floor: .zero))
+        var old = KeyState(record: QuorumRecord(sequencer(5), value: [5]), floor: .zero)
+        old.merge(KeyState(record: nil, floor: sequencer(8)))
+        #expect(old == KeyState(record: nil, floor: sequencer(8)))
+        old.merge(KeyState(record: QuorumRecord(sequencer(9), value: [9]), floor: .zero))
         #expect(old.record?.newest == sequencer(9))
     }
 

@@ -85,7 +85,7 @@ private struct Copy {
         var keys: [Bytes] = []
         var count = 0
         while !comparison.isOver {
-            let question = try #require(comparison.question)
+            let question = try #require(comparison.nextRequest)
             for (copy, member) in zip(copies, members) {
                 let parts = copy.parts(of: question)
                 count += parts.count
@@ -170,28 +170,28 @@ private struct Copy {
         let floor = sequencer(9)
         let floors = Floors(sealed: floor, agreed: .zero)
         var round = RangeRound(raising: floor, in: placement)
-        round.taken(.seal(floor), by: ReplicaID(1), floors)
+        round.didComplete(.seal(floor), by: ReplicaID(1), floors)
         // An answer to something else.
-        round.taken(.agree(floor), by: ReplicaID(2), floors)
+        round.didComplete(.agree(floor), by: ReplicaID(2), floors)
         #expect(round.step == .seal(floor) && round.waiting == [ReplicaID(2)])
-        round.taken(.seal(floor), by: ReplicaID(2), floors)
+        round.didComplete(.seal(floor), by: ReplicaID(2), floors)
         #expect(round.step == .drain(floor) && round.waiting == [ReplicaID(3)])
-        round.taken(.drain(floor), by: ReplicaID(3), floors)
+        round.didComplete(.drain(floor), by: ReplicaID(3), floors)
         #expect(round.step == .compare && round.members == placement.owners)
         round.compared()
-        for owner in placement.owners { round.taken(.agree(floor), by: owner, floors) }
+        for owner in placement.owners { round.didComplete(.agree(floor), by: owner, floors) }
         #expect(round.step == nil)
     }
 
     /// What one source has forgotten, another may still show as a tombstone: the newcomer has to know both.
     @Test func aNewcomerBeginsAtTheHighestFloorsOfItsSources() {
         var round = RangeRound(filling: ReplicaID(4), from: [ReplicaID(1), ReplicaID(2)])
-        round.taken(
+        round.didComplete(
             .tell, by: ReplicaID(1), Floors(sealed: sequencer(5), agreed: sequencer(4)))
-        round.taken(.tell, by: ReplicaID(2), Floors(sealed: sequencer(8), agreed: .zero))
+        round.didComplete(.tell, by: ReplicaID(2), Floors(sealed: sequencer(8), agreed: .zero))
         let open = RangeRound.Step.open(above: sequencer(8))
         #expect(round.step == open)
-        round.taken(open, by: ReplicaID(4), Floors(sealed: sequencer(8), agreed: .zero))
+        round.didComplete(open, by: ReplicaID(4), Floors(sealed: sequencer(8), agreed: .zero))
         #expect(round.members == [1, 2, 4].map { ReplicaID($0) })
         round.compared()
         #expect(round.step == .agree(sequencer(4)))

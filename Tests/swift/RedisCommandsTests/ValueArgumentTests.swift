@@ -31,7 +31,7 @@ import ValueCore
 
     private func words(_ update: ValueUpdate) -> String {
         let options: [(UpdateOptions, String)] = [
-            (.ifAbsent, "absent"), (.ifPresent, "present"), (.answersValue, "answers"),
+            (.ifAbsent, "absent"), (.ifPresent, "present"), (.returnsValue, "answers"),
             (.ifWithoutDeadline, "without"), (.ifWithDeadline, "with"), (.ifLater, "later"),
             (.ifEarlier, "earlier"),
         ]

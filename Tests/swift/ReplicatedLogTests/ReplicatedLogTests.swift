@@ -200,8 +200,8 @@ import Testing
         first.create(2)
         first.append(1, term: 3, 1...9)
         try first.sync()
-        #expect(!first.log.giveUp(group: GroupID(1), committed: LogIndex(8)))
-        #expect(!first.log.giveUp(group: GroupID(2), committed: LogIndex(8)))
+        #expect(!first.log.releaseAll(group: GroupID(1), committed: LogIndex(8)))
+        #expect(!first.log.releaseAll(group: GroupID(2), committed: LogIndex(8)))
         func write(_ indexes: ClosedRange<UInt64>) throws {
             for index in indexes {
                 first.append(2, index...index, bytes: 2_000)
@@ -211,8 +211,8 @@ import Testing
         }
         try write(1...40)
         #expect(first.log.segmentCount > 4)
-        #expect(first.log.giveUp(group: GroupID(1), committed: LogIndex(9)))
-        #expect(!first.log.giveUp(group: GroupID(1), committed: LogIndex(9)))
+        #expect(first.log.releaseAll(group: GroupID(1), committed: LogIndex(9)))
+        #expect(!first.log.releaseAll(group: GroupID(1), committed: LogIndex(9)))
         try write(41...60)
         #expect(first.log.segmentCount <= 2)
         first.log.close()

@@ -382,7 +382,7 @@ struct ReplicaTests {
         #expect(leader.replica.canServeReads(at: start))
         #expect(!leader.replica.canServeReads(at: end))
         let drift = Nanoseconds(tuning.leaseDuration.count * tuning.clockDriftPermille / 1_000)
-        let expiry = leader.replica.mandate.leaseExpiry(at: end)
+        let expiry = leader.replica.leaseState.leaseExpiry(at: end)
         #expect(expiry == start + (tuning.leaseDuration - drift))
     }
 
@@ -406,7 +406,7 @@ struct ReplicaTests {
             (0..<count).map { _ in leader.beat(answeredAfter: .milliseconds(milliseconds)) }
         }
         func left() -> Nanoseconds {
-            leader.replica.mandate.leaseExpiry(at: leader.now) - leader.now
+            leader.replica.leaseState.leaseExpiry(at: leader.now) - leader.now
         }
         #expect(!beats(20, 1).contains(true) && left() == .milliseconds(244))
         #expect(beats(3, 1).last == true && left() == .milliseconds(97))
@@ -458,7 +458,7 @@ struct ReplicaTests {
             .heartbeat(
                 term: Term(1), commit: LogIndex(commit), sentAt: start, round: 0, heard: heard)
         }
-        func age() -> Nanoseconds? { follower.replica.mandate.stateAge(at: follower.now) }
+        func age() -> Nanoseconds? { follower.replica.leaseState.stateAge(at: follower.now) }
         follower.receive(
             .append(
                 term: Term(1), previous: LogPosition(), entries: entries(1...2, term: 1),
@@ -509,7 +509,7 @@ struct ReplicaTests {
         #expect(leader.returnedStamps == [nil, nil], "its lease is over")
         // What it knew when it sent heartbeats last it still knows.
         #expect(!leader.replica.canServeReads(at: leader.now))
-        let age = leader.replica.mandate.stateAge(at: leader.now)
+        let age = leader.replica.leaseState.stateAge(at: leader.now)
         #expect(age.map { $0 > .milliseconds(250) && $0 < .milliseconds(256) } == true)
     }
 

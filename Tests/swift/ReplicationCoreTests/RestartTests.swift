@@ -56,13 +56,13 @@ import Testing
     /// A second loss does not make the first one forgotten.
     @Test func theLongestLogIsOwed() {
         var state = restored(applied: position(3, 1))
-        state.oweLog()
+        state.discardLog()
         #expect(state.owed == position(13, 2))
         state.owed = position(50, 2)
-        state.oweLog()
+        state.discardLog()
         #expect(state.owed == position(50, 2))
         state.owed = position(50, 1)
-        state.oweLog()
+        state.discardLog()
         #expect(state.owed == position(13, 2))
     }
 }

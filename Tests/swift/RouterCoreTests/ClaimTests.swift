@@ -21,7 +21,7 @@ import ValueCore
 
     private func gone(_ operation: SeenOperation) throws -> TableID {
         try operation.bytes.withRawBytes { (bytes) throws(DatabaseError) in
-            try RecordUpdate(bytes).gone
+            try RecordUpdate(bytes).droppedTable
         }
     }
 
@@ -42,8 +42,8 @@ import ValueCore
 
     @Test func aNameIsFreeOnceAControllerDoesNotKnowItsTable() throws {
         var fixture = RouterFixture()
-        let slot = fixture.submit(.updateName, "a", Self.update)
-        let behind = fixture.submit(.look, "a")
+        let slot = fixture.submit(.updateKey, "a", Self.update)
+        let behind = fixture.submit(.readRecord, "a")
         let first = fixture.flush()
         #expect(fixture.answer(first[0], .isTable, claimant: Self.claimant) == .held)
         #expect(fixture.effects.unknownTables == [Self.claimant])
@@ -67,7 +67,7 @@ import ValueCore
         fixture.wait(.zero)
         let last = fixture.flush()
         #expect(try gone(last[0]) == Self.claimant)
-        #expect(last.map(\.code) == [.updateName, .look])
+        #expect(last.map(\.code) == [.updateKey, .readRecord])
         #expect(last.map { fixture.answer($0).slot } == [slot, behind])
         #expect(fixture.router.pendingBytes == 0 && fixture.takeFailures() == [:])
     }
@@ -77,8 +77,8 @@ import ValueCore
         var fixture = RouterFixture()
         take(.dropping, into: &fixture)
         let slots = [
-            fixture.submit(.look, "a"), fixture.submit(.updateName, "a", Self.update),
-            fixture.submit(.look, "a"), fixture.submit(.updateName, "a", Self.update),
+            fixture.submit(.readRecord, "a"), fixture.submit(.updateKey, "a", Self.update),
+            fixture.submit(.readRecord, "a"), fixture.submit(.updateKey, "a", Self.update),
         ]
         let first = fixture.flush()
         // Nothing is in front of this one.
@@ -88,7 +88,7 @@ import ValueCore
         #expect(fixture.answer(first[3], .isTable, claimant: Self.claimant) == .held)
         fixture.wait(.zero)
         let again = fixture.flush()
-        #expect(again.map(\.code) == [.updateName, .look, .updateName])
+        #expect(again.map(\.code) == [.updateKey, .readRecord, .updateKey])
         #expect(try gone(again[0]) == Self.claimant)
         #expect(again.compactMap { fixture.answer($0).slot } == Array(slots.dropFirst()))
         #expect(fixture.router.pendingBytes == 0 && fixture.takeFailures() == [:])
@@ -97,7 +97,7 @@ import ValueCore
     @Test func aTableThatIsBeingDroppedIsGoneWithoutAQuestion() throws {
         var fixture = RouterFixture()
         take(.dropping, into: &fixture)
-        let slot = fixture.submit(.updateName, "a", Self.update)
+        let slot = fixture.submit(.updateKey, "a", Self.update)
         #expect(fixture.answer(fixture.flush()[0], .isTable, claimant: Self.claimant) == .held)
         #expect(fixture.effects.unknownTables.isEmpty)
         fixture.wait(.zero)
@@ -130,7 +130,7 @@ import ValueCore
     @Test(arguments: [Table.State.creating, .active])
     func aTableThatTheMapHasKeepsItsName(state: Table.State) {
         var fixture = RouterFixture()
-        let slot = fixture.submit(.updateName, "a", Self.update)
+        let slot = fixture.submit(.updateKey, "a", Self.update)
         let first = fixture.flush()[0]
         take(state, into: &fixture)
         #expect(fixture.answer(first, .isTable, claimant: Self.claimant).slot == slot)
@@ -139,7 +139,7 @@ import ValueCore
 
     @Test func whenNoControllerAnswersItIsAskedAgain() {
         var fixture = RouterFixture()
-        fixture.submit(.updateName, "a", Self.update)
+        fixture.submit(.updateKey, "a", Self.update)
         fixture.answer(fixture.flush()[0], .isTable, claimant: Self.claimant)
         fixture.effects.unknownTables = []
         fixture.router.settle(

@@ -299,11 +299,11 @@ private struct LeadershipModel {
     private mutating func submit() {
         let key = ["a", "b", "c"][Int(random.below(3))]
         if random.chance(1, in: 3) {
-            open.insert(fixture.submit(random.chance(1, in: 2) ? .get : .look, key))
+            open.insert(fixture.submit(random.chance(1, in: 2) ? .get : .readRecord, key))
         } else {
             // The value of a write is its slot, which is one more than the last.
             let slot = fixture.submit(
-                random.chance(1, in: 2) ? .put : .updateName, key, "\(writes.count)")
+                random.chance(1, in: 2) ? .put : .updateKey, key, "\(writes.count)")
             writes[slot] = key
             slots.append(slot)
             open.insert(slot)

@@ -225,7 +225,7 @@ import Testing
             let response = QuorumReply(
                 number: request.number, epoch: Epoch(1),
                 content: .key(
-                    .holding(Holding(record: nil, floor: .zero), sealed: .zero, isBare: true)))
+                    .holding(KeyState(record: nil, floor: .zero), sealed: .zero, isBare: true)))
             other.router.receive(
                 response, from: node, wallClock: 1, now: other.now, other.map, into: &other.effects)
         }

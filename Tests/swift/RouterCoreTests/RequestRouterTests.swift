@@ -299,7 +299,7 @@ import Testing
 
     @Test func aMultiKeyReadIsNotResentBehindALaterOneThatWasAnswered() {
         var fixture = RouterFixture()
-        let reads = [fixture.submit(.lookMany, ""), fixture.submit(.lookMany, "")]
+        let reads = [fixture.submit(.readRecords, ""), fixture.submit(.readRecords, "")]
         let seen = fixture.flush()
         #expect(fixture.answer(seen[1]).slot == reads[1])
         fixture.answer(seen[0], .unavailable)
@@ -529,7 +529,7 @@ import Testing
                 let key = ["a", "b", "y", "z"][Int(random.below(4))]
                 let value = "\(random.next())"
                 let codes: [OperationCode] =
-                    random.chance(1, in: 3) ? [.get, .look] : [.put, .updateName]
+                    random.chance(1, in: 3) ? [.get, .readRecord] : [.put, .updateKey]
                 let slot = fixture.submit(codes[Int(random.below(2))], key, value)
                 open.insert(slot)
                 values[slot] = (key, value)

@@ -11,7 +11,7 @@ import Testing
     /// All owners have the key `a`. Nodes 4 and 5 store hints, and respond first.
     private func fixture() -> QuorumFixture {
         var fixture = QuorumFixture(QuorumPolicy(isSloppy: true))
-        fixture.place(fixture.placement.substituting([ReplicaID(4), ReplicaID(5)]))
+        fixture.place(fixture.placement.withHintReplicas([ReplicaID(4), ReplicaID(5)]))
         fixture.follow()
         _ = fixture.write("a", "1")
         fixture.fast = [NodeID(4), NodeID(5)]

@@ -50,7 +50,7 @@ import Testing
         var counts: [Int] = []
         for step in 0..<9_000 {
             if step < 8_640 { failures.record(user: "anna", address: address, tool: "kvctl") }
-            if let report = failures.takeReport(now: now) { counts.append(report.count) }
+            if let report = failures.popReport(now: now) { counts.append(report.count) }
             now = now + .seconds(10)
         }
         #expect(counts.first == 1 && counts.count <= 31)

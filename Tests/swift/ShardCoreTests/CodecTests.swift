@@ -157,18 +157,18 @@ import Testing
                         isFirst: true)),
                 NodeCommand(
                     id: 18,
-                    action: .refill(
+                    action: .restoreQuorumShard(
                         ShardID(2), ReplicaID(4),
                         from: ArchivedRecords(cluster: 7, table: TableID(5), recoveryPoint: .zero),
                         awaited: [ReplicaID(4), ReplicaID(6)])),
-                NodeCommand(id: 19, action: .tellShards(GroupID(4))),
+                NodeCommand(id: 19, action: .listShards(GroupID(4))),
                 NodeCommand(id: 40, action: .checkSplit(GroupID(4), ShardID(5))),
                 NodeCommand(
                     id: 41,
                     action: .checkHandover(ShardID(5), Epoch(3), from: GroupID(4), to: GroupID(6))),
-                NodeCommand(id: 20, action: .holdFill(GroupID(4), ReplicaID(9))),
+                NodeCommand(id: 20, action: .pauseSnapshot(GroupID(4), ReplicaID(9))),
                 NodeCommand(
-                    id: 21, action: .fillFrom(GroupID(4), ReplicaID(9), sources: [NodeID(2)])),
+                    id: 21, action: .snapshotSources(GroupID(4), ReplicaID(9), sources: [NodeID(2)])),
                 NodeCommand(
                     id: 22,
                     action: .readFrom(
@@ -293,7 +293,7 @@ import Testing
         var bare = ByteWriter()
         CommandOutcome.encode([outcome], into: &bare)
         let held = ShardInventory(
-            shard: shard, partitioning: .range, standing: .importing(from: GroupID(2)))
+            shard: shard, partitioning: .range, ownership: .importing(from: GroupID(2)))
         for shards in [nil, [], [held]] {
             var told = outcome
             told.shards = shards

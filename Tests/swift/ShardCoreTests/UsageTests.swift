@@ -26,7 +26,7 @@ import Testing
         var book = UsageTotals<Int>(countMax: 10)
         for round in 1...6 {
             for key in 0..<50 { book.add(usage(key == 33 && round > 2 ? 100 : 1), to: key) }
-            if round % 2 == 0 { book.turn() }
+            if round % 2 == 0 { book.rotate() }
         }
         let (lines, rest) = book.busiest(50)
         #expect(lines.count <= 10)
@@ -38,7 +38,7 @@ import Testing
     func whoComesBackHasWhatItUsedSince(spans: Int, operations: UInt64) {
         var book = UsageTotals<Int>()
         book.add(usage(5), to: 1)
-        for _ in 0..<spans { book.turn() }
+        for _ in 0..<spans { book.rotate() }
         book.add(usage(operations), to: 1)
         #expect(book.busiest(9).lines.map(\.usage.operations) == [operations + (spans < 2 ? 5 : 0)])
     }
@@ -47,15 +47,15 @@ import Testing
     @Test func whatIsOverIsForgotten() {
         var book = UsageTotals<Int>()
         book.add(usage(5), to: 1)
-        book.turn()
+        book.rotate()
         #expect(book.busiest(9).lines.map(\.usage.operations) == [5])
         book.add(usage(2), to: 1)
         #expect(book.busiest(9).lines.map(\.usage.operations) == [7])
-        book.turn()
+        book.rotate()
         #expect(book.busiest(9).lines.map(\.usage.operations) == [2])
-        book.turn()
+        book.rotate()
         #expect(book.busiest(9).lines.isEmpty && book.largest(9).count == 1)
-        book.turn()
+        book.rotate()
         #expect(book.largest(9).isEmpty)
     }
 
@@ -63,7 +63,7 @@ import Testing
         let start = Instant(nanoseconds: 1_000)
         var span = UsageSpan(now: start)
         let turns = [59, 60, 120].map { second in
-            span.turn(now: start + .seconds(second), busy: second * 10)
+            span.rotate(now: start + .seconds(second), busy: second * 10)
         }
         #expect(turns == [false, true, true])
         // Of the span that runs and the one before it.
@@ -73,11 +73,11 @@ import Testing
 
     @Test func whoStaysWithOneTableIsCountedThere() {
         var recent = TableUsage()
-        let before = recent.turn(to: TableID(1))
-        #expect(before.isNothing)
+        let before = recent.switchTable(to: TableID(1))
+        #expect(before.isZero)
         recent.add(operations: 1, received: 10)
         recent.add(records: 3, sent: 500)
-        let used = recent.turn(to: TableID(2))
+        let used = recent.switchTable(to: TableID(2))
         #expect(used.operations == 1 && used.records == 3)
         #expect(used.receivedBytes == 10 && used.sentBytes == 500)
         #expect(recent.table == TableID(2))

@@ -245,11 +245,11 @@ private final class HalfOpenRequest {
         }
         // One after the other, on the same port.
         for seed: UInt8 in 1...3 {
-            #expect(server.show(shown(by: seed)))
+            #expect(server.setCertificate(shown(by: seed)))
             #expect(try ask(trusting: seed))
             #expect(try !ask(trusting: seed + 1))
         }
-        #expect(!server.show(AdminCertificate(key: [1], chain: [2])))
+        #expect(!server.setCertificate(AdminCertificate(key: [1], chain: [2])))
         #expect(try ask(trusting: 3))
         #expect(try exchange(port: server.port, request).contains("hello") == false)
     }

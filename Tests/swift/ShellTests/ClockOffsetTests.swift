@@ -58,7 +58,7 @@ import WireProtocol
             trip(.milliseconds(8), there: Self.wall), from: "two", now: at(2),
             wallClock: Self.wall + 4_000_000 + 33)
         #expect(clock.value(at: at(2)) == 33)
-        clock.takeOwn(now: at(3))
+        clock.becomeReference(now: at(3))
         #expect(clock.value(at: at(3)) == 0)
     }
 
@@ -137,7 +137,7 @@ import WireProtocol
 
     @Test func whatIsOldIsNotKnown() {
         let clock = ClockOffset()
-        clock.takeOwn(now: at(1))
+        clock.becomeReference(now: at(1))
         #expect(clock.value(at: at(30)) == 0)
         #expect(clock.value(at: at(31)) == nil)
     }

@@ -53,7 +53,7 @@ private func text(_ registry: MetricsRegistry) -> String {
         #expect(registry.currentFamilies.map(\.name) == ["kv_a_total"])
     }
 
-    @Test(arguments: [DurationHistogram.Scale.requests, .upkeep, .operations])
+    @Test(arguments: [DurationHistogram.Scale.requests, .maintenance, .operations])
     func bucketsAreTheSmallestBoundNotBelow(scale: DurationHistogram.Scale) {
         for index in 0..<DurationHistogram.boundCount {
             let bound = scale.bound(index)

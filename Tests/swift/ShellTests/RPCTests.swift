@@ -37,7 +37,7 @@ private final class Silent: TCPConnectionDelegate {
 @Suite struct RPCTests {
     private static func hello(
         _ name: String, role: Hello.Role = .node, cluster: UInt64 = 0,
-        formatVersions: FormatVersionRange = .own()
+        formatVersions: FormatVersionRange = .supported()
     ) -> Hello {
         Hello(role: role, cluster: cluster, name: name, formatVersions: formatVersions)
     }

@@ -48,18 +48,18 @@ import Testing
         ]
         let report = try #require(ResponseReport(routers))
         #expect(report.commands == 1_000 && report.errors == 3 && report.troubleSeconds == 9)
-        #expect(abs((report.slowestPercentMs ?? 0) - 1.5) < 1e-6)
+        #expect(abs((report.p99Milliseconds ?? 0) - 1.5) < 1e-6)
         #expect(report.troubles.map(\.slow) == [2] && report.troubles.map(\.errors) == [3])
         #expect(
-            ResponseReport([Self.router([1, 0, 9])])?.slowestPercentMs == 2,
+            ResponseReport([Self.router([1, 0, 9])])?.p99Milliseconds == 2,
             "the last bucket has no end")
-        #expect(ResponseReport([Self.router([0, 0, 0])])?.slowestPercentMs == nil)
+        #expect(ResponseReport([Self.router([0, 0, 0])])?.p99Milliseconds == nil)
     }
 
     @Test func olderRoutersAreNamed() {
         let old = DaemonPage(name: "old", page: ["span_ms": 60_000])
         #expect(ResponseReport([old]) == nil)
-        #expect(ResponseReport([old, Self.router([1, 0, 0])])?.without == ["old"])
+        #expect(ResponseReport([old, Self.router([1, 0, 0])])?.routersWithoutStatistics == ["old"])
     }
 
     @Test func aSlowRequestIsOfTheNodeThatHadItLongest() throws {
@@ -67,7 +67,7 @@ import Testing
             ["node": "frozen", "took_ms": 900], ["node": "next", "took_ms": 2],
         ]
         func holder(_ entry: JSONValue) throws -> String? {
-            SlowRequests.holder(of: try entry.decoded())
+            SlowRequests.slowestNode(of: try entry.decoded())
         }
         #expect(try holder(["node": "next", "tried": tried]) == "frozen")
         #expect(try holder(["node": "next", "tried": []]) == "next")

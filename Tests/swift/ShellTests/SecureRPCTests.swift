@@ -95,7 +95,7 @@ private final class Talker: RPCConnectionDelegate {
         (
             .node, .router,
             [
-                .responses, .requestCosts, .writeFates, .leaderNotice, .finished, .quorumAnswers,
+                .responses, .requestCosts, .writeOutcomes, .leaderNotice, .finished, .quorumResponses,
                 .hubEvent,
             ]
         ),
@@ -103,7 +103,7 @@ private final class Talker: RPCConnectionDelegate {
             .node, .node,
             [
                 .peerMessages, .snapshotChunk, .snapshotAck, .shardRead, .shardRecords,
-                .backupProgress, .quorumRequests, .quorumAnswers, .pullRequest, .pullAnswer,
+                .backupProgress, .quorumRequests, .quorumResponses, .pullRequest, .pullResponse,
                 .transferNotice, .strain,
             ]
         ),
@@ -123,20 +123,20 @@ private final class Talker: RPCConnectionDelegate {
         ),
         (
             .controller, .node,
-            [.registered, .nodeCommands, .mapUpdate, .standing, .security, .admitted]
+            [.registered, .nodeCommands, .mapUpdate, .controllerRole, .security, .admitted]
         ),
         (
             .controller, .router,
-            [.mapUpdate, .standing, .tableResponse, .quotaShares, .security, .admitted]
+            [.mapUpdate, .controllerRole, .tableResponse, .quotaShares, .security, .admitted]
         ),
         (
             .controller, .controller,
             [
-                .introduction, .introduced, .peerMessages, .snapshotChunk, .snapshotAck, .standing,
+                .introduction, .introduced, .peerMessages, .snapshotChunk, .snapshotAck, .controllerRole,
                 .security, .admission, .admitted,
             ]
         ),
-        (.operatorTool, .node, [.holdingsRequest, .scrubRequest]),
+        (.operatorTool, .node, [.inventoryRequest, .scrubRequest]),
         (.operatorTool, .controller, [.adminRequest, .admission]),
         (.joiner, .controller, [.admission]),
     ]
@@ -201,10 +201,10 @@ private final class Talker: RPCConnectionDelegate {
 
     @Test func whoProvedNothingMayWhatItAlwaysMight() throws {
         let security = try member(.node)
-        security.takesPlainText = true
+        security.acceptsPlaintext = true
         let listener = try listen(transport(security), as: .node)
         let talker = Talker()
-        talker.says = [.requests, .peerMessages, .holdingsRequest, .security]
+        talker.says = [.requests, .peerMessages, .inventoryRequest, .security]
         listening.onChange = { [loop, listening] in if listening.heard.count == 4 { loop.stop() } }
         let hello = Hello(role: .router, cluster: 1, name: "router")
         let client = RPCClient(
@@ -213,7 +213,7 @@ private final class Talker: RPCConnectionDelegate {
         loop.run()
         withExtendedLifetime((client, security)) {}
         #expect(listening.heard == talker.says)
-        #expect(listening.connection?.speaker == .nobody)
+        #expect(listening.connection?.speaker == .anonymous)
     }
 
     // MARK: Who is refused
@@ -242,7 +242,7 @@ private final class Talker: RPCConnectionDelegate {
 
     @Test func certificatesAreAskedForByTLS() throws {
         let server = try member(.controller)
-        server.takesPlainText = true
+        server.acceptsPlaintext = true
         let dialling = try meet(server, nil, as: .joiner)
         #expect(dialling.reasons.first??.message.contains("over TLS only") == true)
     }

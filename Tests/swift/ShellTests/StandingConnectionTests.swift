@@ -11,7 +11,7 @@ import WireProtocol
 private final class ChangingSecurity: ConnectionSecurity {
     var dialling: TLSContext?
     var accepting: TLSContext?
-    var takesPlainText = true
+    var acceptsPlaintext = true
     private(set) var own: (chain: [Certificate], key: PrivateKey)?
     /// Of the certificates that were proven here.
     private(set) var serials: [UInt64] = []
@@ -139,7 +139,7 @@ private final class Receiver: RPCConnectionDelegate {
 
     @Test func aPlainOneGoesOverToTLSAndLosesNothing() throws {
         try talk {
-            #expect(asked.connection?.speaker == .nobody)
+            #expect(asked.connection?.speaker == .anonymous)
             try router.dial(of: signer)
             transports.router.review()
         }
@@ -153,7 +153,7 @@ private final class Receiver: RPCConnectionDelegate {
             try router.dial(of: signer)
             transports.router.review()
         }
-        #expect(asked.connection?.speaker == .nobody)
+        #expect(asked.connection?.speaker == .anonymous)
     }
 
     @Test func whereOnlyTLSWillDoAPlainOneEnds() throws {
@@ -161,7 +161,7 @@ private final class Receiver: RPCConnectionDelegate {
         try router.dial(of: signer)
         asking.onChange = { [loop, asking, router] in
             // Asks for TLS as soon as both have said hello.
-            router.takesPlainText = false
+            router.acceptsPlaintext = false
             if !asking.reasons.isEmpty { loop.stop() }
         }
         loop.run()
@@ -184,13 +184,13 @@ private final class Receiver: RPCConnectionDelegate {
         (asking.onChange, asked.onChange) = (stopWhenOpen, stopWhenOpen)
         loop.run()
         #expect(reasons.map { $0?.code } == [.unauthenticated])
-        #expect(asked.connection?.speaker == .nobody)
+        #expect(asked.connection?.speaker == .anonymous)
     }
 
     /// The other side had no certificate for a moment, and takes no plain text by now.
     @Test func whoIsHeardByNeitherFormTriesBoth() throws {
         let accepting = node.accepting
-        (node.accepting, node.takesPlainText) = (nil, false)
+        (node.accepting, node.acceptsPlaintext) = (nil, false)
         try router.dial(of: signer)
         asking.onChange = { [loop, asking, node] in
             // Plain text first: it was dialled before there was another way.

@@ -42,7 +42,7 @@ struct TestAuthority {
 final class SideSecurity: ConnectionSecurity {
     let dialling: TLSContext?
     let accepting: TLSContext?
-    var takesPlainText = false
+    var acceptsPlaintext = false
     var revoked: Set<Identity> = []
 
     init(_ authority: TestAuthority, _ identity: Identity?) throws(DatabaseError) {

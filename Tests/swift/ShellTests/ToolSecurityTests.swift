@@ -154,7 +154,7 @@ private final class Controller: RPCConnectionDelegate {
         let identity = try ClientIdentity(directory: directory.path)
         try withController(plain: true) { address in
             let speaker = try ask(address, as: nil)
-            #expect(speaker == "\(RemotePeer.nobody)")
+            #expect(speaker == "\(RemotePeer.anonymous)")
             #expect {
                 try ask(address, as: identity)
             } throws: { "\($0)".contains("speaks plain text") }

@@ -31,7 +31,7 @@ import Testing
             try Bytes([2]).withUnsafeBytes { try engine.discard(from: from, to: $0) }
         }
         let error = #expect(throws: DatabaseError.self) { try view.records() }
-        #expect(error?.fault?.isPassing == true)
+        #expect(error?.fault?.isTransient == true)
         #expect(throws: DatabaseError.self) { try view.value(of: [1, 5]) }
         #expect(throws: DatabaseError.self) {
             try Bytes([1]).withUnsafeBytes { from in

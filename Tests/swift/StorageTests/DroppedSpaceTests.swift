@@ -68,7 +68,7 @@ import Testing
         let snapshot = try engine.snapshot()
         try drop(from: engine, thenWrite: [])
         let error = #expect(throws: DatabaseError.self) { try engine.reclaim([dropped]) }
-        #expect(error?.fault?.isPassing == true)
+        #expect(error?.fault?.isTransient == true)
         #expect(try snapshot.records() == records)
         snapshot.release()
         try engine.reclaim([dropped])

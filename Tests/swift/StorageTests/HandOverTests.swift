@@ -74,10 +74,10 @@ import Testing
 
     /// Applies until no more is to come.
     private static func fill(_ engine: OverlaidEngine) throws {
-        for number in 0..<100 as Range<UInt8> where !engine.isHeldUp {
+        for number in 0..<100 as Range<UInt8> where !engine.isStalled {
             try engine.apply(batch(number))
         }
-        #expect(engine.isHeldUp)
+        #expect(engine.isStalled)
         #expect(engine.statistics.isCheckpointDue)
     }
 
@@ -92,7 +92,7 @@ import Testing
         try engine.checkpoint()
         // It ends with the checkpoint, whether anybody asks again or not.
         let times = engine.statistics.stallTimes
-        #expect(!engine.isHeldUp)
+        #expect(!engine.isStalled)
         #expect(!engine.statistics.isStopped)
         #expect(engine.statistics.stallTimes == times)
         for reason in WriteStallReason.allCases {
@@ -115,7 +115,7 @@ import Testing
         #expect(engine.statistics.stallTimes == WriteStallTimes())
         store.gate.withLock { $0.failure = nil }
         try engine.checkpoint()
-        #expect(!engine.isHeldUp)
+        #expect(!engine.isStalled)
         #expect(engine.statistics.unflushedBytes == 0)
     }
 

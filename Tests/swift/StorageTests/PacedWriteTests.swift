@@ -13,8 +13,8 @@ import Testing
 @Suite struct PacedWriteTests {
     private let directory = TemporaryDirectory()
 
-    private func makePacer(stepBytes: Int = 64 << 10, restPercent: Int = 0) -> WritePacer {
-        let pacer = WritePacer()
+    private func makePacer(stepBytes: Int = 64 << 10, restPercent: Int = 0) -> WriteRateLimiter {
+        let pacer = WriteRateLimiter()
         pacer.set(stepBytes: stepBytes, restPercent: restPercent, lifetime: .seconds(3_600))
         return pacer
     }
@@ -56,7 +56,7 @@ import Testing
     }
 
     @Test func aPaceEndsWhenItIsClearedOrNotRenewed() {
-        let (cleared, expired) = (makePacer(restPercent: 300), WritePacer())
+        let (cleared, expired) = (makePacer(restPercent: 300), WriteRateLimiter())
         cleared.clear()
         expired.set(stepBytes: 1, restPercent: 300, lifetime: .zero)
         for pacer in [cleared, expired] {
@@ -68,7 +68,7 @@ import Testing
     @Test func checkpointsAndCompactionsFollowTheirOwnPacers() throws {
         let (tableFiles, compactions) = (makePacer(), makePacer())
         var options = LSMOptions()
-        options.pacers = LSMPacers(tableFiles: tableFiles, compactions: compactions)
+        options.rateLimiters = LSMRateLimiters(tableFiles: tableFiles, compactions: compactions)
         let engine = try LSMEngine(path: directory.path + "/engine", options: options)
         defer { engine.close() }
         let records = makeRecords()
@@ -87,7 +87,7 @@ import Testing
     @Test func aPacedTreeWritesSmallTransactionsAndKeepsFewMemtables() throws {
         let pacer = makePacer()
         var options = BTreeOptions()
-        options.pacer = pacer
+        options.rateLimiter = pacer
         let engine = try BTreeEngine(path: directory.path + "/engine", options: options)
         defer { engine.close() }
         let records = makeRecords()
@@ -101,7 +101,7 @@ import Testing
 
     @Test func aDeletedFileShrinksInStepsUnlessSomebodyStillHasIt() throws {
         let pacer = makePacer()
-        let files = try PacedDeleter(pacer, threadName: "delete", descriptorsMax: 8)
+        let files = try RateLimitedDeleter(pacer, threadName: "delete", descriptorsMax: 8)
         defer { files.close() }
         let size = 20 << 20
         let paths = ["linked", "open", "unused"].map { directory.path + "/\($0).sst" }

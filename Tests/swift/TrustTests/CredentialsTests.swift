@@ -26,7 +26,7 @@ import Testing
         #expect(credentials.step(at: now) == .ask(.token(authorities.token())))
         #expect(credentials.prepareKey() == true)
         let claim = Credentials.Claim.token(authorities.token())
-        try credentials.take(
+        try credentials.adopt(
             try authorities.admission(credentials.request(claim), at: now, drawn: drawn), claim)
         #expect(credentials.step(at: now) == .rest)
         return credentials
@@ -81,7 +81,7 @@ import Testing
         #expect(!credentials.isGood(at: later))
         let key = credentials.content.key?.publicKey
         #expect(credentials.prepareKey() == false)
-        try credentials.take(
+        try credentials.adopt(
             try authorities.admission(credentials.request(.renewal), at: later), .renewal)
         #expect(credentials.step(at: later) == .rest)
         #expect(credentials.isGood(at: later))
@@ -99,7 +99,7 @@ import Testing
                 number: 1, .leaving, certificate: authorities.signer.certificate.der))
         #expect(credentials.learn(state) == true)
         #expect(credentials.step(at: now) == .ask(.renewal))
-        try credentials.take(
+        try credentials.adopt(
             try second.admission(credentials.request(.renewal), at: now, state: state), .renewal)
         #expect(credentials.step(at: now) == .rest)
     }
@@ -112,7 +112,7 @@ import Testing
         }
         #expect(credentials.state.mode == .require)
         // Not with a certificate either.
-        try credentials.take(
+        try credentials.adopt(
             try authorities.admission(
                 credentials.request(.renewal), at: now, state: authorities.state(3, .open)),
             .renewal)
@@ -178,7 +178,7 @@ import Testing
             .write(former.content, Set(SecurityDirectory.File.allCases))
         var renamed = try read(directory.settings(Identity(.node, "node-2")))
         #expect(renamed.certificate == nil && renamed.state.mode == .require)
-        #expect(renamed.remarks.contains { $0.contains("node node-1, not to node node-2") })
+        #expect(renamed.warnings.contains { $0.contains("node node-1, not to node node-2") })
         guard case .stuck(let why) = renamed.step(at: now) else {
             Issue.record("it joins without a token")
             return
@@ -193,7 +193,7 @@ import Testing
         #expect(credentials.learn(authorities.state(50)) == true)
         let other = Authorities(rootSecret: Bytes(repeating: 2, count: RootSecret.secretByteCount))
         let (claim, state) = (Credentials.Claim.token(other.token()), other.state(3))
-        try credentials.take(
+        try credentials.adopt(
             try other.admission(credentials.request(claim), at: now, state: state), claim)
         #expect(credentials.state == state)
     }
@@ -204,12 +204,12 @@ import Testing
         var request = credentials.request(.renewal)
         request.identity = Identity(.node, "node-2")
         #expect(throws: DatabaseError.self) {
-            try credentials.take(try authorities.admission(request, at: now), .renewal)
+            try credentials.adopt(try authorities.admission(request, at: now), .renewal)
         }
         request.identity = credentials.identity
         request.signingRequest = PrivateKey().signingRequest()
         #expect(throws: DatabaseError.self) {
-            try credentials.take(try authorities.admission(request, at: now), .renewal)
+            try credentials.adopt(try authorities.admission(request, at: now), .renewal)
         }
         #expect(credentials.certificate?.der == before)
     }

@@ -82,7 +82,7 @@ extension TemporaryDirectory {
 final class AdmittingController: ConnectionSecurity, RPCConnectionDelegate {
     let dialling: TLSContext? = nil
     let accepting: TLSContext?
-    let takesPlainText = false
+    let acceptsPlaintext = false
     private(set) var requests: [AdmissionRequest] = []
     /// What everybody hears who does not ask for a certificate.
     var objection: DatabaseError?

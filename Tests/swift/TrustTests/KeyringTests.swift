@@ -169,14 +169,14 @@ private final class FullAtFirst: Sendable {
             )
         }
         let keyring = try keyring()
-        #expect(keyring.dialling == nil && keyring.takesPlainText && keyring.isReady)
+        #expect(keyring.dialling == nil && keyring.acceptsPlaintext && keyring.isReady)
         keyring.start { [controller.address] }
         loop.schedule(after: .zero) { [authorities] in
             keyring.learn(authorities.state(1, .accept))
         }
         run { keyring.certificate != nil }
         #expect(controller.requests.map(\.proof) == [.membership])
-        #expect(keyring.dialling != nil && keyring.takesPlainText)
+        #expect(keyring.dialling != nil && keyring.acceptsPlaintext)
         keyring.close()
     }
 
@@ -238,7 +238,7 @@ private final class FullAtFirst: Sendable {
         var credentials = try Credentials(settings)
         _ = credentials.prepareKey()
         let claim = Credentials.Claim.token(authorities.token())
-        try credentials.take(
+        try credentials.adopt(
             try authorities.admission(credentials.request(claim), at: wallClock()), claim)
         try SecurityDirectory(settings.directories).write(
             credentials.content, Set(SecurityDirectory.File.allCases))
@@ -347,28 +347,28 @@ private final class FullAtFirst: Sendable {
     @Test func theSameIsToldOnceAMinute() {
         var notes = RefusalLog()
         var now = Instant.origin + .seconds(1)
-        #expect(notes.take("clock", from: "a", at: now) == 1)
+        #expect(notes.record("clock", from: "a", at: now) == 1)
         for _ in 1...59 {
             now = now + .seconds(1)
-            #expect(notes.take("clock", from: "a", at: now) == nil)
+            #expect(notes.record("clock", from: "a", at: now) == nil)
         }
-        #expect(notes.take("clock", from: "b", at: now) == 1)
-        #expect(notes.take("revoked", from: "a", at: now) == 1)
+        #expect(notes.record("clock", from: "b", at: now) == 1)
+        #expect(notes.record("revoked", from: "a", at: now) == 1)
         now = now + .seconds(1)
-        #expect(notes.take("clock", from: "a", at: now) == 60)
+        #expect(notes.record("clock", from: "a", at: now) == 60)
     }
 
     @Test func whoVariesDoesNotPushOthersOut() {
         var notes = RefusalLog()
         var now = Instant.origin
-        #expect(notes.take("clock", from: "a", at: now) == 1)
+        #expect(notes.record("clock", from: "a", at: now) == 1)
         for number in 0..<2 * RefusalLog.entriesMax {
-            #expect(notes.take("\(number)", from: "b", at: now) == 1)
+            #expect(notes.record("\(number)", from: "b", at: now) == 1)
         }
-        #expect(notes.take("clock", from: "a", at: now) == nil)
+        #expect(notes.record("clock", from: "a", at: now) == nil)
         // A minute later there is room again.
         now = now + RefusalLog.interval
-        #expect(notes.take("new", from: "b", at: now) == 1)
-        #expect(notes.take("new", from: "b", at: now) == nil)
+        #expect(notes.record("new", from: "b", at: now) == 1)
+        #expect(notes.record("new", from: "b", at: now) == nil)
     }
 }

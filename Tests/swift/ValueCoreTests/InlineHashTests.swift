@@ -83,7 +83,7 @@ import ValueCore
         if random.chance(1, in: 4) {
             options.insert(random.chance(1, in: 2) ? .ifLater : .ifEarlier)
         }
-        if random.chance(1, in: 4) { options.insert(.answersValue) }
+        if random.chance(1, in: 4) { options.insert(.returnsValue) }
         return ValueUpdate(
             changes[Int(random.below(7))], lifetimes[Int(random.below(5))], options)
     }
@@ -230,7 +230,7 @@ import ValueCore
         for (bytes, isRefused) in [(10, false), (10_000, true)] {
             let set = ValueUpdate(.set(raw(Bytes(repeating: 0x61, count: bytes))))
             try names.apply(.fields([FieldUpdate(raw("a"), set)]), to: "h")
-            let read = FieldUpdate(raw("a"), ValueUpdate(.keep, .lasting(9), .answersValue))
+            let read = FieldUpdate(raw("a"), ValueUpdate(.keep, .lasting(9), .returnsValue))
             let reads = RecordUpdate.Action.fields(Array(repeating: read, count: many))
             if isRefused {
                 #expect { try names.apply(reads, to: "h") } throws: {

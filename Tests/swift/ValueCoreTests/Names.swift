@@ -80,7 +80,7 @@ struct Names {
         case "TYPE": return try found(name).map { "\($0.kind)" } ?? "none"
         case "TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME":
             let question = TTLQuery(
-                asksMoment: command.contains("TIME"), inSeconds: !command.hasPrefix("P"),
+                isAbsolute: command.contains("TIME"), inSeconds: !command.hasPrefix("P"),
                 isField: false)
             return "\(try question.response(try found(name), at: now))"
         case "RENAME", "COPY":
@@ -100,7 +100,7 @@ struct Names {
         let update = try Self.update(command, &words, at: now)
         let response = try apply(.value(update), to: name).response
         switch command {
-        case "SET" where !update.options.contains(.answersValue):
+        case "SET" where !update.options.contains(.returnsValue):
             return response.isMet ? "OK" : "nil"
         case "SET", "GETSET", "GETDEL", "GETEX", "INCRBYFLOAT": return Self.text(response.value)
         case "SETNX": return response.isMet ? "1" : "0"
@@ -128,7 +128,7 @@ struct Names {
             return "\(texts.joined(separator: " "))"
         case "HTTL", "HPTTL", "HEXPIRETIME", "HPEXPIRETIME":
             let question = TTLQuery(
-                asksMoment: command.contains("TIME"), inSeconds: !command.hasPrefix("HP"),
+                isAbsolute: command.contains("TIME"), inSeconds: !command.hasPrefix("HP"),
                 isField: true)
             return try words.dropFirst(2).map { (field) throws(DatabaseError) in
                 "\(try question.response(try hash?.value(of: raw(field), at: now), at: now))"
@@ -216,12 +216,12 @@ struct Names {
                 command == "GETEX" ? .keep : .set(raw(words.removeFirst()))
             var update = ValueUpdate(change)
             if command == "SETNX" { update.options = .ifAbsent }
-            if command.hasPrefix("GET") { update.options = .answersValue }
+            if command.hasPrefix("GET") { update.options = .returnsValue }
             while let word = words.popFirst() {
                 switch word {
                 case "NX": update.options.insert(.ifAbsent)
                 case "XX": update.options.insert(.ifPresent)
-                case "GET": update.options.insert(.answersValue)
+                case "GET": update.options.insert(.returnsValue)
                 case "KEEPTTL": update.lifetime = .kept
                 case "PERSIST": update.lifetime = .dropped
                 default: update.lifetime = try lifetime(word, words.removeFirst())
@@ -229,7 +229,7 @@ struct Names {
             }
             return update
         case "DEL": return ValueUpdate(.remove)
-        case "GETDEL": return ValueUpdate(.remove, nil, .answersValue)
+        case "GETDEL": return ValueUpdate(.remove, nil, .returnsValue)
         case "APPEND": return ValueUpdate(.append(raw(words.removeFirst())))
         case "SETRANGE":
             let offset = UInt32(try integer(words.removeFirst()))

@@ -20,7 +20,7 @@ import ValueCore
             (.value(ValueUpdate(.keep, .dropped, .ifWithDeadline)), [0, 0, 16]),
             (.value(ValueUpdate(.set(raw("a")))), [0, 1, 0, 1, 0, 0, 0, a]),
             (
-                .value(ValueUpdate(.set(raw("")), .lasting(258), [.ifAbsent, .answersValue])),
+                .value(ValueUpdate(.set(raw("")), .lasting(258), [.ifAbsent, .returnsValue])),
                 [0, 0x21, 5, 2, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]
             ),
             (.value(ValueUpdate(.remove)), [0, 0x12, 0]),
@@ -61,10 +61,10 @@ import ValueCore
         for (action, bytes) in try Self.forms() {
             #expect(Self.bytes(action) == bytes)
             let again = try RecordUpdate(raw(bytes))
-            #expect(again.gone == .none && Self.bytes(again.action) == bytes)
+            #expect(again.droppedTable == .none && Self.bytes(again.action) == bytes)
             let gone = Self.bytes(action, gone: TableID(9))
             #expect(gone == [bytes[0] | 128, 9, 0, 0, 0] + bytes.dropFirst())
-            #expect(try RecordUpdate(raw(gone)).gone == TableID(9))
+            #expect(try RecordUpdate(raw(gone)).droppedTable == TableID(9))
         }
     }
 
@@ -109,7 +109,7 @@ import ValueCore
                 bytes[Int(random.below(UInt64(bytes.count)))] = UInt8(random.below(256))
             }
             guard let update = try? RecordUpdate(raw(bytes)) else { continue }
-            _ = try? names.apply(update.action, to: "a", gone: update.gone)
+            _ = try? names.apply(update.action, to: "a", gone: update.droppedTable)
         }
     }
 
@@ -131,7 +131,7 @@ import ValueCore
             for value in [nil, [], [1, 2]] as [Bytes?] {
                 var response = ValueResponse(existed: flags & 1 != 0)
                 response.isMet = flags & 2 != 0
-                response.isOver = flags & 4 != 0
+                response.isExpired = flags & 4 != 0
                 response.isLarge = flags & 8 != 0
                 response.value = value
                 responses.append(response)

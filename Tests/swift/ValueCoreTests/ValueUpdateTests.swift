@@ -24,7 +24,7 @@ import ValueCore
         for update in [ValueUpdate(.keep, lifetime), ValueUpdate(.set(raw("2")), lifetime)] {
             let outcome = try update.apply(to: value(until: 5_000), at: time, isField: false)
             #expect(outcome.effect == .removed)
-            #expect(outcome.response.isOver && outcome.response.expireReply == 2)
+            #expect(outcome.response.isExpired && outcome.response.expireReply == 2)
         }
     }
 
@@ -56,7 +56,7 @@ import ValueCore
         ] { #expect(!update.needsPresent) }
         for update in [
             ValueUpdate(set, .kept), ValueUpdate(set, nil, .ifAbsent),
-            ValueUpdate(set, nil, .answersValue), ValueUpdate(.remove, nil, .answersValue),
+            ValueUpdate(set, nil, .returnsValue), ValueUpdate(.remove, nil, .returnsValue),
             ValueUpdate(.keep, .dropped), ValueUpdate(.add(1)), ValueUpdate(.append(raw("1"))),
             ValueUpdate(.overwrite(offset: 0, raw("1"))),
         ] { #expect(update.needsPresent) }

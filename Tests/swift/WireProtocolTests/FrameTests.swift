@@ -114,12 +114,12 @@ import WireProtocol
             try ControllerRole(from: &reader)
         }
         #expect(decoded == role)
-        role.takesClientHeat = true
+        role.wantsClientHeat = true
         for (bytes, takes) in [(encoded(role), true), (encoded(role).dropLast(), false)] {
             let read = try ByteReader.decode(bytes) { (reader) throws(DatabaseError) in
                 try ControllerRole(from: &reader)
             }
-            #expect(read.takesClientHeat == takes && read.formatVersions == role.formatVersions)
+            #expect(read.wantsClientHeat == takes && read.formatVersions == role.formatVersions)
             #expect(read.copyRate == nil)
         }
         let withoutLimit = encoded(role)

@@ -131,7 +131,7 @@ extension ClusterViews {
                     "check for a missing mount, or find out what deletes objects there. A new full backup is in progress"
             )
         }
-        let failure = state.problem ?? state.summary?.placeProblem
+        let failure = state.problem ?? state.summary?.destinationProblem
         guard let problem = failure ?? state.summary?.retentionProblem else { return nil }
         return Finding(
             .dataBackupMaintenance, failure == nil ? .notice : .warning,

@@ -44,12 +44,12 @@ public struct Detectors {
     }
 
     /// Keeps the latency baseline current. A standby controller calls it once a second.
-    public mutating func standBy(_ telemetry: ClusterTelemetry, now: Instant) {
+    public mutating func observeAsStandby(_ telemetry: ClusterTelemetry, now: Instant) {
         latency.standBy(telemetry.clientWindow(ClientTraffic.spanMax, now: now), now: now)
     }
 
     /// Resets the checks when the controller stops being active, except for the latency baseline.
-    public mutating func standDown() {
+    public mutating func deactivate() {
         findings = []
         errors = ErrorRateCheck()
         tenants = NoisyTenantCheck()

@@ -88,8 +88,8 @@ public struct HealthMonitor {
         spareCapacity.advance(controller, now: now)
     }
 
-    public mutating func standDown() {
-        detectors.standDown()
+    public mutating func deactivate() {
+        detectors.deactivate()
         tracker = HealthTracker()
         spareCapacity = SpareCapacityScan()
         layouts = CachedCheck()

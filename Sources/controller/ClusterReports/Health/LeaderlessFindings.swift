@@ -27,7 +27,7 @@ extension ClusterViews {
                 let table = controller.shards[status.shard]?.table
             else { continue }
             let nodes = status.silent.compactMap { replica in
-                controller.groups[status.group]?.place(of: replica)?.node
+                controller.groups[status.group]?.placement(of: replica)?.node
             }
             let known = late[table]
             late[table] = (

@@ -62,7 +62,7 @@ extension ClusterViews {
             )
         }
         let missing = security.missing(controller.securityMembers, at: wallClock)
-        if !missing.isEmpty, controller.isExchangeLate(now: now) {
+        if !missing.isEmpty, controller.isCARotationOverdue(now: now) {
             let names = missing.prefix(8).map(\.identity.name).joined(separator: ", ")
             findings.add(
                 .rotationBlocked, .notice, related: missing.map { Subject($0.identity) },

@@ -27,7 +27,7 @@ extension ClusterViews {
         }
         for record in openOperations.map(\.record) {
             check(
-                controller.groups.joiningOwners[record.new.replica], on: record.new.node,
+                controller.groups.joiningReplicas[record.new.replica], on: record.new.node,
                 or: "kvctl ops cancel \(record.id)")
         }
         return findings

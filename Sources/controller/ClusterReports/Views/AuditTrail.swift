@@ -44,7 +44,7 @@ public struct AuditTrail: Sendable {
                 return
                     "the hash chain is broken between entry \(next - 1) and entry \(entry.number)"
             }
-            guard hash(entry.sealedBytes) == entry.chainHash else {
+            guard hash(entry.hashedBytes) == entry.chainHash else {
                 return "entry \(entry.number) was changed"
             }
             if let anchor, anchor.number == entry.number, anchor.chainHash != entry.chainHash {
@@ -80,7 +80,7 @@ public struct AuditAnchor: Hashable, Sendable {
         let parts = text.split(separator: ":", omittingEmptySubsequences: false)
         // The numbers before and after the entry's must not overflow.
         guard parts.count == 2, let number = UInt64(parts[0]), (1..<UInt64.max).contains(number),
-            parts[1].utf8.count == 2 * AuditEntry.sealBytes,
+            parts[1].utf8.count == 2 * AuditEntry.hashBytes,
             let chainHash = Self.bytes(hexadecimal: parts[1])
         else {
             throw DatabaseError(

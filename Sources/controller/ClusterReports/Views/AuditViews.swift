@@ -17,11 +17,11 @@ public struct AuditedCommands {
     /// which may lack the newest entries of `head`.
     public mutating func follow(_ records: [MetadataRecord], head: AuditHead) {
         let new = records.suffix(Int(clamping: head.next - min(next, head.next)))
-        take(AuditTrail(Array(new), head: head).entries.filter { $0.number >= next })
+        append(AuditTrail(Array(new), head: head).entries.filter { $0.number >= next })
         all.removeFirst(all.firstIndex { $0.number >= head.first } ?? all.count)
     }
 
-    public mutating func take(_ entries: [AuditEntry]) {
+    public mutating func append(_ entries: [AuditEntry]) {
         for entry in entries {
             next = entry.number &+ 1
             switch entry.event {
@@ -50,7 +50,7 @@ extension AuditTrail {
     /// Returns all retained commands, oldest first.
     public func commands() -> [AuditedCommandView] {
         var commands = AuditedCommands()
-        commands.take(entries)
+        commands.append(entries)
         return commands.all
     }
 }

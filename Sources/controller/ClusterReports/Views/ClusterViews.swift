@@ -12,7 +12,7 @@ public struct ClusterViews {
     /// The wall clock at `now`, in Unix nanoseconds.
     public let wallClockNanoseconds: UInt64
     /// The progress of the metadata snapshot that is being backed up.
-    public var storing: SnapshotProgress?
+    public var snapshotProgress: SnapshotProgress?
     /// The progress of each running backup verification, in objects read.
     public var verifying: [(operation: OperationID, done: Int, total: Int)] = []
 
@@ -98,8 +98,8 @@ public struct ClusterViews {
         guard
             let record = arriving.last(where: {
                 $0.group == group.record.id
-                    && controller.groups.joiningOwners[$0.new.replica] != nil
-            }), let report = controller.groups.joiningOwners[record.new.replica]
+                    && controller.groups.joiningReplicas[$0.new.replica] != nil
+            }), let report = controller.groups.joiningReplicas[record.new.replica]
         else { return [] }
         let last = report.lastIndex.rawValue
         return [

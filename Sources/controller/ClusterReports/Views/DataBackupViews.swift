@@ -19,7 +19,7 @@ extension DataBackupListView {
             bytes: size.bytes,
             tables: archive.tables.map { entry in
                 let span = coverage.span(of: entry.table)
-                let newest = span?.newestToAskFor
+                let newest = span?.latestRequestable
                 return TableLine(
                     name: entry.table.name, id: entry.table.id.rawValue,
                     partitioning: "\(entry.table.partitioning)", engine: "\(entry.table.engine)",
@@ -77,7 +77,7 @@ extension DataVerificationView {
 
 extension ClusterViews {
     public func dataBackup(_ state: DataBackupState) -> DataBackupStatusView {
-        let groups = controller.dataBackup.elements.filter { !$0.isSpared }.map { backup in
+        let groups = controller.dataBackup.elements.filter { !$0.isCoveredByOtherOwners }.map { backup in
             DataBackupStatusView.GroupLine(
                 group: backup.source.rawValue,
                 node: Nullable(backup.node == .none ? nil : nodeName(backup.node)),
@@ -100,7 +100,7 @@ extension ClusterViews {
             catalogueAt: state.summary?.at ?? 0, oldest: state.summary?.oldest ?? 0,
             objects: state.summary?.objects ?? 0, bytes: state.summary?.bytes ?? 0,
             problem: controller.dataBackupObstacle?.message ?? state.problem
-                ?? state.summary?.placeProblem ?? "",
+                ?? state.summary?.destinationProblem ?? "",
             retentionProblem: state.summary?.retentionProblem ?? "",
             keepSeconds: controller.dataBackupKeep.count / 1_000_000_000,
             lastVerify: Nullable(lastTrial(.verifyData)), lastDrill: Nullable(lastTrial(.drill)))
@@ -117,7 +117,7 @@ extension ClusterViews {
             !$0.table.isStream && controller.tables[$0.table] != nil
         }
         let isTorn = controller.dataBackup.elements.contains {
-            $0.isTorn && !$0.group.isStream && state.harmlessGaps[$0.group] != $0.gap
+            $0.hasLostChanges && !$0.group.isStream && state.harmlessGaps[$0.group] != $0.gap
         }
         return RecoveryPoint.latest(
             now: wallClock, lagMillis: lagMillis,

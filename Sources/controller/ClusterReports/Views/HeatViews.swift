@@ -7,7 +7,7 @@ import LoadHistory
 import ShardCore
 
 /// The parameters of a requested heat map.
-public struct HeatQuestion: Sendable {
+public struct HeatQuery: Sendable {
     /// The name of the measure for slow requests, which is not part of the load history.
     public static let slow = "slow"
 
@@ -28,7 +28,7 @@ public struct HeatQuestion: Sendable {
 extension ClusterViews {
     private static let marksMax = 200
 
-    public func heat(_ map: HeatMap, _ question: HeatQuestion) -> HeatView {
+    public func heat(_ map: HeatMap, _ question: HeatQuery) -> HeatView {
         var subject = question.frame.table.map { EventSubject.table($0) }
         var tables: [String]?
         switch question.frame.part {

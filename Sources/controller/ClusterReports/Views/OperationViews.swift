@@ -78,7 +78,7 @@ extension ClusterViews {
         case .decommission: addDrains(record, to: &view)
         case .rebalance: addSteps(status, to: &view)
         case .split, .move, .merge: addCopy(status, to: &view)
-        case .backup: if !record.isFinished, let storing { view.show(storing) }
+        case .backup: if !record.isFinished, let snapshotProgress { view.show(snapshotProgress) }
         case .verifyBackup, .backupData, .verifyData: addReads(of: record, to: &view)
         case .restoreTable, .drill: addRestore(status, to: &view)
         case .swapTables: view.tables = record.swap.map { [$0.first.name, $0.second.name] }
@@ -219,7 +219,7 @@ extension ClusterViews {
             if view.note.isEmpty {
                 view.note =
                     "operation \(running.record.id): group \(running.record.group), "
-                    + running.record.step.words
+                    + running.record.step.displayName
                     + (open.count > 1 ? ", and \(open.count - 1) more" : "")
             }
         }
@@ -253,7 +253,7 @@ extension ClusterViews {
             if view.note.isEmpty {
                 view.note =
                     "step \(parts.count) of about \(total): operation \(running.record.id), "
-                    + "\(running.record.kind.words), \(running.record.step.words)"
+                    + "\(running.record.kind.displayName), \(running.record.step.displayName)"
             }
         }
         view.percent = min(99, percents / total)

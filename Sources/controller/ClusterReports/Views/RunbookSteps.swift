@@ -10,7 +10,7 @@ import ShardCore
 public enum RunbookStep: Equatable {
     case replace(node: String)
     case replaceReplica(GroupID, node: String)
-    case forget(node: String)
+    case remove(node: String)
     case maintain(node: String, seconds: Double)
     case endMaintenance(node: String)
     case reduceWeight(node: String, weight: UInt8)
@@ -18,7 +18,7 @@ public enum RunbookStep: Equatable {
     case resume(OperationID)
     case apply(OperationID)
 
-    public enum Standing: Equatable {
+    public enum Progress: Equatable {
         case done
         case due
         /// An operation is carrying out the step.
@@ -41,7 +41,7 @@ public enum RunbookStep: Equatable {
         } else if let given = read("replace --group * --replica *"), let id = UInt32(given[0]) {
             self = .replaceReplica(GroupID(id), node: given[1])
         } else if let given = read("node remove *") {
-            self = .forget(node: given[0])
+            self = .remove(node: given[0])
         } else if let given = read("node maintenance * --for *"),
             let time = try? DurationText.parse(given[1])
         {
@@ -66,7 +66,7 @@ public enum RunbookStep: Equatable {
         switch self {
         case .replace(let node): API.Replace(node: node)
         case .replaceReplica(let id, let node): API.Replace(node: node, group: id.rawValue)
-        case .forget(let node): API.RemoveNode(node: node)
+        case .remove(let node): API.RemoveNode(node: node)
         case .maintain(let node, let seconds): API.BeginMaintenance(node: node, seconds: seconds)
         case .endMaintenance(let node): API.EndMaintenance(node: node)
         case .reduceWeight(let node, let weight): API.SetNodeWeight(node: node, weight: Int(weight))
@@ -80,7 +80,7 @@ public enum RunbookStep: Equatable {
 extension StepView {
     /// Describes a step whose predecessors are all done. `isFound` says that a finding or alert of
     /// this runbook is active, and `isCalledFor` that it concerns the objects of this step.
-    init(_ step: RunbookStep, _ standing: RunbookStep.Standing, isCalledFor: Bool, isFound: Bool) {
+    init(_ step: RunbookStep, _ standing: RunbookStep.Progress, isCalledFor: Bool, isFound: Bool) {
         var (standing, isCalledFor) = (standing, isCalledFor)
         switch step {
         // This undoes an earlier step, by which time the alert has usually ended.
@@ -107,7 +107,7 @@ extension StepView {
 }
 
 extension ClusterViews {
-    public func standing(of step: RunbookStep) -> RunbookStep.Standing {
+    public func progress(of step: RunbookStep) -> RunbookStep.Progress {
         switch step {
         case .replace(let name):
             guard let node = node(named: name), node.replicas > 0 else { return .done }
@@ -115,28 +115,28 @@ extension ClusterViews {
             let isHealthy = node.isLive && !node.isDegraded
             return emptying(node)
                 ?? (isHealthy ? .needless("\(name) is up and healthy") : progressOfLost(node))
-        case .replaceReplica(let id, let name): return standing(ofReplicaOf: id, on: name)
-        case .forget(let name):
+        case .replaceReplica(let id, let name): return progress(ofReplicaOf: id, on: name)
+        case .remove(let name):
             guard let node = node(named: name) else { return .done }
             return node.connection == nil ? .due : .needless("\(name) still runs")
-        case .maintain(let name, _): return standing(name, isDone: \.isInMaintenance)
-        case .endMaintenance(let name): return standing(name) { !$0.isInMaintenance }
-        case .reduceWeight(let name, let weight): return standing(name) { $0.weight <= weight }
+        case .maintain(let name, _): return progress(name, isDone: \.isInMaintenance)
+        case .endMaintenance(let name): return progress(name) { !$0.isInMaintenance }
+        case .reduceWeight(let name, let weight): return progress(name) { $0.weight <= weight }
         case .set(let name, let value):
             let isSet = controller.configuration.contains { $0.name == name && $0.value == value }
             return isSet ? .done : .due
-        case .resume(let id): return standing(id, isDue: \.isPaused)
-        case .apply(let id): return standing(id) { $0.step == .proposed }
+        case .resume(let id): return progress(id, isDue: \.isPaused)
+        case .apply(let id): return progress(id) { $0.step == .proposed }
         }
     }
 
-    private func progressOfLost(_ node: NodeStatus) -> RunbookStep.Standing {
+    private func progressOfLost(_ node: NodeStatus) -> RunbookStep.Progress {
         guard silentZones.contains(where: { $0.zone == node.record.zone }) else { return .due }
         return .needless(
             "no node of its zone sends heartbeats; first check what its machines share")
     }
 
-    private func standing(whileOpen record: OperationRecord) -> RunbookStep.Standing {
+    private func progress(whileOpen record: OperationRecord) -> RunbookStep.Progress {
         if record.step == .proposed { return .needless("operation \(record.id) is only proposed") }
         return record.isPaused
             ? .needless("operation \(record.id) is paused; see: kvctl debug runbook RK041")
@@ -147,31 +147,31 @@ extension ClusterViews {
         controller.nodes.elements.first { $0.record.name == name }
     }
 
-    private func standing(_ name: String, isDone: (NodeStatus) -> Bool) -> RunbookStep.Standing {
+    private func progress(_ name: String, isDone: (NodeStatus) -> Bool) -> RunbookStep.Progress {
         guard let node = node(named: name) else { return .needless("\(name) was removed") }
         return isDone(node) ? .done : .due
     }
 
-    private func standing(
+    private func progress(
         _ id: OperationID, isDue: (OperationRecord) -> Bool
-    ) -> RunbookStep.Standing {
+    ) -> RunbookStep.Progress {
         guard let record = controller.records.storedOperation(id)?.record else {
             return .needless("operation \(id) is no longer in the history")
         }
-        guard record.isFinished else { return isDue(record) ? .due : standing(whileOpen: record) }
+        guard record.isFinished else { return isDue(record) ? .due : progress(whileOpen: record) }
         return record.step == .done ? .done : .needless("operation \(id) \(record.step.predicate)")
     }
 
     /// Returns the state of an operation that is moving the node's replicas away, if there is one.
-    private func emptying(_ node: NodeStatus) -> RunbookStep.Standing? {
+    private func emptying(_ node: NodeStatus) -> RunbookStep.Progress? {
         let moving = openOperations.map(\.record).filter {
             $0.old.node == node.record.id && $0.step != .proposed
         }
         let whole = moving.first { $0.kind == .replaceNode || $0.kind == .drain }
-        return (whole ?? moving.first { $0.kind == .replaceReplica }).map(standing(whileOpen:))
+        return (whole ?? moving.first { $0.kind == .replaceReplica }).map(progress(whileOpen:))
     }
 
-    private func standing(ofReplicaOf id: GroupID, on name: String) -> RunbookStep.Standing {
+    private func progress(ofReplicaOf id: GroupID, on name: String) -> RunbookStep.Progress {
         guard let group = controller.groups[id],
             let index = group.record.placements.firstIndex(where: { nodeName($0.node) == name })
         else { return .done }
@@ -180,7 +180,7 @@ extension ClusterViews {
             $0.kind == .replaceReplica && $0.group == id && $0.old.replica == placement.replica
                 && $0.step != .proposed
         }
-        if let replacing { return standing(whileOpen: replacing) }
+        if let replacing { return progress(whileOpen: replacing) }
         guard !controller.records.isLagging(placement.replica) else { return .due }
         return switch state(group.reports[index], placement) {
         case "active": .needless("its replica on \(name) is active")

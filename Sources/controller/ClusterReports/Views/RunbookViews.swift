@@ -31,7 +31,7 @@ extension RunbookView {
 
     public init(
         _ runbook: Runbook, _ alertState: AlertState,
-        standing: (RunbookStep) -> RunbookStep.Standing
+        standing: (RunbookStep) -> RunbookStep.Progress
     ) {
         let assessment = Self.verdict(on: runbook, alertState)
         self.init(
@@ -52,7 +52,7 @@ extension RunbookView {
     /// undoes an earlier one does not count as done before it.
     private mutating func setProgress(
         _ changes: [(place: Int, words: [String])], _ alertState: AlertState,
-        _ standing: (RunbookStep) -> RunbookStep.Standing
+        _ standing: (RunbookStep) -> RunbookStep.Progress
     ) {
         var isReached = true
         for (index, written) in changes {
@@ -139,14 +139,14 @@ extension RunbookView {
 extension ClusterViews {
     /// Returns the state of the finding or alert `code`. `text` is that of the occurrence that was
     /// asked about, and `findings` holds all findings, most severe first.
-    public func matter(
+    public func alertState(
         of code: String, about subject: EventSubject?, told text: String, findings: [Finding]
     ) -> AlertState {
         let decisions = controller.storedDecisions
         // Removed nodes count, so that the runbook still applies after its last step.
         let legacy = LegacyLinks(
             nodes: Set(controller.nodes.elements.map(\.record.name))
-                .union(forgottenNodes.values),
+                .union(removedNodes.values),
             tables: Set(controller.tables.elements.map(\.name)))
         // A command must not be filled in with a router, or with a node that was never admitted.
         func known(_ links: [EventLinks.Link]) -> [EventLinks.Link] {

@@ -88,7 +88,7 @@ public struct EventEntry {
 }
 
 /// A case-insensitive filter: an entry must contain all of these words.
-public struct EventWording {
+public struct EventSearch {
     /// The most words in a search, since each is searched for in thousands of texts on the event
     /// loop.
     private static let countMax = 8
@@ -108,7 +108,7 @@ public struct EventWording {
     }
 
     /// Whether the words occur in the entry, in any step of its operation.
-    public func areIn(_ entry: EventEntry) -> Bool {
+    public func matches(_ entry: EventEntry) -> Bool {
         guard !words.isEmpty else { return true }
         var texts = entry.decisions.flatMap { [$0.text, $0.table] }
         if let one = entry.command {
@@ -152,7 +152,7 @@ extension ClusterViews {
         if let name = arguments.node {
             let node = controller.nodes.elements.first { $0.record.name == name }
             return .node(
-                node?.record.id ?? forgottenNodes.filter { $0.value == name }.keys.max()
+                node?.record.id ?? removedNodes.filter { $0.value == name }.keys.max()
                     ?? NodeID.none,
                 try checked(name, of: "node", bytesMax: Limits.daemonNameBytesMax))
         }
@@ -162,7 +162,7 @@ extension ClusterViews {
     }
 
     /// The names of removed nodes, as far as the event log still has them.
-    public var forgottenNodes: [NodeID: String] {
+    public var removedNodes: [NodeID: String] {
         let mentions = controller.storedDecisions.filter {
             $0.nodes.contains { controller.nodes[$0] == nil }
         }

@@ -28,7 +28,7 @@ extension ClusterViews {
     }
 
     /// A line for `status` about a running upgrade, or nil if there is none.
-    public var upgradeNews: String? {
+    public var upgradeStatusLine: String? {
         switch controller.formatUpgrade.phase(isHeld: controller.isUpgradeHeld) {
         case .done, .held: nil
         case .mixed, .waiting, .closing: upgradeSummary

@@ -11,7 +11,7 @@ public enum APIChange: Hashable, Sendable {
     case releaseKey(String)
 
     /// Describes the change for the decision log.
-    var words: String {
+    var logDescription: String {
         switch self {
         case .createToken, .revokeToken: "a change of API tokens"
         case .reserveKey, .completeKey, .releaseKey: "a change of idempotency keys"

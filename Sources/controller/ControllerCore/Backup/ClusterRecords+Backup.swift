@@ -128,7 +128,7 @@ extension ClusterRecords: BackupCluster {
             else { continue }
             let readers = status.placement.readers
             let whole = readers.count {
-                isSending($0) && dataBackup[GroupID(streamOf: $0)]?.isTorn == false
+                isSending($0) && dataBackup[GroupID(streamOf: $0)]?.hasLostChanges == false
             }
             if whole < policy.among(readers.count).reads {
                 lacking.insert(status.group)

@@ -13,7 +13,7 @@ public struct GroupBackup: Sendable {
     /// Whether this is a stream whose replica is not uploading.
     public internal(set) var isAway = false
     /// Whether enough other owners upload to make up for `isAway`.
-    public internal(set) var isSpared = false
+    public internal(set) var isCoveredByOtherOwners = false
     /// For a stream, its replica's latest report and when that arrived.
     var replica: (commit: LogIndex, isActive: Bool, at: Instant)?
     /// The uploading node, or `.none` if no node can upload at present.
@@ -33,7 +33,7 @@ public struct GroupBackup: Sendable {
     /// Whether changes were lost before upload, and not all records are known to be copied again. A
     /// newly assigned node is unaware of this and reports nothing to copy, so the backup must then
     /// be checked.
-    public internal(set) var isTorn = false
+    public internal(set) var hasLostChanges = false
     /// The log index of the last reported gap in the uploaded changes. Its keys may have left the
     /// group, which then has nothing to copy.
     public internal(set) var gap = LogIndex.none
@@ -50,7 +50,7 @@ public struct GroupBackup: Sendable {
 
     /// Returns how far the backup is behind. Changes younger than this would be lost if all nodes were.
     public func lag(now: Instant) -> Nanoseconds {
-        guard !isSpared else { return .zero }
+        guard !isCoveredByOtherOwners else { return .zero }
         guard let report else { return now - since }
         // The report has aged since, and a silent node may have changes to upload.
         let silence = now - reportedAt
@@ -150,7 +150,7 @@ public struct DataBackup: RecordOwner, Sendable {
             guard backup.node == node else { return }
             backup.report = report
             backup.reportedAt = now
-            backup.isTorn = report.pagesDue > 0 && (backup.isTorn || report.gap != .none)
+            backup.hasLostChanges = report.pagesDue > 0 && (backup.hasLostChanges || report.gap != .none)
             if report.gap != .none { backup.gap = report.gap }
             // A newly assigned node may know less than its predecessor.
             if (report.storedTerm, report.stored) > (backup.storedTerm, backup.stored) {

@@ -176,7 +176,7 @@ enum UploadScheduler {
             cluster.operations.open.contains {
                 [.backupData, .drill, .restoreTable].contains($0.record.kind) && !$0.record.isPaused
             }
-            || cluster.dataBackup.elements.contains { $0.isTorn && !$0.isAway }
+            || cluster.dataBackup.elements.contains { $0.hasLostChanges && !$0.isAway }
         let configured = cluster.dataBackupInterval
         let isNew = cluster.dataBackup.uploads.update(
             configured: configured, isAwaited: isAwaited, now: now)
@@ -237,7 +237,7 @@ enum UploadScheduler {
                 continue
             }
             let isSpared = backup.isAway && !lacking.contains(backup.source)
-            cluster.dataBackup.update(backup.group) { $0.isSpared = isSpared }
+            cluster.dataBackup.update(backup.group) { $0.isCoveredByOtherOwners = isSpared }
         }
         return changed
     }

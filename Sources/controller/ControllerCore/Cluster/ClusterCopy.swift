@@ -49,8 +49,8 @@ public struct ClusterCopy: Hashable, Sendable {
     /// In order of their ids.
     public var members: [Member]
     /// Bytes per second of the newest copy of a shard, and of a group to a new replica; nil when none was timed.
-    public var shardPace: UInt64?
-    public var replicaPace: UInt64?
+    public var shardCopyRate: UInt64?
+    public var replicaCopyRate: UInt64?
 
     /// `records` is the metadata, roughly as `controller` knows it. Only the records that `keys`
     /// and `prefixes` select are copied.
@@ -67,8 +67,8 @@ public struct ClusterCopy: Hashable, Sendable {
                     && controller.records.isOfRaftGroup(record.key)
         }
         members = controller.records.members()
-        shardPace = controller.records.operations.rates.shard
-        replicaPace = controller.records.operations.rates.replica
+        shardCopyRate = controller.records.operations.rates.shard
+        replicaCopyRate = controller.records.operations.rates.replica
     }
 
     // MARK: Bytes
@@ -97,8 +97,8 @@ public struct ClusterCopy: Hashable, Sendable {
             member.heartbeat.encode(into: &one)
             writer.write(one.take())
         }
-        writer.write(shardPace ?? 0)
-        writer.write(replicaPace ?? 0)
+        writer.write(shardCopyRate ?? 0)
+        writer.write(replicaCopyRate ?? 0)
         if !settings.allowsHandovers { writer.write(false) }
         return writer.take()
     }
@@ -143,8 +143,8 @@ public struct ClusterCopy: Hashable, Sendable {
                 heartbeat: try NodeHeartbeat(from: &heartbeat))
         }
         let paces = (try reader.readUInt64(), try reader.readUInt64())
-        shardPace = paces.0 == 0 ? nil : paces.0
-        replicaPace = paces.1 == 0 ? nil : paces.1
+        shardCopyRate = paces.0 == 0 ? nil : paces.0
+        replicaCopyRate = paces.1 == 0 ? nil : paces.1
         if !reader.isAtEnd { settings.allowsHandovers = try reader.readBool() }
     }
 }
@@ -211,7 +211,7 @@ extension ClusterRecords {
             status in status.placementIndex(node: id).flatMap { status.reports[$0] }
         }
         let coming = operations.open.filter { $0.record.new.node == id }.compactMap {
-            groups.joiningOwners[$0.record.new.replica]
+            groups.joiningReplicas[$0.record.new.replica]
         }
         return placed + coming
     }

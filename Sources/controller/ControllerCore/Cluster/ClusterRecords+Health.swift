@@ -57,7 +57,7 @@ extension ClusterRecords {
     func awaitsLiveReplica(_ status: OwnerStatus) -> Bool {
         status.members.contains { member in
             !member.isSettled && !member.isRefused
-                && groups[status.group]?.place(of: member.replica).map {
+                && groups[status.group]?.placement(of: member.replica).map {
                     nodes[$0.node]?.isLive == true
                 } ?? false
         }
@@ -69,7 +69,7 @@ extension ClusterRecords {
     public func isLagging(_ replica: ReplicaID) -> Bool { rules.lag.isLagging(replica) }
 
     /// Groups in which most followers are behind the leader.
-    public var burdenedGroups: [GroupID] { rules.lag.burdened }
+    public var burdenedGroups: [GroupID] { rules.lag.groupsWithOverloadedLeader }
 
     /// Whether a follower has all of its leader's entries, except those in flight.
     public func isUpToDate(_ replica: ReplicaID) -> Bool { rules.lag.isUpToDate(replica) }
@@ -88,7 +88,7 @@ extension ClusterRecords {
     public var repairDelays: [RepairDelay] { rules.repair.delays }
 
     /// Whether the leader of any of its groups hears a node.
-    public func isHeardByLeaders(_ id: NodeID) -> Bool { !placesHeardByLeaders(on: id).isEmpty }
+    public func isHeardByLeaders(_ id: NodeID) -> Bool { !placementsHeardByLeaders(on: id).isEmpty }
 
     /// Whether replicas of the group can be replaced: it has a majority, and no recent search for a node has failed.
     public func canReplace(in id: GroupID) -> Bool {

@@ -101,7 +101,7 @@ extension ClusterRecords {
         let wanted = group.hintReplicas
         return owners.of(group.group.id).filter {
             $0.placement.isSettled && $0.placement.hintReplicas != wanted
-        }.map { $0.record.with($0.placement.substituting(wanted)) }
+        }.map { $0.record.with($0.placement.withHintReplicas(wanted)) }
     }
 
     /// The number of distinct machines on which nodes were seen.
@@ -134,7 +134,7 @@ extension ClusterRecords {
     /// The oldest recovery point that a running restore or drill reads. The backup must keep what it needs.
     public var oldestRecoveryPointInUse: Sequencer? {
         operations.open.compactMap { $0.record.restore }.flatMap { work in
-            work.proofs.isEmpty ? [work.records.recoveryPoint] : work.proofs.map(\.floor)
+            work.restorePoints.isEmpty ? [work.records.recoveryPoint] : work.restorePoints.map(\.floor)
         }.filter { $0 != .zero }.min()
     }
 

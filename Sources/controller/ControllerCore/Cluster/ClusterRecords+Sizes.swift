@@ -71,7 +71,7 @@ extension ClusterRecords {
         if let restore = status.record.restore {
             guard status.restoreProgress?.copiedAt == nil else { return copied.bytes }
             // A drill has counted the live table.
-            let records = restore.proofs.reduce(0) { $0 &+ $1.records }
+            let records = restore.restorePoints.reduce(0) { $0 &+ $1.records }
             return copied.bytes(ofRecords: records) ?? restore.bytes
         }
         guard let work = status.record.work else { return 0 }
@@ -87,7 +87,7 @@ extension ClusterRecords {
 
     /// Estimates the seconds needed to copy the new replicas of these plans.
     public func secondsToCopy(replicas plans: [Replacement]) -> UInt64? {
-        operations.rates.seconds(toFill: plans, parallelMax: runtime[.replacementsMax])
+        operations.rates.seconds(toCopyReplicas: plans, parallelMax: runtime[.replacementsMax])
     }
 
     /// Estimates the seconds needed to restore a table.

@@ -78,7 +78,7 @@ public struct ClusterRecords: ClusterView, Sendable {
         for record in durable.groups { groups.insert(record, on: &nodes) }
         for record in durable.owners {
             guard let shard = shards[record.shard] else { continue }
-            owners.keep(record, in: shard.group, isShown: true)
+            owners.applyStored(record, in: shard.group, isShown: true)
             if shard.state == .dropping { owners.drop(shard.id) }
         }
         for (group, nomination) in durable.nominations {

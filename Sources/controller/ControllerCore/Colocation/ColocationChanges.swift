@@ -130,7 +130,7 @@ enum ColocationChanges {
     private static func keepColocation(
         of table: Table, _ cluster: inout ClusterRecords, _ outbox: inout Outbox
     ) {
-        cluster.tables.keep(table)
+        cluster.tables.applyStored(table)
         outbox.publish(.table(table))
     }
 

@@ -40,7 +40,7 @@ struct AlertChanges: Sendable {
     }
 
     /// Returns the changes to log, in the order of `alerts`, numbered consecutively from `next`.
-    mutating func news(of alerts: [Alert], next: UInt64) -> [FindingChanges.News] {
+    mutating func changesToLog(of alerts: [Alert], next: UInt64) -> [FindingChanges.News] {
         var news: [FindingChanges.News] = []
         for alert in alerts {
             // Below format version 6 the stored name ends at the first ": ", which labels may
@@ -51,7 +51,7 @@ struct AlertChanges: Sendable {
                 loggedAs[name] = next + UInt64(news.count)
                 news.append(.found(event, alert.links))
             } else if !alert.isFiring, let number = loggedAs.removeValue(forKey: name) {
-                news.append(.over(event, alert.links, told: number))
+                news.append(.resolved(event, alert.links, loggedAs: number))
             }
         }
         return news

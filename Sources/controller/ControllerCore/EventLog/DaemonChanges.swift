@@ -23,7 +23,7 @@ struct DaemonChanges: Sendable {
 
     /// Returns the changes to log, given all daemons. While daemons reconnect to a newly active
     /// controller (`isSettling`), their appearance is not logged.
-    mutating func news(
+    mutating func changesToLog(
         of daemons: [FormatUpgrade.Daemon], isSettling: Bool, now: Instant
     ) -> [String] {
         // Routers may share a name.
@@ -41,7 +41,7 @@ struct DaemonChanges: Sendable {
             } else if isUp != one.isUp || isNewVersion {
                 if one.throttle.allows(now) {
                     news.append(Self.words(key, from: one, isUp: isUp, version))
-                    one.throttle.told(now)
+                    one.throttle.recordEntry(now)
                     (one.isUp, one.version) = (isUp, version)
                 }
             } else {

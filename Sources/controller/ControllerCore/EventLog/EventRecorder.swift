@@ -22,7 +22,7 @@ struct EventRecorder: Sendable {
     mutating func observeDaemons(
         _ daemons: [FormatUpgrade.Daemon], _ cluster: ClusterRecords, _ outbox: inout Outbox
     ) {
-        let news = daemonChanges.news(
+        let news = daemonChanges.changesToLog(
             of: daemons, isSettling: cluster.now - cluster.activeSince < Self.settling,
             now: cluster.now)
         guard !news.isEmpty else { return }
@@ -38,7 +38,7 @@ struct EventRecorder: Sendable {
         _ findings: [ObservedFinding], _ cluster: ClusterRecords, _ outbox: inout Outbox
     ) {
         guard outbox.isActive else { return }
-        let news = findingChanges.news(of: findings, next: outbox.log.next, now: cluster.now)
+        let news = findingChanges.changesToLog(of: findings, next: outbox.log.next, now: cluster.now)
         record(news, as: .finding, cluster, &outbox)
     }
 
@@ -46,7 +46,7 @@ struct EventRecorder: Sendable {
         _ alerts: [Alert], _ cluster: ClusterRecords, _ outbox: inout Outbox
     ) {
         guard outbox.isActive else { return }
-        let news = alertChanges.news(of: alerts, next: outbox.log.next)
+        let news = alertChanges.changesToLog(of: alerts, next: outbox.log.next)
         record(news, as: .alert, cluster, &outbox)
     }
 
@@ -60,7 +60,7 @@ struct EventRecorder: Sendable {
                 outbox.decide(
                     event.text(at: cluster.formatVersion), event: event, kind: kind, links: links,
                     in: cluster)
-            case .over(let event, let links, let cause):
+            case .resolved(let event, let links, let cause):
                 outbox.decide(
                     "resolved: \(event.text(at: cluster.formatVersion))", event: .plain(.resolved),
                     kind: .relief, cause: cause, links: links, in: cluster)

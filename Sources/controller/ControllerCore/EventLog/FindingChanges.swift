@@ -20,7 +20,7 @@ struct FindingChanges: Sendable {
     enum News: Hashable, Sendable {
         case found(ClusterEvent, EventLinks?)
         /// A finding was resolved. The number is that of the log entry that reported it.
-        case over(ClusterEvent, EventLinks?, told: UInt64)
+        case resolved(ClusterEvent, EventLinks?, loggedAs: UInt64)
     }
 
     private enum Identity: Hashable, Sendable {
@@ -72,7 +72,7 @@ struct FindingChanges: Sendable {
     }
 
     /// Returns the changes to log, given all current findings, numbered consecutively from `next`.
-    mutating func news(of findings: [ObservedFinding], next: UInt64, now: Instant) -> [News] {
+    mutating func changesToLog(of findings: [ObservedFinding], next: UInt64, now: Instant) -> [News] {
         // For look-up only.
         var indexes: [Identity: Int] = [:]
         var counts: [String: (open: Int, all: Int)] = [:]
@@ -123,10 +123,10 @@ struct FindingChanges: Sendable {
             else { continue }
             known[index].loggedAs = isPresent ? next + UInt64(news.count) : 0
             if !isPresent { known[index].wasResolved = true }
-            known[index].throttle.told(now)
+            known[index].throttle.recordEntry(now)
             let event = ClusterEvent.finding(code: one.code, message: one.text)
             news.append(
-                isPresent ? .found(event, one.links) : .over(event, one.links, told: one.loggedAs))
+                isPresent ? .found(event, one.links) : .resolved(event, one.links, loggedAs: one.loggedAs))
         }
         known.removeAll {
             !$0.isPresent && $0.loggedAs == 0 && (!$0.wasResolved || now - $0.since >= Self.memory)

@@ -73,7 +73,7 @@ struct LeaderChanges: Sendable {
             if let index { lists[index].append(change) } else { lists.append([change]) }
         }
         changes.removeAll()
-        throttle.told(now)
+        throttle.recordEntry(now)
         return lists
     }
 }

@@ -16,7 +16,7 @@ struct LogThrottle: Sendable {
     func allows(_ now: Instant) -> Bool { reportedAt.map { now - $0 >= pause } ?? true }
 
     /// Records that the entry was logged now.
-    mutating func told(_ now: Instant) {
+    mutating func recordEntry(_ now: Instant) {
         let wasCalm = reportedAt.map { now - $0 >= longest * 2 } ?? true
         pause = wasCalm ? Self.shortest : min(pause * 2, longest)
         reportedAt = now

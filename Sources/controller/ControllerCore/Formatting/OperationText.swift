@@ -7,15 +7,15 @@ import ShardCore
 public protocol DisplayNamed: CaseIterable, CustomStringConvertible {
     /// The name in JSON and in metric labels. It never changes, even if the case is renamed.
     var wireName: String { get }
-    var words: String { get }
+    var displayName: String { get }
 }
 
 extension DisplayNamed {
     public var description: String { wireName }
 
     /// Returns the display name for a wire name. A name from a later release is returned as it is.
-    public static func words(for name: String) -> String {
-        allCases.first { $0.wireName == name }?.words ?? name
+    public static func displayName(for name: String) -> String {
+        allCases.first { $0.wireName == name }?.displayName ?? name
     }
 }
 
@@ -47,7 +47,7 @@ extension OperationRecord.Kind: DisplayNamed {
     }
 
     /// The display name, such as `replace replica` or `move`.
-    public var words: String {
+    public var displayName: String {
         switch self {
         case .replaceReplica: "replace replica"
         case .replaceNode: "replace node"
@@ -94,7 +94,7 @@ extension OperationRecord.Step: DisplayNamed {
     }
 
     /// The display name, such as `catching up` or `handing over`.
-    public var words: String {
+    public var displayName: String {
         switch self {
         case .creating: "creating the replica"
         case .adding: "adding the replica"
@@ -114,7 +114,7 @@ extension OperationRecord.Step: DisplayNamed {
     }
 
     /// The text that follows `operation 17`, such as `is done` or `has failed`.
-    public var predicate: String { self == .failed ? "has failed" : "is \(words)" }
+    public var predicate: String { self == .failed ? "has failed" : "is \(displayName)" }
 }
 
 extension SpaceShortage {

@@ -28,7 +28,7 @@ enum GroupBuilder {
     static func planGroups(_ kind: GroupKind, _ cluster: inout ClusterRecords) -> Result<
         [GroupRecord], DatabaseError
     > {
-        var placer = cluster.places(now: cluster.now)
+        var placer = cluster.placer(now: cluster.now)
         let replicas = kind.replicas
         let needed = kind.isRaftGroup ? min(replicas, Int(cluster.runtime[.replicasMin])) : replicas
         var records: [GroupRecord] = []
@@ -114,7 +114,7 @@ enum GroupBuilder {
         _ record: GroupRecord, _ cluster: inout ClusterRecords, _ outbox: inout Outbox
     ) {
         guard let before = cluster.groups[record.group.id]?.stored.shown else { return }
-        cluster.groups.keep(record)
+        cluster.groups.applyStored(record)
         if before != record.shown { outbox.publish(.group(record.shown)) }
     }
 }

@@ -60,9 +60,9 @@ enum GroupDissolution {
         _ id: GroupID, _ replicas: [RetiredReplica], leader: NodeID,
         _ cluster: inout ClusterRecords, _ outbox: inout Outbox
     ) {
-        for replica in replicas { cluster.pendingDeletions.keep(replica) }
+        for replica in replicas { cluster.pendingDeletions.add(replica) }
         cluster.groups.vacate(replicas.map(\.node), id, leader: leader, on: &cluster.nodes)
-        cluster.pendingDeletions.retiredLookAt = cluster.now
+        cluster.pendingDeletions.retiredSweepAt = cluster.now
         outbox.publish(.groupRemoved(id))
     }
 }

@@ -112,7 +112,7 @@ public struct GroupStatus: Sendable {
     var createdOthers: [Placement] { stored.others.filter { isCreated($0.replica) } }
 
     /// Finds any replica of the group, whether or not it is an owner.
-    public func place(of replica: ReplicaID) -> Placement? {
+    public func placement(of replica: ReplicaID) -> Placement? {
         stored.members.first { $0.replica == replica }
     }
 
@@ -129,7 +129,7 @@ public struct Groups: RecordOwner, Sendable {
     /// The groups that need a leader, replicas or an activation, sorted.
     private(set) var attention: [GroupID] = []
     /// The reports of replicas that operations are adding.
-    public private(set) var joiningOwners = SortedRecords<ReplicaID, ReplicaReport>()
+    public private(set) var joiningReplicas = SortedRecords<ReplicaID, ReplicaReport>()
 
     /// Makes a change that affects no state outside the group.
     mutating func update(_ id: GroupID, _ body: (inout GroupStatus) -> Void) {
@@ -161,11 +161,11 @@ public struct Groups: RecordOwner, Sendable {
         let id = record.group.id
         planned.removeAll { $0.group.id == id }
         records.set(GroupStatus(record), for: id)
-        for placement in record.group.placements { nodes.place(id, on: placement.node) }
+        for placement in record.group.placements { nodes.addReplica(id, on: placement.node) }
     }
 
     /// Applies a stored record whose placements are unchanged.
-    mutating func keep(_ record: GroupRecord) {
+    mutating func applyStored(_ record: GroupRecord) {
         update(record.group.id) { group in
             group.stored = record
             group.isStoring = false
@@ -184,7 +184,7 @@ public struct Groups: RecordOwner, Sendable {
                 group.reportedAt[index] = old.reportedAt[position]
                 if old.createdMask & (1 << position) != 0 { group.createdMask |= 1 << index }
             } else {
-                group.reports[index] = joiningOwners[placement.replica]
+                group.reports[index] = joiningReplicas[placement.replica]
                 group.reportedAt[index] = now
             }
         }
@@ -197,11 +197,11 @@ public struct Groups: RecordOwner, Sendable {
         group.nomination = old.nomination
         records.set(group, for: id)
         for member in old.record.placements where !record.group.placements.contains(member) {
-            nodes.take(id, off: member.node)
+            nodes.removeReplica(id, off: member.node)
         }
         for member in record.group.placements where !old.record.placements.contains(member) {
-            joiningOwners.remove(member.replica)
-            nodes.place(id, on: member.node)
+            joiningReplicas.remove(member.replica)
+            nodes.addReplica(id, on: member.node)
         }
         attend(id)
     }
@@ -214,7 +214,7 @@ public struct Groups: RecordOwner, Sendable {
 
     /// Removes the group from its nodes once its removal is stored.
     func vacate(_ places: [NodeID], _ id: GroupID, leader: NodeID, on nodes: inout Nodes) {
-        for node in places { nodes.take(id, off: node) }
+        for node in places { nodes.removeReplica(id, off: node) }
         nodes.count(leaders: -1, on: leader)
     }
 
@@ -227,16 +227,16 @@ public struct Groups: RecordOwner, Sendable {
             group.stored.group.placements[index].node = node
             group.stored.group.placements[index].disk = disk
         }
-        nodes.take(id, off: old.node)
-        nodes.place(id, on: node)
+        nodes.removeReplica(id, off: old.node)
+        nodes.addReplica(id, on: node)
     }
 
     // MARK: Newcomers
 
-    mutating func keep(newcomer report: ReplicaReport) {
-        joiningOwners.set(report, for: report.replica)
+    mutating func observe(newcomer report: ReplicaReport) {
+        joiningReplicas.set(report, for: report.replica)
     }
-    mutating func forget(newcomer replica: ReplicaID) { joiningOwners.remove(replica) }
+    mutating func forget(newcomer replica: ReplicaID) { joiningReplicas.remove(replica) }
 
     // MARK: Leaders
 

@@ -80,7 +80,7 @@ enum LeaderElection {
         guard let nominee = group.placementIndex(replica: attempt.nomination.nominee),
             let own = group.reports[nominee], group.reportedAt[nominee] > attempt.startedAt
         else { return false }
-        return cluster.electablePlaces(of: group.record).contains { index in
+        return cluster.electableIndices(of: group.record).contains { index in
             guard let report = group.reports[index], group.reportedAt[index] > attempt.startedAt,
                 report.term >= attempt.nomination.term,
                 report.lastTerm < attempt.nomination.term
@@ -98,7 +98,7 @@ enum LeaderElection {
         endAttempt(id, &cluster, &outbox)
         cluster.groups.attend(id)
         var nominees: [Nominee] = []
-        for index in cluster.electablePlaces(of: group.record) {
+        for index in cluster.electableIndices(of: group.record) {
             let placement = group.record.placements[index]
             let report = group.reports[index]
             guard report != nil || (isNew && group.createdMask & (1 << index) != 0) else {

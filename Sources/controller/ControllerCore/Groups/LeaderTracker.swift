@@ -18,7 +18,7 @@ struct LeaderTracker: Sendable {
         let now = cluster.now
         if report.role == .leaderless { cluster.dataBackup.observe(report, now: now) }
         for range in report.ranges {
-            cluster.owners.take(range, from: report.replica, now: now)
+            cluster.owners.observe(range, from: report.replica, now: now)
         }
         guard let group = cluster.groups[report.group],
             let index = group.placementIndex(replica: report.replica),
@@ -48,7 +48,7 @@ struct LeaderTracker: Sendable {
             group.reports[index] = report
             group.reportedAt[index] = now
             group.createdMask |= 1 << index
-            if leads, report.isServing { group.logs.hear(report) }
+            if leads, report.isServing { group.logs.observe(report) }
             if isWitnessedOwner { group.logs.hear(owner: report, among: group.record.placements) }
         }
         if leads {

@@ -20,7 +20,7 @@ struct LogMemory: Sendable {
     }
 
     /// Precondition: the report is from a serving leader, whose last applied entry is of its term.
-    mutating func hear(_ leader: ReplicaReport) {
+    mutating func observe(_ leader: ReplicaReport) {
         let applied = LogEnd(term: leader.term, index: leader.applied)
         guard applied >= committed else { return }
         committed = applied

@@ -112,7 +112,7 @@ extension NodeStatus {
 extension ClusterView {
     /// Returns the indices of the replicas to consider for leadership: the healthy ones if they are
     /// a majority, otherwise all live ones.
-    func electablePlaces(of group: Group) -> [Int] {
+    func electableIndices(of group: Group) -> [Int] {
         let live = group.placements.indices.filter {
             nodes[group.placements[$0].node]?.isLive ?? false
         }
@@ -134,7 +134,7 @@ extension ClusterView {
 
     /// Returns the groups whose replica on the node must be replaced, because the node has long
     /// been degraded or keeps failing.
-    func incurable(on node: NodeStatus, now: Instant) -> [(group: GroupID, reason: String)] {
+    func degradedReplicasToReplace(on node: NodeStatus, now: Instant) -> [(group: GroupID, reason: String)] {
         if node.probation.isReplacementDue, node.health != .down {
             let reason = "\(node.record.name) keeps failing: \(node.probation.summary)"
             return node.groups.map { ($0, reason) }

@@ -113,7 +113,7 @@ struct GrayFailureDetector: Sendable {
     /// How long a node must report good health to recover. Each relapse doubles the time, so that
     /// leaders do not keep returning to a disk that stalls intermittently.
     private func wellAfter(_ node: NodeStatus, _ cluster: ClusterRecords) -> Nanoseconds {
-        cluster.settings.wellAfter * (1 << UInt64(min(node.relapses, Self.relapsesCounted)))
+        cluster.settings.recoveryTime * (1 << UInt64(min(node.relapses, Self.relapsesCounted)))
     }
 
     /// Compares the node's vital signs with those of its peers. Call with each load report, which a node sends once
@@ -196,7 +196,7 @@ struct GrayFailureDetector: Sendable {
         for fault in network.faults.elements {
             guard let node = cluster.nodes[fault.node], !node.isInMaintenance else { continue }
             var probation = node.probation
-            let change = probation.noteNetworkFault(now: cluster.now)
+            let change = probation.recordNetworkFault(now: cluster.now)
             apply(probation, change, to: node, &cluster, &outbox)
         }
     }

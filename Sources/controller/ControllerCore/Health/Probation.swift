@@ -76,7 +76,7 @@ public struct Probation: Sendable {
 
     /// Imposes or extends probation. Call this for as long as the node's links are bad, because the
     /// probation runs from the last call.
-    mutating func noteNetworkFault(now: Instant) -> Change? {
+    mutating func recordNetworkFault(now: Instant) -> Change? {
         defer { end = now + term }
         networkFaultAt = now
         guard !isActive else { return nil }

@@ -52,7 +52,7 @@ enum LegacyEvents {
     // MARK: Reading
 
     /// Identifies a finding that was stored without links.
-    static func identity(ofFinding text: String) -> String { Refusals.words(of: text) }
+    static func identity(ofFinding text: String) -> String { Refusals.fingerprint(of: text) }
 
     /// Parses the event from the text of an entry that was stored without a typed event.
     static func event(of entry: Decision) -> ClusterEvent? {

@@ -27,7 +27,7 @@ struct LoadRecorder: Sendable {
                 return group.leader.node == node
                     || owned.contains { $0.group == group.record.id }
             }, transactionalTables: load.transactionalTables)
-        cluster.loads.take(own, of: node, now: now) { shard in
+        cluster.loads.observe(own, of: node, now: now) { shard in
             let leader = cluster.shards[shard].flatMap { cluster.groups[$0.group]?.leader.node }
             return leader != nil && leader != node
         }
@@ -52,18 +52,18 @@ struct LoadRecorder: Sendable {
             // Without a leader any owner may be told to restore it.
             guard let shard = cluster.shards[report.shard], let group = cluster.groups[shard.group],
                 group.record.isRaftGroup ? group.leader.node == node : shard.state == .creating,
-                cluster.shards.take(report)
+                cluster.shards.observe(report)
             else { continue }
             wakeMove(of: report.shard, &cluster)
         }
         for digest in heartbeat.digests {
-            if cluster.shards.take(digest) { wakeMove(of: digest.shard, &cluster) }
+            if cluster.shards.observe(digest) { wakeMove(of: digest.shard, &cluster) }
         }
     }
 
     private func wakeMove(of shard: ShardID, _ cluster: inout ClusterRecords) {
         if !cluster.pendingDeletions.former.isEmpty {
-            cluster.pendingDeletions.formerLookAt = .origin
+            cluster.pendingDeletions.formerSweepAt = .origin
         }
         guard let status = cluster.operations.working(on: shard), !status.isStoring else { return }
         cluster.operations.wake(status.record.id)
@@ -75,7 +75,7 @@ struct LoadRecorder: Sendable {
         guard
             cluster.shards[report.shard] != nil
                 || cluster.operations.working(on: report.shard) != nil,
-            cluster.shards.take(report)
+            cluster.shards.observe(report)
         else { return }
         cluster.rules.largeShards.observe(report, bytesMax: cluster.runtime[.splitBytes])
     }

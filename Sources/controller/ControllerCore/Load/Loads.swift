@@ -50,7 +50,7 @@ public struct Loads: Sendable {
 
     /// Records a node's load report. Shards that it no longer lists have no load, unless another
     /// node leads them now.
-    mutating func take(
+    mutating func observe(
         _ report: LoadReport, of node: NodeID, now: Instant, isElsewhere: (ShardID) -> Bool
     ) {
         for load in report.groups { groups.set(load, for: load.group) }
@@ -72,7 +72,7 @@ public struct Loads: Sendable {
     ) {
         var parts = owners[group.group] ?? OwnerLoads()
         let former = parts.shards
-        parts.take(group, named, of: node, now: now, ageMax: Self.ageMax)
+        parts.observe(group, named, of: node, now: now, ageMax: Self.ageMax)
         owners.set(parts, for: group.group)
         groups.set(parts.total(of: group.group), for: group.group)
         let present = parts.shards

@@ -14,7 +14,7 @@ struct OwnerLoads: Sendable {
     private var parts = SortedRecords<NodeID, Part>()
 
     /// Replaces the node's previous report, and drops other reports that are older than `ageMax`.
-    mutating func take(
+    mutating func observe(
         _ group: GroupLoad, _ shards: [ShardLoad], of node: NodeID, now: Instant,
         ageMax: Nanoseconds
     ) {

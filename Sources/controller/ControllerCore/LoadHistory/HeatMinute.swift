@@ -78,7 +78,7 @@ struct HeatMinute: Sendable {
                 let rest = HeatCell(table: .none, range: .all, heat: share.rest)
                 return HeatCount.Part(
                     part: share.part,
-                    cells: Array(share.cells.elements) + (share.rest.isNothing ? [] : [rest]))
+                    cells: Array(share.cells.elements) + (share.rest.isZero ? [] : [rest]))
             }
         }
     }

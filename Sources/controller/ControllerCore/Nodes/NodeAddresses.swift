@@ -21,7 +21,7 @@ enum NodeAddresses {
     static func resolvingWildcards(_ registration: NodeRegistration, _ cluster: ClusterRecords)
         -> NodeRegistration
     {
-        guard let sighting = registration.sighting,
+        guard let sighting = registration.origin,
             let listening = try? SocketAddress.parse(registration.rpcAddress)
         else { return registration }
         // A controller learns its own machine's address from remote peers. Until one connects, the
@@ -40,7 +40,7 @@ enum NodeAddresses {
         -> DatabaseError?
     {
         let before = knownAddress(of: registration.node, cluster)
-        guard let sighting = registration.sighting,
+        guard let sighting = registration.origin,
             let address = try? SocketAddress.parse(registration.rpcAddress), address.isLoopback,
             // An address that is already stored has worked so far.
             address != before
@@ -65,7 +65,7 @@ enum NodeAddresses {
     /// Refuses a node that listens in one address family but connects from the other.
     static func wrongFamily(of request: NodeRegistration) -> DatabaseError? {
         guard let address = try? SocketAddress.parse(request.rpcAddress), address.host == "0.0.0.0",
-            let host = request.sighting?.host, host.contains(":")
+            let host = request.origin?.host, host.contains(":")
         else { return nil }
         return DatabaseError(
             .invalidRequest,

@@ -42,7 +42,7 @@ enum NodeChanges {
         guard cluster.mode(of: .rebalance) != .off else {
             return "its replicas stay: the rule rebalance is off"
         }
-        let placer = cluster.places(now: cluster.now)
+        let placer = cluster.placer(now: cluster.now)
         for id in node.groups {
             guard let group = cluster.groups[id],
                 let index = group.placementIndex(node: node.record.id)

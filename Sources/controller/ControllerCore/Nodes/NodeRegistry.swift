@@ -36,7 +36,7 @@ struct NodeRegistry: Sendable {
                 rpcAddress: registration.rpcAddress, adminAddress: registration.adminAddress,
                 zone: registration.zone, isSpare: registration.isSpare,
                 diskCount: UInt8(registration.diskPaths.count)),
-            renamed: nil, isNew: false, machine: registration.sighting?.machine)
+            renamed: nil, isNew: false, machine: registration.origin?.machine)
         var transaction = MetadataTransaction()
         if let known = knownNode(registration, cluster) {
             admission.record.id = known.record.id
@@ -70,7 +70,7 @@ struct NodeRegistry: Sendable {
         _ grayFailures: inout GrayFailureDetector, _ cluster: inout ClusterRecords,
         _ outbox: inout Outbox
     ) {
-        cluster.nodes.keep(admission, now: cluster.now)
+        cluster.nodes.applyStored(admission, now: cluster.now)
         if let old = admission.renamed {
             outbox.publish(.node(old))
             outbox.decide(
@@ -152,7 +152,7 @@ struct NodeRegistry: Sendable {
     ) {
         let text = "refused node \(registration.name): \(objection.message)"
         guard objection.code != .unavailable,
-            cluster.nodes.isNews(text, objection.message, for: registration.name, now: cluster.now)
+            cluster.nodes.recordRefusal(text, objection.message, for: registration.name, now: cluster.now)
         else {
             return outbox.emit(.decided(text))
         }

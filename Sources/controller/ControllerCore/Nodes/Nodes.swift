@@ -39,7 +39,7 @@ public struct NodeStatus: Sendable {
     public fileprivate(set) var groups: [GroupID] = []
     public fileprivate(set) var leaders = 0
     /// The number of pending leader nominations of replicas on this node.
-    fileprivate(set) var pledges = 0
+    fileprivate(set) var pendingNominations = 0
     /// Whether a heartbeat has arrived since it registered, so that its replicas are known.
     public internal(set) var hasReported = false
     /// The joining owners and hint replicas that were created on the node, but are missing from its heartbeats.
@@ -123,7 +123,7 @@ public struct NodeStatus: Sendable {
     func hears(_ follower: ReplicaID) -> Bool { silentFollowers?.contains(follower) != true }
 
     /// The number of groups that the node leads or is nominated to lead.
-    var expectedLeaders: Int { leaders + pledges }
+    var expectedLeaders: Int { leaders + pendingNominations }
 
     /// Why the node gets no replica of any group, or nil. `now` affects only the message.
     func objection(now: Instant) -> String? {
@@ -242,7 +242,7 @@ public struct Nodes: RecordOwner, Sendable {
     mutating func expect(_ admission: Admission) { admissions.append(admission) }
 
     /// Applies an admission whose record has been stored.
-    mutating func keep(_ admission: Admission, now: Instant) {
+    mutating func applyStored(_ admission: Admission, now: Instant) {
         let id = admission.record.id
         admissions.removeAll { $0.record.id == id }
         if let old = admission.renamed { update(old.id) { $0.record = old } }
@@ -287,7 +287,7 @@ public struct Nodes: RecordOwner, Sendable {
 
     /// Records a refusal, and returns whether it differs from the node's previous one, since refused nodes
     /// keep retrying. `text` is for the decision log, and `reason` is sent to the node.
-    mutating func isNews(_ text: String, _ reason: String, for name: String, now: Instant) -> Bool {
+    mutating func recordRefusal(_ text: String, _ reason: String, for name: String, now: Instant) -> Bool {
         let isNews = refusals[name]?.text != text
         if isNews, refusals.count >= Self.refusalsMax { refusals.removeAll() }
         refusals[name] = (text, reason, now)
@@ -304,12 +304,12 @@ public struct Nodes: RecordOwner, Sendable {
 
     // MARK: What groups have here. For `Groups`, which keeps it in step with their records.
 
-    mutating func place(_ group: GroupID, on id: NodeID) {
+    mutating func addReplica(_ group: GroupID, on id: NodeID) {
         if records[id]?.replicas == 0 { replicaHolders.insert(inOrder: id) }
         update(id) { $0.groups.insert(inOrder: group) }
     }
 
-    mutating func take(_ group: GroupID, off id: NodeID) {
+    mutating func removeReplica(_ group: GroupID, off id: NodeID) {
         update(id) { $0.groups.removeAll { $0 == group } }
         if records[id]?.replicas == 0 { replicaHolders.removeAll { $0 == id } }
     }
@@ -319,6 +319,6 @@ public struct Nodes: RecordOwner, Sendable {
     }
 
     mutating func count(pledges change: Int, on id: NodeID) {
-        update(id) { $0.pledges += change }
+        update(id) { $0.pendingNominations += change }
     }
 }

@@ -82,7 +82,7 @@ extension ClusterState {
         throw DatabaseError(
             .refused,
             "operation \(running.record.id) is in progress on group \(group) "
-                + "(\(running.record.step.words)); wait for it, or stop it with: kvctl ops cancel "
+                + "(\(running.record.step.displayName)); wait for it, or stop it with: kvctl ops cancel "
                 + "\(running.record.id)")
     }
 
@@ -101,13 +101,13 @@ extension ClusterState {
         if let paused = operations.pausedOperation(holding: running.record) {
             return DatabaseError(
                 .refused,
-                "operation \(id) (\(running.record.kind.words)) works on \(subject) and is paused; "
+                "operation \(id) (\(running.record.kind.displayName)) works on \(subject) and is paused; "
                     + "continue with: kvctl ops resume \(paused), or stop it with: kvctl ops cancel \(paused)"
             )
         }
         return DatabaseError(
             .refused,
-            "operation \(id) (\(running.record.kind.words), \(running.record.step.words)) is "
+            "operation \(id) (\(running.record.kind.displayName), \(running.record.step.displayName)) is "
                 + "in progress on \(subject); wait for it, or stop it with: kvctl ops cancel \(id)")
     }
 }

@@ -73,7 +73,7 @@ public enum OperationRequest: Hashable, Sendable {
 
 extension OperationRequest {
     /// Describes the request for the decision log.
-    var words: String {
+    var logDescription: String {
         switch self {
         case .replace(let node, nil, _, _): "replace \(node)"
         case .replace(let node, let group?, _, _): "replace \(node) in group \(group)"
@@ -105,7 +105,7 @@ extension OperationRequest {
         case .reverse(let id): "reversal of operation \(id)"
         case .apply(let id): "application of operation \(id)"
         case .configure(let name, let value): "\(name) = \(value)"
-        case .api(let change): change.words
+        case .api(let change): change.logDescription
         case .quota(let change): "change of the quota of \(change.subject.description.prefix(140))"
         case .colocation: "change of colocation"
         case .setWeight(let node, let weight): "weight \(weight) of \(node)"

@@ -357,7 +357,7 @@ struct Operations: RecordOwner, Sendable {
     mutating func setNote(_ text: String, of id: OperationID) { update(id) { $0.note = text } }
 
     /// Restarts the stall timer, so that earlier delays do not count against the operation.
-    mutating func rest(_ id: OperationID, now: Instant) {
+    mutating func resetStallTimer(_ id: OperationID, now: Instant) {
         update(id) { status in
             status.reachedAt = now
             status.copied.interrupt()
@@ -382,7 +382,7 @@ struct Operations: RecordOwner, Sendable {
             switch (status.record.restore, status.record.work) {
             case (.some, _): rates.restore = speed
             case (nil, .some): rates.move = speed
-            case (nil, nil): rates.fill = speed
+            case (nil, nil): rates.snapshot = speed
             }
         }
     }

@@ -17,7 +17,7 @@ extension QuorumGroupState {
         owners.of(group.record.id).allSatisfy { status in
             guard let policy = table(of: status)?.quorum else { return true }
             let readers = status.placement.readers
-            let live = readers.count { group.place(of: $0).map { !isLost($0, of: group) } == true }
+            let live = readers.count { group.placement(of: $0).map { !isLost($0, of: group) } == true }
             return live >= policy.among(readers.count).reads
         }
     }
@@ -27,7 +27,7 @@ extension QuorumGroupState {
         guard let node = nodes[placement.node], node.isLive else { return true }
         let report =
             group.placementIndex(replica: placement.replica).flatMap { group.reports[$0] }
-            ?? groups.joiningOwners[placement.replica]
+            ?? groups.joiningReplicas[placement.replica]
         return node.hasReported && report?.state != .active
     }
 }

@@ -22,7 +22,7 @@ public struct DecommissionPlan: Sendable {
             leaving.append(try cluster.find(node: name))
         }
         nodes = (leaving.filter { !$0.isLive } + leaving.filter(\.isLive)).map(\.record.id)
-        placer = cluster.places(now: now)
+        placer = cluster.placer(now: now)
         for node in nodes { placer.exclude(node, because: "is being decommissioned") }
         for group in cluster.groups.elements { try relocate(group, in: cluster) }
         warning =
@@ -61,7 +61,7 @@ public struct DecommissionPlan: Sendable {
                         + (reasons.isEmpty ? "" : " (\(reasons.joined(separator: "; ")))")
                         + "; add a node first")
             }
-            placer.take(target, bytes: bytes)
+            placer.reserve(target, bytes: bytes)
             members[index] = target
             addMove(of: id, from: old, to: target, cluster)
         }

@@ -104,7 +104,7 @@ struct HandoverPolicy {
         guard cluster.groups[source]?.lacking == 0, objection(toNewGroupOn: placements) == nil
         else { return nil }
         for placement in placements {
-            let wish = ReplicaPlacer.Wish(
+            let wish = ReplicaPlacer.Constraints(
                 bytes: 0, preference: .share, only: placement.node, space: .enough)
             guard cluster.nodes[placement.node]?.isFit(disk: placement.disk) == true,
                 placer.best(for: wish).place != nil,

@@ -7,9 +7,9 @@ import ShardCore
 
 /// Limits on automatic actions that remove replicas or move leaders.
 struct RepairLimits: Sendable {
-    enum Pace: Sendable { case full, oneAtATime, stopped }
+    enum Speed: Sendable { case full, oneAtATime, stopped }
 
-    private(set) var pace = Pace.full
+    private(set) var speed = Speed.full
     /// Describes the largest share of lost nodes, as in `40 % of the nodes are silent`.
     private(set) var reason = ""
 
@@ -55,10 +55,10 @@ struct RepairLimits: Sendable {
     private mutating func limit(
         _ lost: Int, of count: Int, _ lostMax: UInt64, _ words: (Int) -> String
     ) {
-        guard lost > 1, pace != .stopped else { return }
+        guard lost > 1, speed != .stopped else { return }
         let share = UInt64(lost) * 200 / UInt64(count)
         guard share > lostMax else { return }
-        pace = share > 2 * lostMax ? .stopped : .oneAtATime
+        speed = share > 2 * lostMax ? .stopped : .oneAtATime
         reason = words(lost * 100 / count)
     }
 }

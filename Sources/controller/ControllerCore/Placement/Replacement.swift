@@ -24,7 +24,7 @@ public struct Replacement: Sendable {
 
 extension ClusterRecords {
     /// Returns all nodes as placement candidates, counting the copies in progress to them.
-    func places(now: Instant) -> ReplicaPlacer {
+    func placer(now: Instant) -> ReplicaPlacer {
         // Both for look-up only.
         let lagging = Dictionary(grouping: lagging, by: \.node)
         let retired = Dictionary(grouping: pendingDeletions.retired.elements, by: \.node)
@@ -55,15 +55,15 @@ extension ClusterRecords {
         }
         var placer = ReplicaPlacer(sites, reservedPercent: runtime[.disksReserved])
         for group in groups.elements.map(\.stored) + groups.planned {
-            for placement in group.group.placements { placer.take(placement) }
-            for placement in group.others { placer.take(extra: placement) }
+            for placement in group.group.placements { placer.reserve(placement) }
+            for placement in group.others { placer.reserve(extra: placement) }
         }
         for status in operations.open where !status.isProposed {
             let record = status.record
             if record.kind.bringsReplica {
                 let isComing = record.step != .swapping && record.step != .retracting
                 let bytes = isComing ? bytesToCopy(of: record.group) : 0
-                placer.take(
+                placer.reserve(
                     status.destination ?? record.new,
                     bytes: bytes - min(bytes, status.copied.bytes), isReceiving: true)
             } else if let work = record.work, work.moving != .none, !work.isReversed,

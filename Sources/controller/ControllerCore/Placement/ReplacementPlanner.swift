@@ -11,7 +11,7 @@ public struct ReplacementPlanner {
     ) throws(DatabaseError) -> Replacement {
         try planReplacement(
             of: name, in: id, with: wanted, isNamed: isNamed, after: nil,
-            among: cluster.places(now: now))
+            among: cluster.placer(now: now))
     }
 
     /// `last` is the plan for the previous group of the same node.
@@ -52,7 +52,7 @@ public struct ReplacementPlanner {
         after last: GroupID = .none, count: Int = .max, now: Instant
     ) -> (node: NodeID, reason: String)? {
         let bytes = cluster.bytesOfGroups()
-        let placer = cluster.places(now: now)
+        let placer = cluster.placer(now: now)
         func successor(of old: Placement, in id: GroupID) -> Result<Replacement, DatabaseError> {
             choose(id, replacing: old, .standIn, bytes: bytes[id] ?? 0, in: placer)
         }
@@ -81,7 +81,7 @@ public struct ReplacementPlanner {
     public func unplaceableReplicas(
         after last: GroupID, count: Int, now: Instant
     ) -> (replicas: Int, last: GroupID) {
-        let placer = cluster.places(now: now)
+        let placer = cluster.placer(now: now)
         var (replicas, seen, end) = (0, 0, last)
         for group in cluster.groups.elements where group.record.id > last {
             let id = group.record.id
@@ -114,7 +114,7 @@ public struct ReplacementPlanner {
         let target = try wanted.map { (name) throws(DatabaseError) in try cluster.find(node: name) }
         return try choose(
             id, replacing: .nowhere, .share, with: target?.record.id ?? .none,
-            target != nil && isNamed ? .enough : .beyondReserve, in: cluster.places(now: now)
+            target != nil && isNamed ? .enough : .beyondReserve, in: cluster.placer(now: now)
         ).get()
     }
 
@@ -131,7 +131,7 @@ public struct ReplacementPlanner {
             return .failure(DatabaseError(.refused, "there is no group \(id)"))
         }
         let bytes = bytes ?? cluster.bytesToCopy(of: id)
-        var wish = ReplicaPlacer.Wish(
+        var wish = ReplicaPlacer.Constraints(
             group: id, bytes: bytes, preference: preference,
             beside: group.record.placements.filter { $0.replica != old.replica }.map(\.node),
             hintStores: group.stored.others.filter { $0.replica != old.replica }.map(\.node),

@@ -78,7 +78,7 @@ struct ReplicaPlacer: Sendable {
     }
 
     /// The constraints for placing one replica.
-    struct Wish: Sendable {
+    struct Constraints: Sendable {
         /// The replica's group, or `.none` for one that is yet to be formed.
         var group = GroupID.none
         var bytes: UInt64 = 0
@@ -139,7 +139,7 @@ struct ReplicaPlacer: Sendable {
     // MARK: What is there
 
     /// Counts a replica on the disk, and `bytes` that are still to be copied to it.
-    mutating func take(_ placement: Placement, bytes: UInt64 = 0, isReceiving: Bool = false) {
+    mutating func reserve(_ placement: Placement, bytes: UInt64 = 0, isReceiving: Bool = false) {
         sites.update(placement.node) { site in
             guard Int(placement.disk) < site.disks.count else { return }
             site.disks[Int(placement.disk)].replicas += 1
@@ -149,8 +149,8 @@ struct ReplicaPlacer: Sendable {
     }
 
     /// Counts a replica that owns no data, such as a hint store.
-    mutating func take(extra placement: Placement) {
-        take(placement)
+    mutating func reserve(extra placement: Placement) {
+        reserve(placement)
         sites.update(placement.node) { $0.extras += 1 }
     }
 
@@ -198,7 +198,7 @@ struct ReplicaPlacer: Sendable {
 
     // MARK: Choices
 
-    func best(for wish: Wish) -> Choice {
+    func best(for wish: Constraints) -> Choice {
         let kept: ArraySlice<NodeID> =
             if case .newGroup(let count) = wish.preference { spares.suffix(count) } else { [] }
         let others = wish.beside.compactMap { sites[$0]?.location }
@@ -247,11 +247,11 @@ struct ReplicaPlacer: Sendable {
     ) -> [Placement] {
         var placements: [Placement] = []
         while placements.count < count {
-            let wish = Wish(
+            let wish = Constraints(
                 bytes: bytes, preference: .newGroup(sparesKept: sparesKept),
                 beside: placements.map(\.node), space: space, isOptional: isOptional)
             guard let placement = best(for: wish).place else { break }
-            take(placement, bytes: bytes)
+            reserve(placement, bytes: bytes)
             placements.append(placement)
         }
         return placements
@@ -312,13 +312,13 @@ struct ReplicaPlacer: Sendable {
     // MARK: Failure domains
 
     /// How much `node` shares with `others`, as `Location.overlap` measures it.
-    func neighbours(of node: NodeID, among others: [NodeID]) -> Int {
+    func overlap(of node: NodeID, among others: [NodeID]) -> Int {
         sites[node]?.location.overlap(with: others.compactMap { sites[$0]?.location }) ?? 0
     }
 
     // MARK: Filters
 
-    private func objection(to site: Site, _ wish: Wish) -> String? {
+    private func objection(to site: Site, _ wish: Constraints) -> String? {
         let isNeeded =
             switch wish.preference {
             case .standIn: true
@@ -337,7 +337,7 @@ struct ReplicaPlacer: Sendable {
         return nil
     }
 
-    private func preference(for site: Site, _ wish: Wish) -> Int {
+    private func preference(for site: Site, _ wish: Constraints) -> Int {
         switch wish.preference {
         case .standIn: site.node == wish.heir ? 0 : site.isSpare ? 1 : 2
         case .share: site.isSpare ? 1 : 0
@@ -351,7 +351,7 @@ struct ReplicaPlacer: Sendable {
 
     /// Chooses the disk with the fewest replicas among the emptiest healthy disks that have enough
     /// space. An idle disk wins a tie.
-    private func disk(of site: Site, _ wish: Wish) -> Result<Int, Lack> {
+    private func disk(of site: Site, _ wish: Constraints) -> Result<Int, Lack> {
         var best = Shortlist<Int, Int>()
         var lack = "no healthy disk"
         for (index, disk) in site.disks.enumerated() where disk.isHealthy {

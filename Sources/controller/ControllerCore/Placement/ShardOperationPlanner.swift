@@ -342,7 +342,7 @@ public struct ShardOperationPlanner {
 
     /// Refuses a shard whose bounds are too large for groups or the metadata store.
     private func checkBounds(_ range: KeyRange) throws(DatabaseError) {
-        let objection = range.objection(
+        let objection = range.sizeError(
             at: cluster.formatVersion, recordBytesMax: cluster.settings.recordBytesMax)
         if let objection { throw objection }
     }

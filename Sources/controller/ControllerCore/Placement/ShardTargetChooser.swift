@@ -22,7 +22,7 @@ struct ShardTargetChooser {
         _ target: MoveTarget, for table: Table, from source: GroupID, bytes: UInt64,
         operations: UInt64, isForRelief: Bool = false, forcesCopy: Bool = false, now: Instant
     ) throws(DatabaseError) -> TargetChoice {
-        let placer = cluster.places(now: now)
+        let placer = cluster.placer(now: now)
         let handover = HandoverPolicy(cluster, from: source, forcesCopy: forcesCopy)
         switch target {
         case .group(let id), .found(let id):
@@ -72,7 +72,7 @@ struct ShardTargetChooser {
     {
         guard let group = cluster.groups[work.target] else { return nil }
         // The placer has already set aside the bytes of every open copy, including this one.
-        let others = group.record.placements.reduce(cluster.places(now: now)) {
+        let others = group.record.placements.reduce(cluster.placer(now: now)) {
             $0.withoutCopy(of: work.bytes, to: $1)
         }
         return lackOfDiskSpace(group, bytes: work.bytes, space, in: others)
@@ -274,7 +274,7 @@ struct ShardTargetChooser {
         for index in 0..<Int(table.replicas) {
             let only = index < named.count ? named[index] : .none
             let (placement, skipped) = placer.best(
-                for: ReplicaPlacer.Wish(
+                for: ReplicaPlacer.Constraints(
                     bytes: bytes, preference: .share, beside: chosen.map(\.node), only: only,
                     avoided: kept))
             guard let placement else {

@@ -85,7 +85,7 @@ enum TableRules {
         case .range:
             return objection(to: splits, bytesMax: splitBytesMax)
                 ?? ranges(of: partitioning, splits: splits).lazy
-                .compactMap { $0.objection(at: formatVersion, recordBytesMax: recordBytesMax) }
+                .compactMap { $0.sizeError(at: formatVersion, recordBytesMax: recordBytesMax) }
                 .first
         }
     }

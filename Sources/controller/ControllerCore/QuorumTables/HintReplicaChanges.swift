@@ -12,11 +12,11 @@ enum HintReplicaChanges {
         switch change {
         case .add(var placement):
             placement.replica = IDAllocators.take(&cluster.ids.replica)
-            // Not `next.place`: it has yet to be created.
+            // Not `next.setReplicas`: it has yet to be created.
             next.others.append(placement)
             store(next, without: nil, reason, &cluster, &outbox)
         case .remove(let placement):
-            next.place(next.group.placements, others: next.others.filter { $0 != placement })
+            next.setReplicas(next.group.placements, others: next.others.filter { $0 != placement })
             store(next, without: placement, reason, &cluster, &outbox)
         case .updateShards: store(next, without: nil, nil, &cluster, &outbox)
         }

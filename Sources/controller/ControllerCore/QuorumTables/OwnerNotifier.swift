@@ -12,18 +12,18 @@ enum OwnerNotifier {
     static func sendDueCommands(_ cluster: inout ClusterRecords, _ outbox: inout Outbox) {
         // For look-up only.
         var inFlight: [NodeID: Int] = [:]
-        for id in cluster.owners.restless.elements {
+        for id in cluster.owners.unsettled.elements {
             guard let status = cluster.owners[id], let shard = cluster.shards[id],
                 let table = cluster.tables[shard.table], let policy = table.quorum
             else {
-                cluster.owners.rest(id)
+                cluster.owners.markSettled(id)
                 continue
             }
             var there: [(member: OwnerStatus.Member, node: NodeID)] = []
             var (isComing, isAway) = (false, false)
             for member in status.members where !member.isSettled {
                 guard let group = cluster.groups[status.group],
-                    let placement = group.place(of: member.replica)
+                    let placement = group.placement(of: member.replica)
                 else {
                     // It was replaced, and is deleted as a whole.
                     cluster.owners.settle(member.replica, of: id)
@@ -58,7 +58,7 @@ enum OwnerNotifier {
                         ? .dropShard(shard)
                         : .hold(
                             shard, table.partitioning, member.replica, status.placement, policy,
-                            isFirst: status.record.firsts.contains(member.replica)),
+                            isFirst: status.record.initialReplicas.contains(member.replica)),
                     .owner(id, member.replica))
                 let again = cluster.now + cluster.settings.commandTimeout
                 cluster.owners.update(member.replica, of: id) { member in
@@ -73,7 +73,7 @@ enum OwnerNotifier {
                 }
             }
             guard there.isEmpty, !isComing else { continue }
-            if isAway { cluster.owners.sleep(id) } else { cluster.owners.rest(id) }
+            if isAway { cluster.owners.sleep(id) } else { cluster.owners.markSettled(id) }
         }
     }
 
@@ -106,7 +106,7 @@ enum OwnerNotifier {
     static func adopt(_ records: [OwnerRecord], _ cluster: inout ClusterRecords) {
         for record in records {
             if let shard = cluster.shards[record.shard] {
-                cluster.owners.keep(record, in: shard.group)
+                cluster.owners.applyStored(record, in: shard.group)
             }
         }
     }

@@ -15,7 +15,7 @@ public struct OwnerStatus: Sendable {
         /// Its latest report, which may concern an earlier placement.
         public fileprivate(set) var report: RangeReport?
         /// Since when it has held hints for owners, as far as this controller knows.
-        public fileprivate(set) var keptSince: Instant?
+        public fileprivate(set) var hintsSince: Instant?
         /// The id of the command that sends it the placement, or 0.
         var command: UInt64 = 0
         var sendAgainAt = Instant.origin
@@ -43,16 +43,16 @@ public struct OwnerStatus: Sendable {
     var settled: [ReplicaID] { members.filter(\.isSettled).map(\.replica) }
 
     /// The replicas that last confirmed that the joining owner has all data and may serve reads.
-    var fillers: [ReplicaID] {
+    var copyConfirmers: [ReplicaID] {
         members.filter { $0.report?.isFilled == true && $0.report?.epoch == placement.epoch }
             .map(\.replica)
     }
 
     /// The number of hints that wait on hint replicas for their owners.
-    public var kept: UInt64 { members.reduce(0) { $0 + UInt64($1.report?.kept ?? 0) } }
+    public var hintCount: UInt64 { members.reduce(0) { $0 + UInt64($1.report?.hintCount ?? 0) } }
 
     /// Since when any hint replica has held hints.
-    public var keptSince: Instant? { members.compactMap(\.keptSince).min() }
+    public var hintsSince: Instant? { members.compactMap(\.hintsSince).min() }
 
     /// The time of the oldest tombstone that cannot be purged yet, in nanoseconds since 1970.
     public var oldestDelete: UInt64? {
@@ -61,7 +61,7 @@ public struct OwnerStatus: Sendable {
 
     /// The replicas whose responses are awaited before tombstones can be purged.
     public var silent: [ReplicaID] {
-        let silent = members.flatMap { $0.report?.silent ?? [] }
+        let silent = members.flatMap { $0.report?.unreachable ?? [] }
         // This is usually empty, and metrics call it for each shard.
         return silent.isEmpty ? [] : Set(silent).sorted()
     }
@@ -70,15 +70,15 @@ public struct OwnerStatus: Sendable {
 public struct Owners: RecordOwner, Sendable {
     public private(set) var records = SortedRecords<ShardID, OwnerStatus>()
     /// The shards in which some replica has not confirmed its placement.
-    private(set) var restless = SortedRecords<ShardID, ShardID>()
+    private(set) var unsettled = SortedRecords<ShardID, ShardID>()
     /// The shards whose unconfirmed replicas are all on unavailable nodes, so that nothing can be sent.
-    private var asleep: [ShardID] = []
+    private var suspended: [ShardID] = []
     /// The shards of each group, in order. Keys are only looked up.
     private var shards: [GroupID: [ShardID]] = [:]
 
     /// Applies a stored placement, which each of its replicas must store too. `isShown` means that
     /// routers already get it with the whole map.
-    mutating func keep(_ record: OwnerRecord, in group: GroupID, isShown: Bool = false) {
+    mutating func applyStored(_ record: OwnerRecord, in group: GroupID, isShown: Bool = false) {
         var status = OwnerStatus(record, in: group)
         status.isShown = isShown
         if records[record.shard] == nil { shards[group, default: []].insert(inOrder: record.shard) }
@@ -89,11 +89,11 @@ public struct Owners: RecordOwner, Sendable {
                     $0.replica == status.members[index].replica
                 }
                 status.members[index].report = known?.report
-                status.members[index].keptSince = known?.keptSince
+                status.members[index].hintsSince = known?.hintsSince
             }
         }
         records.set(status, for: record.shard)
-        restless.set(record.shard, for: record.shard)
+        unsettled.set(record.shard, for: record.shard)
     }
 
     /// Records that the drop of the shard's table is durable.
@@ -102,7 +102,7 @@ public struct Owners: RecordOwner, Sendable {
             status.isDropped = true
             status.members = status.members.map { OwnerStatus.Member(replica: $0.replica) }
         }
-        if exists { restless.set(shard, for: shard) }
+        if exists { unsettled.set(shard, for: shard) }
     }
 
     mutating func remove(_ shard: ShardID) {
@@ -110,7 +110,7 @@ public struct Owners: RecordOwner, Sendable {
             shards[group]?.removeAll { $0 == shard }
             if shards[group]?.isEmpty == true { shards[group] = nil }
         }
-        rest(shard)
+        markSettled(shard)
     }
 
     /// Shards in a group that are not dropped, in order of id.
@@ -147,7 +147,7 @@ public struct Owners: RecordOwner, Sendable {
             update(replica, of: shard) { member in
                 if member.isSettled { (member.isSettled, member.sendAgainAt) = (false, .origin) }
             }
-            restless.set(shard, for: shard)
+            unsettled.set(shard, for: shard)
         }
     }
 
@@ -155,25 +155,25 @@ public struct Owners: RecordOwner, Sendable {
     mutating func show(_ shard: ShardID) { records.update(shard) { $0.isShown = true } }
 
     /// Records that no replica needs a command for the shard any more.
-    mutating func rest(_ shard: ShardID) { restless.remove(shard) }
+    mutating func markSettled(_ shard: ShardID) { unsettled.remove(shard) }
 
     /// Suspends the shard, because all replicas that still need a command are unavailable.
     mutating func sleep(_ shard: ShardID) {
-        restless.remove(shard)
-        asleep.append(shard)
+        unsettled.remove(shard)
+        suspended.append(shard)
     }
 
     mutating func wake() {
-        for shard in asleep where records[shard] != nil { restless.set(shard, for: shard) }
-        asleep = []
+        for shard in suspended where records[shard] != nil { unsettled.set(shard, for: shard) }
+        suspended = []
     }
 
     /// Records a replica's report on a shard.
-    mutating func take(_ report: RangeReport, from replica: ReplicaID, now: Instant) {
+    mutating func observe(_ report: RangeReport, from replica: ReplicaID, now: Instant) {
         guard let status = records[report.shard] else { return }
         update(replica, of: report.shard) { member in
             member.report = report
-            member.keptSince = report.kept == 0 ? nil : member.keptSince ?? now
+            member.hintsSince = report.hintCount == 0 ? nil : member.hintsSince ?? now
         }
         if !status.isDropped, report.epoch == status.placement.epoch {
             settle(replica, of: report.shard)

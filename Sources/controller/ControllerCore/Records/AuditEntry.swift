@@ -19,7 +19,7 @@ public struct AuditEntry: Hashable, Sendable {
     public static var storePrefix: Bytes { StoreKey.auditPrefix }
 
     /// The length of an entry's hash.
-    public static let sealBytes = 32
+    public static let hashBytes = 32
 
     /// Entries are numbered consecutively.
     public var number: UInt64
@@ -55,11 +55,11 @@ public struct AuditEntry: Hashable, Sendable {
         self.event = event
         previous = head.chainHash
         chainHash = []
-        chainHash = hash(sealedBytes)
+        chainHash = hash(hashedBytes)
     }
 
     /// The bytes from which `chainHash` is computed.
-    public var sealedBytes: Bytes {
+    public var hashedBytes: Bytes {
         var writer = ByteWriter()
         writer.write(number)
         writer.write(at)
@@ -84,7 +84,7 @@ public struct AuditEntry: Hashable, Sendable {
     }
 
     func encode(into writer: inout ByteWriter) {
-        writer.writeRaw(sealedBytes)
+        writer.writeRaw(hashedBytes)
         writer.write(chainHash)
     }
 

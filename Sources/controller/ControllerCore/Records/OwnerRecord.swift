@@ -8,27 +8,27 @@ struct OwnerRecord: Hashable, Sendable {
     var shard: ShardID
     var placement: QuorumPlacement
     /// The replicas created with the shard. They missed no writes, so they need no initial copy.
-    var firsts: [ReplicaID]
+    var initialReplicas: [ReplicaID]
 
     func with(_ placement: QuorumPlacement) -> OwnerRecord {
-        OwnerRecord(shard: shard, placement: placement, firsts: firsts)
+        OwnerRecord(shard: shard, placement: placement, firsts: initialReplicas)
     }
 
     func encode(into writer: inout ByteWriter) {
         placement.encode(into: &writer)
-        writer.write(list: firsts) { $0.write($1) }
+        writer.write(list: initialReplicas) { $0.write($1) }
     }
 
     init(shard: ShardID, placement: QuorumPlacement, firsts: [ReplicaID]) {
         self.shard = shard
         self.placement = placement
-        self.firsts = firsts
+        self.initialReplicas = firsts
     }
 
     init(_ shard: ShardID, from reader: inout ByteReader) throws(DatabaseError) {
         self.shard = shard
         placement = try QuorumPlacement(from: &reader)
-        firsts = try reader.readList(elementBytesMin: 4) { (reader) throws(DatabaseError) in
+        initialReplicas = try reader.readList(elementBytesMin: 4) { (reader) throws(DatabaseError) in
             try reader.read()
         }
     }

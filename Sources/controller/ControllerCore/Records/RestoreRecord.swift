@@ -85,7 +85,7 @@ struct ShardRestorePoint: Hashable, Sendable {
 /// The stored state of a table restore or drill. The table is hidden from the map until all its
 /// records are restored. Each of its shards is `creating` until it is complete, and then `active`.
 public struct RestoreRecord: Hashable, Sendable {
-    /// The records to read from the backup. An entry in `proofs` overrides the recovery point for its shard.
+    /// The records to read from the backup. An entry in `restorePoints` overrides the recovery point for its shard.
     public var records: ArchivedRecords
     /// The name of the table in the backup.
     public var source: String
@@ -94,7 +94,7 @@ public struct RestoreRecord: Hashable, Sendable {
     /// The size of the records, as estimated during planning.
     public var bytes: UInt64
     /// The restore point of each hidden shard, in order. Empty if they all share one.
-    var proofs: [ShardRestorePoint] = []
+    var restorePoints: [ShardRestorePoint] = []
     /// The backup to read from, as in `RestoreSource`. It is stored from format version 6 on, but
     /// its secrets never are.
     var location = ""
@@ -108,7 +108,7 @@ public struct RestoreRecord: Hashable, Sendable {
         writer.write(source)
         writer.write(table)
         writer.write(bytes)
-        writer.write(list: proofs) { writer, proof in proof.encode(into: &writer) }
+        writer.write(list: restorePoints) { writer, proof in proof.encode(into: &writer) }
         guard !location.isEmpty || skipsGaps || !damage.findings.isEmpty else { return }
         writer.write(location)
         writer.write(needsSecrets)
@@ -128,7 +128,7 @@ public struct RestoreRecord: Hashable, Sendable {
         source = try reader.readString()
         table = try reader.read()
         bytes = try reader.readUInt64()
-        proofs = try reader.readList(
+        restorePoints = try reader.readList(
             elementBytesMin: ShardRestorePoint.encodedBytes, ShardRestorePoint.init(from:))
         guard !reader.isAtEnd else { return }
         location = try reader.readString()

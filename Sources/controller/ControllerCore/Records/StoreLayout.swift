@@ -186,7 +186,7 @@ public struct GroupRecord: Hashable, Sendable {
     }
 
     /// Sets the replicas. Existing ones keep their state, and new ones count as already created.
-    mutating func place(_ placements: [Placement], others: [Placement]) {
+    mutating func setReplicas(_ placements: [Placement], others: [Placement]) {
         let before = self
         group.placements = placements
         self.others = others
@@ -319,7 +319,7 @@ public struct DurableState {
         }
         for record in snapshot.records {
             do throws(DatabaseError) {
-                try take(record)
+                try load(record)
             } catch {
                 throw DatabaseError(
                     .storageFailed,
@@ -329,7 +329,7 @@ public struct DurableState {
         }
     }
 
-    private mutating func take(_ record: MetadataRecord) throws(DatabaseError) {
+    private mutating func load(_ record: MetadataRecord) throws(DatabaseError) {
         let key = record.key
         let value = record.value
         if key == StoreKey.cluster {
@@ -376,9 +376,9 @@ public struct DurableState {
             }
         } else if key == StoreKey.auditHead {
             auditHead = try ByteReader.decode(value, AuditHead.init(from:))
-        } else if try formatUpgrade.take(key, value) {
+        } else if try formatUpgrade.load(key, value) {
             // This precedes the settings, because some of its keys are among them.
-        } else if try security.take(key, value) {
+        } else if try security.load(key, value) {
             // `security` has stored the record.
         } else if let admission = PendingAdmission(record) {
             admissions.append(admission)

@@ -50,7 +50,7 @@ public struct RestoreSources: Sendable {
         case .supply(let secrets, let location):
             for record in operations.open.map(\.record)
             where record.step == .copying && record.restore?.location == location {
-                keep(secrets, for: record.id)
+                setSecrets(secrets, for: record.id)
             }
         case .probe(let id, let source, let object):
             probes[id] = nodes.elements.filter(\.isLive).map { node in
@@ -63,7 +63,7 @@ public struct RestoreSources: Sendable {
         }
     }
 
-    mutating func keep(_ secrets: RestoreSource.Secrets, for id: OperationID) {
+    mutating func setSecrets(_ secrets: RestoreSource.Secrets, for id: OperationID) {
         if secrets != .empty { self.secrets[id] = secrets }
     }
 

@@ -18,7 +18,7 @@ extension ClusterView {
             && !silent.contains(placement.replica)
     }
 
-    func placesHeardByLeaders(on id: NodeID) -> [Placement] {
+    func placementsHeardByLeaders(on id: NodeID) -> [Placement] {
         (nodes[id]?.groups ?? []).compactMap { groups[$0] }.flatMap { group in
             group.record.placements.filter { $0.node == id && isHeardByLeader($0, in: group) }
         }
@@ -61,7 +61,7 @@ extension ClusterView {
     }
 
     /// Returns why a running repair is no longer needed, or nil if it still is.
-    func needlessness(of record: OperationRecord, in group: GroupStatus) -> String? {
+    func reasonToAbandon(of record: OperationRecord, in group: GroupStatus) -> String? {
         guard let index = group.placementIndex(replica: record.old.replica),
             !isSpreadBetter(group, without: record.old, on: record.new.node)
         else { return nil }

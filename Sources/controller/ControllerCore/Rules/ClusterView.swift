@@ -55,7 +55,7 @@ protocol ClusterView {
     func isLagging(_ replica: ReplicaID) -> Bool
     func isUpToDate(_ replica: ReplicaID) -> Bool
     func isLost(extra placement: Placement) -> Bool
-    func incurable(on node: NodeStatus, now: Instant) -> [(group: GroupID, reason: String)]
+    func degradedReplicasToReplace(on node: NodeStatus, now: Instant) -> [(group: GroupID, reason: String)]
     func isHeldUp(_ status: OperationStatus) -> Bool
     func bytesToCopy(of id: GroupID) -> UInt64
     func capacity(of id: GroupID) -> GroupCapacity?
@@ -63,7 +63,7 @@ protocol ClusterView {
 
     // MARK: Plans
 
-    func places(now: Instant) -> ReplicaPlacer
+    func placer(now: Instant) -> ReplicaPlacer
     var shardPlanner: ShardOperationPlanner { get }
     var shardTargets: ShardTargetChooser { get }
     var replicaPlanner: ReplacementPlanner { get }

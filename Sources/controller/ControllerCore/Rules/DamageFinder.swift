@@ -35,7 +35,7 @@ struct DamageFinder: Sendable {
         let unreported = Set(cluster.groups.select { $0.lacksReport }.map(\.record.id))
         for node in cluster.nodes.elements where !node.groups.isEmpty && !node.isInMaintenance {
             let name = node.record.name
-            for (group, reason) in cluster.incurable(on: node, now: now) {
+            for (group, reason) in cluster.degradedReplicasToReplace(on: node, now: now) {
                 lose(group, on: node, reason)
             }
             for group in node.groups where unreported.contains(group) {
@@ -60,7 +60,7 @@ struct DamageFinder: Sendable {
                 }
             }
         }
-        for lag in cluster.lagging where !cluster.rules.lag.burdened.contains(lag.group) {
+        for lag in cluster.lagging where !cluster.rules.lag.groupsWithOverloadedLeader.contains(lag.group) {
             guard let node = cluster.nodes[lag.node], node.isLive, !node.isInMaintenance else {
                 continue
             }
@@ -87,7 +87,7 @@ struct DamageFinder: Sendable {
         let patience = cluster.runtime.time(.repairAfter)
         heardByLeaderAt = heardByLeaderAt.filter { now - $0.value < patience }
         for pulse in cluster.nodes.pulses.elements where pulse.isDown {
-            for placement in cluster.placesHeardByLeaders(on: pulse.node) {
+            for placement in cluster.placementsHeardByLeaders(on: pulse.node) {
                 heardByLeaderAt[placement.replica] = now
             }
         }

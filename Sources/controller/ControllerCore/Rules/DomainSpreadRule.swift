@@ -20,7 +20,7 @@ struct DomainSpreadRule: Rule {
             var search = SpreadSearch(cluster)
         else { return [] }
         let running = cluster.runningReplacements
-        var slots = Int(cluster.runtime[.replacementsMax]) - Repair.turnsTaken(by: running)
+        var slots = Int(cluster.runtime[.replacementsMax]) - Repair.slotsUsed(by: running)
         var receiving = running.map(\.new)
         var searches = Self.searchesMax
         var proposals: [Proposal] = []
@@ -96,7 +96,7 @@ private struct SpreadSearch {
         }
         guard !groups.isEmpty else { return nil }
         (self.cluster, self.locations) = (cluster, locations)
-        placer = cluster.places(now: cluster.now)
+        placer = cluster.placer(now: cluster.now)
         candidates = placer.withinShares().sites.elements.filter { $0.objection == nil }
         zones = Set(candidates.map(\.zone)).sorted().map { Location(zone: $0) }
     }
@@ -138,7 +138,7 @@ private struct SpreadSearch {
         }
     }
 
-    mutating func take(_ plan: Replacement) { placer.take(plan.new, bytes: plan.bytes) }
+    mutating func take(_ plan: Replacement) { placer.reserve(plan.new, bytes: plan.bytes) }
 
     /// Describes the failure domain that the move resolves: the host if the replica shares one, and otherwise the zone.
     func reason(_ plan: Replacement) -> String {

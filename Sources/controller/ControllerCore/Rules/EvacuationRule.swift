@@ -32,7 +32,7 @@ struct EvacuationRule: Rule {
             cluster.nodes.elements.filter(\.isLive), lostMax: cluster.runtime[.repairLostMax])
         var proposals: [Proposal] = []
         for node in unfit.compactMap({ cluster.nodes[$0.node] }) {
-            proposals += evacuate(node, isThrottled: limits.pace == .stopped, cluster)
+            proposals += evacuate(node, isThrottled: limits.speed == .stopped, cluster)
         }
         return proposals
     }

@@ -35,7 +35,7 @@ struct HintedHandoffRule: Rule {
 
     /// Whether removing hint stores will free a node for an owner once the group's copy to `node`
     /// is cancelled. `placer` must not count that copy.
-    func makesRoom(
+    func freesNode(
         in group: GroupStatus, withoutCopyTo node: NodeID, among placer: ReplicaPlacer,
         in cluster: any ClusterView
     ) -> Bool {
@@ -105,7 +105,7 @@ struct HintedHandoffRule: Rule {
                 node.isLive
                 && owned.allSatisfy { status in
                     let report = status.members.first { $0.replica == placement.replica }?.report
-                    return report?.kept == 0 && report?.epoch == status.placement.epoch
+                    return report?.hintCount == 0 && report?.epoch == status.placement.epoch
                 }
             return node.isHeld && isGone(node, in: cluster)
                 || keepsNothing && areOwnersUp && isUnwanted
@@ -146,7 +146,7 @@ struct HintedHandoffRule: Rule {
 /// Finds nodes that could take another replica of a group. It reads the cluster once for all groups, and only on demand.
 private struct FreeNodeSearch {
     private let cluster: any ClusterView
-    private lazy var placer = cluster.places(now: cluster.now)
+    private lazy var placer = cluster.placer(now: cluster.now)
     private lazy var eligible = cluster.nodes.select { $0.isEligible }.map {
         (id: $0.record.id, replicas: $0.replicas)
     }
@@ -167,7 +167,7 @@ private struct FreeNodeSearch {
     mutating func best(_ count: Int, for group: GroupStatus) -> [Placement] {
         let others = group.stored.members.map(\.node)
         let ranked = eligible.filter { !others.contains($0.id) }.map {
-            (placer.neighbours(of: $0.id, among: others), -$0.replicas, $0.id)
+            (placer.overlap(of: $0.id, among: others), -$0.replicas, $0.id)
         }
         var found: [Placement] = []
         for (_, _, node) in ranked.sorted(by: <) where found.count < count {
@@ -208,7 +208,7 @@ private struct FreeNodeSearch {
     private mutating func place(on node: NodeID, for group: GroupID, beside others: [NodeID])
         -> Placement?
     {
-        let wish = ReplicaPlacer.Wish(group: group, preference: .share, beside: others, only: node)
+        let wish = ReplicaPlacer.Constraints(group: group, preference: .share, beside: others, only: node)
         return placer.best(for: wish).place
     }
 }

@@ -66,7 +66,7 @@ public struct Lag: Hashable, Sendable {
 struct LagRule: Rule {
     private var lags = SortedRecords<ReplicaID, Lag>()
     /// The groups in which most followers are behind, which points to an overloaded leader.
-    private(set) var burdened: [GroupID] = []
+    private(set) var groupsWithOverloadedLeader: [GroupID] = []
 
     var declared: [Lag] { lags.elements.filter { $0.declaredAt != nil } }
 
@@ -161,7 +161,7 @@ struct LagRule: Rule {
     /// Declares followers lagging that have been behind for too long.
     mutating func evaluate(_ cluster: any ClusterView) -> [Proposal] {
         guard !lags.isEmpty else {
-            burdened = []
+            groupsWithOverloadedLeader = []
             return []
         }
         let patience = cluster.runtime.time(.lagAfter)
@@ -192,7 +192,7 @@ struct LagRule: Rule {
                 }
             }
         }
-        burdened = cluster.groups.elements.compactMap { group in
+        groupsWithOverloadedLeader = cluster.groups.elements.compactMap { group in
             let followers = group.record.placements.count - 1
             return (behind[group.record.id] ?? 0) * 2 > followers ? group.record.id : nil
         }
@@ -206,7 +206,7 @@ struct LagRule: Rule {
             else {
                 continue
             }
-            guard !burdened.contains(lag.group) else {
+            guard !groupsWithOverloadedLeader.contains(lag.group) else {
                 proposals.append(
                     Proposal(
                         action: .refusal(.group(lag.group)), origin: .repair,

@@ -20,7 +20,7 @@ struct MassFailure: Sendable {
             $0.isLive || !$0.groups.allSatisfy(cluster.isGivenUp)
         }
         let lostMax = cluster.runtime[.repairLostMax]
-        startsPause = RepairLimits(nodes, lostMax: lostMax).pace == .stopped
+        startsPause = RepairLimits(nodes, lostMax: lostMax).speed == .stopped
         guard !due.isEmpty else { return }
         // A planned absence does not slow repair while all of the node's groups wait for it.
         let damaged = Set(due.map(\.old.node))
@@ -29,8 +29,8 @@ struct MassFailure: Sendable {
                 || !cluster.hasStoppedCleanly(node.record.id) || cluster.graceLeft(for: node) == nil
         }
         let limits = RepairLimits(unplanned, lostMax: lostMax)
-        slowsRepair = limits.pace != .full
-        if limits.pace == .stopped { (reason, startsPause) = (limits.reason, true) }
+        slowsRepair = limits.speed != .full
+        if limits.speed == .stopped { (reason, startsPause) = (limits.reason, true) }
     }
 
     /// Whether this controller is so new that it may not have detected a mass failure yet. It times

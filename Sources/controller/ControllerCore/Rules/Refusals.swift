@@ -16,7 +16,7 @@ struct Refusals: Sendable {
         var rule: RuleName
         var subject: Subject
         /// The message without its figures, by which repetitions are recognized.
-        var words: String
+        var fingerprint: String
         /// The number of the decision that logged the refusal.
         var decision: UInt64
         /// Repetitions since then, counted at most once a minute.
@@ -48,7 +48,7 @@ struct Refusals: Sendable {
 
     /// Records a refusal, and returns whether to log it as number `decision`. `oldest` is the first
     /// decision still in the log.
-    mutating func take(
+    mutating func record(
         _ rule: RuleName, _ subject: Subject, _ text: String, decision: UInt64, oldest: UInt64,
         now: Instant
     ) -> Bool {
@@ -56,9 +56,9 @@ struct Refusals: Sendable {
             now - $0.at >= Self.memory
                 || $0.decision < oldest && now - $0.loggedAt >= Self.memory
         }
-        let words = Self.words(of: text)
+        let words = Self.fingerprint(of: text)
         let known = list.firstIndex {
-            $0.rule == rule && $0.subject == subject && $0.words == words
+            $0.rule == rule && $0.subject == subject && $0.fingerprint == words
         }
         if let known {
             if now - list[known].at >= Self.interval {
@@ -70,13 +70,13 @@ struct Refusals: Sendable {
         guard list.count < Self.countMax else { return false }
         list.append(
             Refusal(
-                rule: rule, subject: subject, words: words, decision: decision, at: now,
+                rule: rule, subject: subject, fingerprint: words, decision: decision, at: now,
                 loggedAt: now))
         return true
     }
 
     /// Removes figures, which change all the time, but keeps ids.
-    static func words(of text: String) -> String {
+    static func fingerprint(of text: String) -> String {
         let things = ["group", "shard", "operation", "node", "replica", "disk"]
         let units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"]
         var words: [Substring] = []

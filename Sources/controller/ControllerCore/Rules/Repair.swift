@@ -111,7 +111,7 @@ struct Repair: Sendable {
 
     /// Returns how many slots of `replacements.max` these operations use. The parts of one drain
     /// count once, or they could delay repairs for hours.
-    static func turnsTaken(by replacements: [OperationRecord]) -> Int {
+    static func slotsUsed(by replacements: [OperationRecord]) -> Int {
         Set(replacements.map { $0.parent == .none ? $0.id : $0.parent }).count
     }
 

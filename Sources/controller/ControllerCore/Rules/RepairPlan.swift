@@ -47,12 +47,12 @@ struct RepairPlan: Sendable {
         // A group takes one change at a time.
         var seen: [GroupID] = []
         var freeSlots =
-            Int(cluster.runtime[.replacementsMax]) - Repair.turnsTaken(by: open)
+            Int(cluster.runtime[.replacementsMax]) - Repair.slotsUsed(by: open)
         if isSlow {
             freeSlots = min(freeSlots, 1 - open.count { $0.origin == RuleName.repair.rawValue })
         }
-        var searches = cluster.settings.repairLooksMax
-        lazy var placer = cluster.places(now: now)
+        var searches = cluster.settings.repairSearchesMax
+        lazy var placer = cluster.placer(now: now)
         lazy var domains = FailureDomains(cluster.nodes)
         for var damage in damages {
             let id = damage.group
@@ -66,7 +66,7 @@ struct RepairPlan: Sendable {
             if let emptying = operations.first(where: { $0.empties(damage.old.node) }) {
                 guard cluster.isHeldUp(emptying) else { continue }
                 damage.reason +=
-                    ", and operation \(emptying.record.id) (\(emptying.record.kind.words)) "
+                    ", and operation \(emptying.record.id) (\(emptying.record.kind.displayName)) "
                     + (cluster.operations.isHeldBack(emptying.record)
                         ? "is paused" : "is stalled")
             }
@@ -98,7 +98,7 @@ struct RepairPlan: Sendable {
             var found = search(among: candidates)
             // A hint store makes room for an owner only when no operation is running.
             if let running, case .failure = found,
-                HintedHandoffRule().makesRoom(
+                HintedHandoffRule().freesNode(
                     in: group, withoutCopyTo: running.record.new.node, among: candidates,
                     in: cluster)
             {
@@ -134,7 +134,7 @@ struct RepairPlan: Sendable {
                 if let running {
                     acts.append(.rollBack(running.record, reason: damage.reason))
                 } else {
-                    placer.take(plan.new, bytes: plan.bytes)
+                    placer.reserve(plan.new, bytes: plan.bytes)
                     acts.append(.begin(plan, reason: damage.reason))
                 }
             }

@@ -78,7 +78,7 @@ struct RepairRule: Rule {
         guard proposed.rule == .repair, proposed.kind == .replaceReplica,
             let group = cluster.groups[proposed.group]
         else { return nil }
-        return cluster.needlessness(of: proposed, in: group)
+        return cluster.reasonToAbandon(of: proposed, in: group)
     }
 
     mutating func observe(_ event: RuleEvent, now: Instant) {

@@ -32,7 +32,7 @@ enum SpareReturn {
                 let record = repair(of: id, in: cluster.operations),
                 cluster.nodes[record.new.node]?.record.isSpare == false,
                 // This also counts hint stores and replicas that are on their way.
-                cluster.places(now: cluster.now).sites[id]?.replicas == 0,
+                cluster.placer(now: cluster.now).sites[id]?.replicas == 0,
                 !improvesSpread(node.location, in: cluster)
             else { continue }
             return Proposal(

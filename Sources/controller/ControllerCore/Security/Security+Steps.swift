@@ -25,7 +25,7 @@ extension Security {
         {
             return "has no certificate yet"
         }
-        if member.taken < state.number { return "has not received the latest security state yet" }
+        if member.adoptedState < state.number { return "has not received the latest security state yet" }
         if !member.takesTLS { return "does not accept TLS yet" }
         return state.dialsSecurely && member.isPlain ? "does not connect over TLS yet" : nil
     }
@@ -77,7 +77,7 @@ extension Security {
             ? .sign : state.authorities.contains { $0.phase == .leaving } ? .drop : nil
     }
 
-    mutating func take(_ step: Step) throws(DatabaseError) {
+    mutating func apply(_ step: Step) throws(DatabaseError) {
         try change { state in
             switch step {
             case .dialSecurely: state.dialsSecurely = true

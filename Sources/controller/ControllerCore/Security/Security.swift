@@ -57,7 +57,7 @@ public struct Security: Sendable {
     }
 
     /// Whether a daemon's record must be updated to the certificate that it connected with.
-    public func isNews(_ identity: Identity, key: Bytes, issuedAt: UInt64) -> Bool {
+    public func isUnrecorded(_ identity: Identity, key: Bytes, issuedAt: UInt64) -> Bool {
         let known = certificate(of: identity)
         return issuedAt > known?.issuedAt ?? 0
             || identity.kind == .node && key != known?.key && issuedAt > revokedThrough(identity)
@@ -129,7 +129,7 @@ public struct Security: Sendable {
     /// to its earlier data directories shows an older one, whose key must be able to renew again.
     mutating func record(_ shown: CertificateHolder, isAdmittedNode: Bool) {
         let known = certificate(of: shown.identity)
-        guard isNews(shown.identity, key: shown.key, issuedAt: shown.issuedAt),
+        guard isUnrecorded(shown.identity, key: shown.key, issuedAt: shown.issuedAt),
             isAdmittedNode || shown.issuedAt > known?.issuedAt ?? 0
         else { return }
         var holder = shown
@@ -173,7 +173,7 @@ public struct Security: Sendable {
     }
 
     /// Reads one record. Returns false if the key is not a security key.
-    mutating func take(_ key: Bytes, _ value: Bytes) throws(DatabaseError) -> Bool {
+    mutating func load(_ key: Bytes, _ value: Bytes) throws(DatabaseError) -> Bool {
         if key == StoreKey.security {
             state = try Self.state(in: value)
         } else if key.starts(with: StoreKey.tokenPrefix) {

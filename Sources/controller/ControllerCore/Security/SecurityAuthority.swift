@@ -67,7 +67,7 @@ struct SecurityAuthority: Sendable {
     private static let exchangePatience = Nanoseconds.seconds(600)
 
     /// Whether a CA rotation is overdue.
-    func isExchangeLate(now: Instant) -> Bool {
+    func isCARotationOverdue(now: Instant) -> Bool {
         exchangeSince.map { now - $0 > Self.exchangePatience } ?? false
     }
 
@@ -117,7 +117,7 @@ struct SecurityAuthority: Sendable {
                 if let request { responses.append((request, .failure(error))) }
                 if case .asked(let asked) = work {
                     outbox.decide(
-                        "refused \(asked.words): \(error.message)", event: .plain(.refused),
+                        "refused \(asked.logDescription): \(error.message)", event: .plain(.refused),
                         in: cluster)
                 }
             }
@@ -179,7 +179,7 @@ struct SecurityAuthority: Sendable {
             }
         case .step(let step):
             guard next.step(for: members, at: clock) == step else { return nil }
-            try next.take(step)
+            try next.apply(step)
             outbox.decide(Self.describe(step), event: .plain(.securityChanged), in: cluster)
         case .found(let state):
             guard next.state.number == 0 else { return nil }
@@ -213,7 +213,7 @@ struct SecurityAuthority: Sendable {
             // Neither renewals nor logins are news.
             if identity.kind != .user, before?.key != request.key || before?.isRevoked == true {
                 outbox.decide(
-                    "\(identity) got a certificate: \(request.words)"
+                    "\(identity) got a certificate: \(request.logDescription)"
                         + (isRival ? "; the previous holder's certificate is revoked" : ""),
                     event: .plain(.certificateIssued),
                     nodes: cluster.nodes.named(identity.name).map { [$0.record.id] } ?? [],
@@ -342,7 +342,7 @@ struct SecurityAuthority: Sendable {
 
 extension CertificateRequest {
     /// Describes how the certificate was obtained.
-    fileprivate var words: String {
+    fileprivate var logDescription: String {
         switch proof {
         case .token(let number, _): "by join token \(hex(number))"
         case .password: "by password"

@@ -108,7 +108,7 @@ public struct SecurityMember: Hashable, Sendable {
     public var identity: Identity
     public var isUp: Bool
     /// The number of the newest `SecurityState` that it has definitely adopted, or 0.
-    public var taken: UInt64
+    public var adoptedState: UInt64
     /// Whether the daemon accepts TLS from other daemons. This is always true of routers, to which no daemon connects.
     public var takesTLS: Bool
     /// Whether a controller can sign for all CAs.
@@ -126,7 +126,7 @@ public struct SecurityMember: Hashable, Sendable {
     ) {
         self.identity = identity
         self.isUp = isUp
-        self.taken = taken
+        self.adoptedState = taken
         self.takesTLS = takesTLS
         self.hasRootSecret = hasRootSecret
         self.isPlain = isPlain
@@ -136,7 +136,7 @@ public struct SecurityMember: Hashable, Sendable {
 
 extension SecurityRequest {
     /// Describes it for the decision log.
-    var words: String {
+    var logDescription: String {
         switch self {
         case .accept: "security accept"
         case .require: "security require"

@@ -20,7 +20,7 @@ public struct ControllerSettings: Hashable, Sendable {
     /// slow. Neither applies if the other nodes are slow too.
     public var loopDelayMax: Nanoseconds = .seconds(1)
     /// A degraded node recovers after good reports for this long, or longer after relapses.
-    public var wellAfter: Nanoseconds = .seconds(10)
+    public var recoveryTime: Nanoseconds = .seconds(10)
     /// Replicas on a node or disk that stays degraded for this long are replaced.
     public var degradedAfter: Nanoseconds = .seconds(30)
     /// Whether nodes are compared with their peers, and put on probation when they keep failing.
@@ -41,7 +41,7 @@ public struct ControllerSettings: Hashable, Sendable {
     /// The most replacements that repair runs at a time.
     public var replacementsMax = 4
     /// The most groups per second for which repair searches a target node. Each search scans the shards.
-    public var repairLooksMax = 16
+    public var repairSearchesMax = 16
     /// A new replica that receives nothing for this long is given up.
     public var stallTimeout: Nanoseconds = .seconds(30)
 

@@ -125,9 +125,9 @@ public struct Shards: RecordOwner, Sendable {
     }
 
     /// Records a leader's measurement. Returns false if it predates a change of the shard.
-    mutating func take(_ report: ShardReport) -> Bool {
+    mutating func observe(_ report: ShardReport) -> Bool {
         guard report.epoch >= reports[report.shard]?.epoch ?? .none else { return false }
-        keep(report)
+        setSize(report)
         estimated.remove(report.shard)
         return true
     }
@@ -158,11 +158,11 @@ public struct Shards: RecordOwner, Sendable {
     private mutating func estimate(_ shard: Shard, bytes: UInt64, records: UInt64) {
         // Its leader may have reported the new shard already.
         guard reports[shard.id]?.epoch ?? .none < shard.epoch else { return }
-        keep(ShardReport(shard: shard.id, epoch: shard.epoch, bytes: bytes, records: records))
+        setSize(ShardReport(shard: shard.id, epoch: shard.epoch, bytes: bytes, records: records))
         estimated.insert(shard.id)
     }
 
-    private mutating func keep(_ report: ShardReport) {
+    private mutating func setSize(_ report: ShardReport) {
         let group = records[report.shard]?.group
         moveSize(of: report.shard, from: group, to: nil)
         reports.set(report, for: report.shard)
@@ -185,7 +185,7 @@ public struct Shards: RecordOwner, Sendable {
     // MARK: On the move
 
     /// Records copy progress. Returns false if the report predates a change of the shard.
-    mutating func take(_ report: CopyReport) -> Bool {
+    mutating func observe(_ report: CopyReport) -> Bool {
         guard records[report.shard]?.epoch == report.epoch else { return false }
         copied.count(report, after: copies[report.shard])
         copies.set(report, for: report.shard)
@@ -193,7 +193,7 @@ public struct Shards: RecordOwner, Sendable {
     }
 
     /// Records a digest. Returns false if it predates a change of the shard.
-    mutating func take(_ digest: ShardDigest) -> Bool {
+    mutating func observe(_ digest: ShardDigest) -> Bool {
         guard let shard = records[digest.shard], shard.epoch == digest.epoch,
             shard.group == digest.group
         else { return false }

@@ -57,7 +57,7 @@ enum NameClaims {
         Bytes(name.utf8).withUnsafeBytes { key in
             update.bytes.withUnsafeBytes {
                 writer.writeOperation(
-                    group: home.group, shard: home.id, epoch: home.epoch, code: .updateName,
+                    group: home.group, shard: home.id, epoch: home.epoch, code: .updateKey,
                     flags: flags, key: key, value: $0)
             }
         }

@@ -219,7 +219,7 @@ enum TableCatalog {
                 &cluster, &outbox)
         }
         cluster.tables.update(id) { $0.dropWaiters.append(waiter) }
-        if procedure.phase.isTelling { abandon(id, &cluster, &outbox) }
+        if procedure.phase.isSendingCommands { abandon(id, &cluster, &outbox) }
     }
 
     /// Turns the creation of a table into its drop, because of `reason` or, if that is nil, because a client

@@ -102,7 +102,7 @@ enum TableProcedureRunner {
     /// Sends the commands that are due and finishes the procedure when none is left.
     static func advance(_ id: TableID, _ cluster: inout ClusterRecords, _ outbox: inout Outbox) {
         let now = cluster.now
-        guard let procedure = cluster.tables.procedures[id], procedure.phase.isTelling else {
+        guard let procedure = cluster.tables.procedures[id], procedure.phase.isSendingCommands else {
             return
         }
         defer { if procedure.isDrop { endLingering(id, &cluster, &outbox) } }
@@ -205,7 +205,7 @@ enum TableProcedureRunner {
     }
 
     private static func keep(_ table: Table, _ own: [Shard], _ cluster: inout ClusterRecords) {
-        cluster.tables.keep(table)
+        cluster.tables.applyStored(table)
         for shard in own { cluster.shards.set(shard) }
     }
 

@@ -16,7 +16,7 @@ struct TableProcedure: Sendable {
         case finishing
 
         /// Whether commands are being sent to nodes, and nothing is being stored.
-        var isTelling: Bool { self == .commanding || self == .naming }
+        var isSendingCommands: Bool { self == .commanding || self == .naming }
     }
 
     struct Waiter: Sendable {
@@ -97,7 +97,7 @@ public struct Tables: RecordOwner, Sendable {
             for shard in shards.elements { found[shard.table]?.append(shard) }
         }
         for table in tables {
-            keep(table)
+            applyStored(table)
             if table.state != .dropping { names[table.name] = table.id }
             guard var own = found.removeValue(forKey: table.id) else { continue }
             if table.state == .dropping {
@@ -155,7 +155,7 @@ public struct Tables: RecordOwner, Sendable {
         procedures[id] == nil && records[id]?.state != .active
     }
 
-    mutating func keep(_ table: Table) {
+    mutating func applyStored(_ table: Table) {
         records.set(table, for: table.id)
         if procedures[table.id]?.isDrop != true { colocated.update(table) }
     }

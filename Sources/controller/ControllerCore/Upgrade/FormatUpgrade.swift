@@ -90,17 +90,17 @@ public struct FormatUpgrade: Hashable, Sendable {
             return nil
         }
         if isOld(daemon) {
-            return "to be upgraded" + (daemon.isUp ? "" : "; " + wayOut(of: daemon))
+            return "to be upgraded" + (daemon.isUp ? "" : "; " + remedy(of: daemon))
         }
         // Routers keep nothing: one that comes back is admitted or not.
         if daemon.kind == .router { return nil }
-        guard daemon.isUp else { return wayOut(of: daemon) }
+        guard daemon.isUp else { return remedy(of: daemon) }
         guard daemon.formatVersions != nil else { return "has not responded yet" }
         guard let closing, let marked = daemon.marked, marked != closing.number else { return nil }
         return "is updating the format version on its disks"
     }
 
-    private func wayOut(of daemon: Daemon) -> String {
+    private func remedy(of daemon: Daemon) -> String {
         switch daemon.kind {
         case .router: "down"
         case .node where daemon.isIrreplaceable:
@@ -135,7 +135,7 @@ public struct FormatUpgrade: Hashable, Sendable {
         }
         guard let target, !isHeld else { return FormatUpgrade(formatVersion: formatVersion) }
         let isBlocked = daemons.contains { obstacle($0) != nil }
-        if closing != nil { return isBlocked ? self : risen(to: target) }
+        if closing != nil { return isBlocked ? self : finalized(to: target) }
         var next = self
         if daemons.contains(where: isOld) {
             next.watch = nil
@@ -150,7 +150,7 @@ public struct FormatUpgrade: Hashable, Sendable {
     }
 
     /// Returns the state once `formatVersion` is finalized.
-    private func risen(to formatVersion: FormatVersion) -> FormatUpgrade {
+    private func finalized(to formatVersion: FormatVersion) -> FormatUpgrade {
         var next = FormatUpgrade(formatVersion: formatVersion)
         if isInitial, formatVersion < .highest { next.watch = watch }
         return next
@@ -235,12 +235,12 @@ public struct FormatUpgrade: Hashable, Sendable {
     /// Reads the state from a copy of the metadata.
     public init(_ value: (Bytes) -> Bytes?) throws(DatabaseError) {
         for key in [StoreKey.formatVersion, Self.sinceKey, Self.closingKey] {
-            if let value = value(key) { _ = try take(key, value) }
+            if let value = value(key) { _ = try load(key, value) }
         }
     }
 
     /// Reads one record. Returns false if the key does not belong to the upgrade.
-    mutating func take(_ key: Bytes, _ value: Bytes) throws(DatabaseError) -> Bool {
+    mutating func load(_ key: Bytes, _ value: Bytes) throws(DatabaseError) -> Bool {
         switch key {
         case StoreKey.formatVersion:
             formatVersion = try FormatVersionMarker(value).known(in: "the metadata")
@@ -269,7 +269,7 @@ public struct FormatUpgrade: Hashable, Sendable {
         }
         var changes: [MetadataChange] = []
         if next.formatVersion != formatVersion {
-            let mark = FormatVersionMarker(level: next.formatVersion.rawValue, version: version)
+            let mark = FormatVersionMarker(formatVersion: next.formatVersion.rawValue, version: version)
             changes.append(.put(key: StoreKey.formatVersion, value: mark.encode(), lease: .none))
         }
         if next.watch != watch {

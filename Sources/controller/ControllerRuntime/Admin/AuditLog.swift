@@ -143,7 +143,7 @@ final class AuditLog {
     /// Adds a summary of failed logins, if one is due.
     func summarizeFailedLogins() {
         guard core.isActive, let number = core.controller?.auditHead.next,
-            let report = failedLogins.takeReport(now: core.loop.now)
+            let report = failedLogins.popReport(now: core.loop.now)
         else { return }
         let arguments = ["name": report.user]
         let request = Request(
@@ -237,9 +237,9 @@ final class AuditLog {
 
     /// Reads the log after everything that was submitted before, or fails the call.
     func read(_ call: AdminCall, _ body: @escaping ([MetadataRecord], AuditHead) -> Void) {
-        guard let store = core.backend.metadata else { return call.fail(core.notActing) }
+        guard let store = core.backend.metadata else { return call.fail(core.notActiveError) }
         store.range(prefix: AuditEntry.storePrefix) { [unowned self] in
-            guard let head = core.controller?.auditHead else { return call.fail(core.notActing) }
+            guard let head = core.controller?.auditHead else { return call.fail(core.notActiveError) }
             guard case .success(let snapshot) = $0 else {
                 return call.fail(DatabaseError(.unavailable, "the metadata store does not answer"))
             }

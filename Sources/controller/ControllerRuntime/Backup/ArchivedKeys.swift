@@ -192,7 +192,7 @@ struct ArchivedKeys {
         var claim: TableID?
         var root: (value: NewValue, owner: UInt64)?
         let entry = try Self.withValue(of: record) { (value) throws(DatabaseError) -> KeyEntry? in
-            guard !value.isOver(at: time) else { return nil }
+            guard !value.isExpired(at: time) else { return nil }
             switch value.kind {
             case .string:
                 return KeyEntry(
@@ -252,7 +252,7 @@ struct ArchivedKeys {
         var fields: [KeyEntry.Field] = []
         for record in records {
             try Self.withValue(of: record) { value in
-                if !value.isOver(at: time) { fields.append(KeyEntry.Field(record.key, value)) }
+                if !value.isExpired(at: time) { fields.append(KeyEntry.Field(record.key, value)) }
             }
         }
         hasEnded = records.isEmpty

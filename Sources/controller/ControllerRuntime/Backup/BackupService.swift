@@ -371,7 +371,7 @@ final class BackupService: Sendable {
             work.isPruningDue = true
         }
         if now >= work.checkAt {
-            if try work.writer?.look() == false { record(lossIn: &work) }
+            if try work.writer?.checkDestination() == false { record(lossIn: &work) }
             work.checkAt = now + Self.checkInterval
         }
         let isDue = work.behindSince.map { now >= $0 + Self.gatherTime } ?? true

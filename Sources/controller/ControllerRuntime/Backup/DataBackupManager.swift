@@ -124,7 +124,7 @@ final class DataBackupManager {
     ) {
         guard controller.hasDataBackup, !isRunning else { return }
         let present = controller.tables.elements.filter { $0.state == .active }
-        let isTorn = controller.dataBackup.elements.contains(where: \.isTorn)
+        let isTorn = controller.dataBackup.elements.contains(where: \.hasLostChanges)
         let gaps = controller.dataBackup.elements.map(\.gap).filter { $0 != .none }
         if gaps != self.gaps { (self.gaps, nextAt) = (gaps, min(nextAt, now + Self.gapDelay)) }
         guard now >= nextAt || (present != tables || isTorn != self.isTorn) && problem == nil
@@ -233,7 +233,7 @@ final class DataBackupManager {
     private static func stored(as controller: Controller) -> [GroupID: LogIndex] {
         var stored: [GroupID: LogIndex] = [:]
         for backup in controller.dataBackup.elements
-        where controller.groups[backup.source]?.record.state == .active && !backup.isSpared {
+        where controller.groups[backup.source]?.record.state == .active && !backup.isCoveredByOtherOwners {
             stored[backup.group] = backup.stored
         }
         return stored

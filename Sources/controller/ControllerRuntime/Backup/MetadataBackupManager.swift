@@ -187,7 +187,7 @@ final class MetadataBackupManager {
             objects: writer.objects, bytes: writer.bytes, failures: status.failures,
             problem: status.problem ?? "",
             snapshotEverySeconds: service.settings.snapshotEvery / 1_000,
-            keepSeconds: service.settings.keep / 1_000)
+            keepSeconds: service.settings.retention / 1_000)
         view.isEncrypted = service.archive.isEncrypted
         view.sharedDestination = sharedDestination
         return view

@@ -209,7 +209,7 @@ final class SiteRestores {
         }
         core.step(.restoreSource(.endProbe(job)))
         guard let controller = core.controller, controller.isActive else {
-            return jobs.end(job, .failure(core.notActing))
+            return jobs.end(job, .failure(core.notActiveError))
         }
         let needsAdmin =
             arguments.from != nil || arguments.replaceKeys == true || plan.usesCallersNames

@@ -58,7 +58,7 @@ final class ConsolePages: Sendable {
             daemon.addPage(Self.path + String(cString: file.pointee.name)) { [self] request in
                 if isFirst, !isActive() {
                     return elsewhere(request)
-                        ?? daemon.inPlaceOfConsole(request) {
+                        ?? daemon.fallbackPage(request) {
                             standby.withLock { $0 }.page(for: request)
                         }
                 }
@@ -70,7 +70,7 @@ final class ConsolePages: Sendable {
         }
         let origin = ConsoleOrigin(hosts: hosts)
         for path in [Self.sessionPath, Self.callPath] {
-            daemon.addPatientAction(path) { [self] request, reply in
+            daemon.addDeferredAction(path) { [self] request, reply in
                 if let (status, error) = origin.refusal(of: request) {
                     return reply.send(.failure(error, status: status))
                 }
@@ -82,7 +82,7 @@ final class ConsolePages: Sendable {
                 reply.send(.failure(Self.overloaded, status: 503))
             }
         }
-        daemon.addPatientAction(APIRoute.prefix) { [self] request, reply in
+        daemon.addDeferredAction(APIRoute.prefix) { [self] request, reply in
             do throws(HTTPFailure) {
                 if let document = try APIRoute.document(for: request) {
                     return reply.send(document)

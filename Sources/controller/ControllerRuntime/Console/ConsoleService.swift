@@ -73,7 +73,7 @@ final class ConsoleService {
         if !role.activeController.isEmpty { activeSeenAt = core.loop.now }
         var snapshot = StandbySnapshot(name: core.name, activeKnownAt: activeSeenAt)
         guard !role.isActive else { return snapshot }
-        snapshot.reason = core.notActing.message
+        snapshot.reason = core.notActiveError.message
         snapshot.controllers = peers.views()
         snapshot.activeController = snapshot.controllers.first { $0.name == role.activeController }
         snapshot.nodes = pages.nodes
@@ -82,7 +82,7 @@ final class ConsoleService {
 
     private func receive(_ request: ConsoleRequest) {
         guard core.isActive, let controller = core.controller else {
-            return request.reply.send(.failure(core.notActing, activeController: core.role.address))
+            return request.reply.send(.failure(core.notActiveError, activeController: core.role.address))
         }
         let cluster = controller.cluster
         guard request.request.path == ConsolePages.callPath else {
@@ -108,7 +108,7 @@ final class ConsoleService {
         {
             return .member(holder.identity)
         }
-        return state.mode == .require ? nil : .nobody
+        return state.mode == .require ? nil : .anonymous
     }
 
     private func ticketHolder(
@@ -132,7 +132,7 @@ final class ConsoleService {
             }
             let cookie = ConsoleTickets.end(of: cluster, isSecure: asked.isSecure)
             let isOpen = keyring.state.mode != .require
-            return reply.send(session(isOpen ? .nobody : nil, asked, cookie: cookie))
+            return reply.send(session(isOpen ? .anonymous : nil, asked, cookie: cookie))
         }
         guard let user = login.user, let password = login.password else {
             return reply.send(session(speaker(asked, of: cluster), asked))

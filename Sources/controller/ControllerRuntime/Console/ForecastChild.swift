@@ -93,7 +93,7 @@ enum ForecastChild {
         let names = Names(copy, order.census)
         for name in order.asked.lose { try names.lose(name, in: &question) }
         for name in order.asked.fill { try names.fill(name, in: &question) }
-        return try Forecaster.response(question, about: copy, order.census)
+        return try Forecaster.forecast(question, about: copy, order.census)
     }
 
     /// Limits the resources of this process. Failures are ignored, because a forecast works without the limits.

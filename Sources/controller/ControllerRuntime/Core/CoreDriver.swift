@@ -71,7 +71,7 @@ final class CoreDriver {
                 isActive: true, activeController: name, address: address.text,
                 formatVersions: .init(
                     term: controller.term, finalized: controller.formatVersion,
-                    closing: controller.formatUpgrade.closing?.number ?? 0))
+                    finalization: controller.formatUpgrade.closing?.number ?? 0))
         }
         let leader = backend.leader
         let isOwn = leader?.name == name
@@ -81,7 +81,7 @@ final class CoreDriver {
     }
 
     /// The error for a request that needs the active controller.
-    var notActing: DatabaseError {
+    var notActiveError: DatabaseError {
         let role = role
 
         if let obstacle = backend.obstacle {
@@ -97,7 +97,7 @@ final class CoreDriver {
 
     /// Returns the core's state. Throws on a standby.
     func requireController() throws(DatabaseError) -> Controller {
-        guard let controller else { throw notActing }
+        guard let controller else { throw notActiveError }
         return controller
     }
 }

@@ -31,7 +31,7 @@ final class FatalErrors {
         metrics.standDown()
         log.error(
             "fatal error: the controller cannot continue", [LogField("reason", error.message)])
-        guard error.fault?.isPassing == true else { return onFailure(error) }
+        guard error.fault?.isTransient == true else { return onFailure(error) }
         core.loop.schedule(after: Self.restartDelay) { [reexecute] in reexecute(error.message) }
     }
 }

@@ -50,7 +50,7 @@ final class PendingRequests {
                 token, DatabaseError(.overloaded, "too many table requests are pending"))
         }
         // Another controller may have created tables since this one was last alone.
-        guard core.isActive else { return session.respond(token, core.notActing) }
+        guard core.isActive else { return session.respond(token, core.notActiveError) }
         // No response may overtake the map: a router looks there for a table that it created, and takes a
         // table that a confirmed map lacks for missing.
         guard session.followsMap else { return session.held.append((request, origin, token)) }
@@ -83,7 +83,7 @@ final class PendingRequests {
         if let controller = core.controller, controller.isActive, !core.isStopping {
             core.step(.tableRequest(id, request))
         } else {
-            respond(to: id, core.notActing)
+            respond(to: id, core.notActiveError)
         }
     }
 
@@ -106,7 +106,7 @@ final class PendingRequests {
     ) {
         let id = add(.certificate(completion))
         guard core.controller != nil, !core.isStopping else {
-            return respond(to: id, grant: .failure(core.notActing))
+            return respond(to: id, grant: .failure(core.notActiveError))
         }
         core.step(.certificateRequest(id, request))
     }

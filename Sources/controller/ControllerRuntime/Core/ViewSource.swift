@@ -13,7 +13,7 @@ struct ViewSource {
         var views = ClusterViews(
             controller: controller, now: core.loop.now,
             wallClockNanoseconds: EventLoop.wallClockNanoseconds())
-        views.storing = metadataBackup?.service.progress.map(SnapshotProgress.init)
+        views.snapshotProgress = metadataBackup?.service.progress.map(SnapshotProgress.init)
         views.verifying = [
             metadataBackup?.verifications.progress, dataBackup?.verifications.progress,
         ]

@@ -76,8 +76,8 @@ final class APIGateway {
         let role = core.role
         let active = peers.views().first { $0.name == role.activeController }
         guard !role.isActive, let url = request.link(to: request.path, at: active?.admin ?? "")
-        else { return HTTPFailure(core.notActing) }
-        return HTTPFailure(core.notActing, status: 307, fields: [("Location", url)])
+        else { return HTTPFailure(core.notActiveError) }
+        return HTTPFailure(core.notActiveError, status: 307, fields: [("Location", url)])
     }
 
     // MARK: Access
@@ -88,7 +88,7 @@ final class APIGateway {
     ) throws(HTTPFailure) -> Principal {
         let isRequired = keyring.state.mode == .require
         guard let field = request.field("Authorization") else {
-            guard isRequired else { return .peer(.nobody) }
+            guard isRequired else { return .peer(.anonymous) }
             throw HTTPFailure(
                 DatabaseError(
                     .unauthenticated,
@@ -201,7 +201,7 @@ final class APIGateway {
     }
 
     private func store(_ change: APIChange, completion: @escaping (DatabaseError?) -> Void) {
-        guard core.isActive else { return completion(core.notActing) }
+        guard core.isActive else { return completion(core.notActiveError) }
         requests.submit(.api(change)) { [self] error in later { completion(error) } }
     }
 

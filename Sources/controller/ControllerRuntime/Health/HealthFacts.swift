@@ -36,7 +36,7 @@ struct HealthFacts {
             if let offset = session.connection.peerClockOffset { offsets[peer] = offset }
         }
         inputs.clocks = ClockSkewCheck(offsets: offsets, bound: ClockOffset.warningBound)
-        inputs.refusedHosts = keyring.persistent.map { ($0.host, $0.reason) }
+        inputs.refusedHosts = keyring.persistentRefusals.map { ($0.host, $0.reason) }
         inputs.canSignCertificates = rootSecret.signer != nil
         inputs.acceptsOtherClusters = keyring.credentials.settings.acceptsOtherClusters
         inputs.usesEtcd = peers.metadataRaft == nil

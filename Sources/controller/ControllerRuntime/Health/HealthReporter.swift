@@ -46,7 +46,7 @@ final class HealthReporter {
         guard core.isActive, let views = try? source.views() else {
             // Also while a lease has lapsed: `doctor` is refused then, and the last report may be outdated.
             metrics.publish(nil)
-            return monitor.detectors.standBy(telemetry, now: core.loop.now)
+            return monitor.detectors.observeAsStandby(telemetry, now: core.loop.now)
         }
         monitor.detectors.observe(facts.telemetryInputs(telemetry, views.controller), views)
         _ = report(views)
@@ -77,7 +77,7 @@ final class HealthReporter {
     }
 
     func standDown() {
-        monitor.standDown()
+        monitor.deactivate()
         latestFindings = []
         metrics.publish(nil)
     }

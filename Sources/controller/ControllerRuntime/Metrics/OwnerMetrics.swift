@@ -49,11 +49,11 @@ struct OwnerMetrics: Sendable {
         var silent: [NodeID: Int] = [:]
         for status in controller.owners.elements {
             counts[state(of: status, controller)] += 1
-            kept += status.kept
-            since = min(since, status.keptSince ?? now)
+            kept += status.hintCount
+            since = min(since, status.hintsSince ?? now)
             oldest = min(oldest, status.oldestDelete ?? .max)
             let group = controller.groups[status.group]
-            for node in Set(status.silent.compactMap { group?.place(of: $0)?.node }) {
+            for node in Set(status.silent.compactMap { group?.placement(of: $0)?.node }) {
                 silent[node, default: 0] += 1
             }
         }
@@ -73,7 +73,7 @@ struct OwnerMetrics: Sendable {
     private func state(of status: OwnerStatus, _ controller: Controller) -> Int {
         let group = controller.groups[status.group]
         let live = status.placement.readers.count { replica in
-            group?.place(of: replica).map { controller.nodes[$0.node]?.isLive == true } ?? false
+            group?.placement(of: replica).map { controller.nodes[$0.node]?.isLive == true } ?? false
         }
         guard live >= group?.wanted ?? 0 else { return 2 }
         return status.placement.isSettled ? 0 : 1

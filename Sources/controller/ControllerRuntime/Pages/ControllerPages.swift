@@ -33,7 +33,7 @@ final class ControllerPages: Sendable {
             }
         }
         RunbookPages.add(to: daemon)
-        daemon.takeAlerts { [alerts] in alerts.receive($0.body) }
+        daemon.setAlertHandler { [alerts] in alerts.receive($0.body) }
         daemon.addDebugPage("queues") { [self] _ in .json(queues.withLock { $0 }) }
     }
 

@@ -12,7 +12,7 @@ extension SecurityState {
     /// and have full access.
     func role(ofPeer speaker: RemotePeer) -> OperatorRole? {
         switch speaker {
-        case .nobody: return .admin
+        case .anonymous: return .admin
         case .joiner: return nil
         case .member(let identity): return role(of: identity)
         }

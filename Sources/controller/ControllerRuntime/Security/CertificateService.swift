@@ -50,7 +50,7 @@ final class CertificateService {
 
     func receive(_ request: AdmissionRequest, of session: ControllerSession) {
         do throws(DatabaseError) {
-            guard core.isActive, let controller = core.controller else { throw core.notActing }
+            guard core.isActive, let controller = core.controller else { throw core.notActiveError }
             // The root secret may not yet have reached a controller that has just taken over.
             let signing = controller.security.state.signing?.number ?? 0
             guard signing == 0 || rootSecret.signer != nil else {
@@ -148,7 +148,7 @@ final class CertificateService {
         guard let session = sessions[requester.connection] else { return }
         do throws(DatabaseError) {
             guard let grant = try result.get(), let controller = core.controller else {
-                throw core.notActing
+                throw core.notActiveError
             }
             let admission = try sign(grant, for: requester, controller.security.state)
             if let arguments = requester.arguments {

@@ -140,7 +140,7 @@ private final class RootSecretClient: ConnectionSecurity {
 
     var dialling: TLSContext? { keyring.secureDialling }
     var accepting: TLSContext? { nil }
-    var takesPlainText: Bool { false }
+    var acceptsPlaintext: Bool { false }
 
     func refusal(of hello: Hello, _ certificate: Certificate?) -> DatabaseError? {
         guard hello.role == .controller, let certificate,

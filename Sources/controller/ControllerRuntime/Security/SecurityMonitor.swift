@@ -124,7 +124,7 @@ final class SecurityMonitor {
                 identity: identity, isUp: daemon.isUp,
                 taken: known.map(\.securityConfirmed).max() ?? 0,
                 takesTLS: daemon.kind == .router || verifiedNodes.contains(identity),
-                hasRootSecret: false, isPlain: known.contains { $0.connection.speaker == .nobody })
+                hasRootSecret: false, isPlain: known.contains { $0.connection.speaker == .anonymous })
             guard daemon.kind == .controller else {
                 // A daemon that has a certificate accepts TLS.
                 if !known.isEmpty, !member.isPlain { member.takesTLS = true }
@@ -138,7 +138,7 @@ final class SecurityMonitor {
                 return member
             }
             let view = rootSecret.status(ofController: daemon.name)
-            member.taken = view?.number ?? 0
+            member.adoptedState = view?.number ?? 0
             member.takesTLS = view != nil
             // The secret of a CA that is being retired may be lost.
             member.hasRootSecret = state.authorities.allSatisfy {
@@ -154,7 +154,7 @@ final class SecurityMonitor {
     ) -> CertificateHolder? {
         let issuedAt = CertificateSerial.issuedAt(certificate.serial)
         let key = SHA256.digest(certificate.publicKey)
-        guard core.controller?.security.isNews(identity, key: key, issuedAt: issuedAt) == true,
+        guard core.controller?.security.isUnrecorded(identity, key: key, issuedAt: issuedAt) == true,
             let authority = state.clustersAuthority(of: certificate)
         else { return nil }
         return CertificateHolder(
@@ -192,7 +192,7 @@ final class SecurityMonitor {
         for session in sessions.values {
             guard let peer = session.connection.peer else { continue }
             let host = session.connection.remoteAddress.host
-            if session.connection.speaker == .nobody {
+            if session.connection.speaker == .anonymous {
                 record(peer, host, at: now)
             } else if peer.role.isDaemon {
                 // The daemon connected unauthenticated before it had a certificate.
@@ -203,7 +203,7 @@ final class SecurityMonitor {
 
     /// Called for each new connection, because tools disconnect before the next `check`.
     func recordIfUnauthenticated(_ session: ControllerSession) {
-        guard session.connection.speaker == .nobody, let peer = session.connection.peer else {
+        guard session.connection.speaker == .anonymous, let peer = session.connection.peer else {
             return
         }
         record(

@@ -22,12 +22,12 @@ final class AdvertisedAddress {
     var text: String { SocketAddress.text(configured, reachedAt: host ?? "127.0.0.1") }
 
     /// Returns the machine on which the peer runs, which is empty if it is this one.
-    func sighting(of connection: RPCConnection) -> NodeRegistration.Sighting {
+    func sighting(of connection: RPCConnection) -> NodeRegistration.Origin {
         let there = connection.remoteAddress
         guard !there.isLoopback, there.host != connection.localAddress?.host else {
-            return NodeRegistration.Sighting(machine: "", host: host)
+            return NodeRegistration.Origin(machine: "", host: host)
         }
-        return NodeRegistration.Sighting(machine: there.host, host: there.host)
+        return NodeRegistration.Origin(machine: there.host, host: there.host)
     }
 
     /// Returns true if the host was learned just now. Tools do not count, because they may take a route that daemons lack.

@@ -25,7 +25,7 @@ final class ClockMonitor {
     /// Measures the clock offsets. Called twice a second.
     func compare() {
         let role = core.role
-        if role.isActive { offset.takeOwn(now: core.loop.now) }
+        if role.isActive { offset.becomeReference(now: core.loop.now) }
         let wanted = role.isActive ? "" : role.address
         if link?.address != wanted {
             link?.close()

@@ -92,13 +92,13 @@ final class ControllerSession: RPCConnectionDelegate {
         guard let role = connection.peer?.role, role == .node || role == .router else { return }
         var controllerRole = core.role
         if !knowsFormatVersions { controllerRole.formatVersions = nil }
-        controllerRole.takesClientHeat = role == .router
+        controllerRole.wantsClientHeat = role == .router
         if role == .node { controllerRole.copyRate = core.controller?.copyRateLimit }
         if !controllerRole.isActive {
             (followsMap, waitsForMap) = (false, false)
-            for (_, _, token) in popHeld() { respond(token, core.notActing) }
+            for (_, _, token) in popHeld() { respond(token, core.notActiveError) }
         }
-        connection.send(.standing) { controllerRole.encode(into: &$0) }
+        connection.send(.controllerRole) { controllerRole.encode(into: &$0) }
     }
 
     func popHeld() -> [(request: TableRequest, origin: RequestOrigin?, token: UInt32)] {

@@ -74,7 +74,7 @@ final class FrameDispatcher: ControllerSessionDelegate {
     }
 
     func didClose(_ session: ControllerSession, reason: DatabaseError?) {
-        if reason == .nodeStops { core.step(.nodeStops(session.id)) }
+        if reason == .nodeShutdown { core.step(.nodeStops(session.id)) }
         sessions.remove(session)
         keyReads?.end(session.id)
         quotas.remove(session.id)
@@ -157,7 +157,7 @@ final class FrameDispatcher: ControllerSessionDelegate {
             let token = try reader.readUInt32()
             admin.receive(Bytes(try reader.readRaw(reader.remaining)), token, of: session)
         case .admission:
-            guard connection.speaker != .nobody else {
+            guard connection.speaker != .anonymous else {
                 throw DatabaseError(.refused, "certificate requests are accepted over TLS only")
             }
             certificates.receive(try AdmissionRequest(from: &reader), of: session)
@@ -195,7 +195,7 @@ final class FrameDispatcher: ControllerSessionDelegate {
 
     private func register(_ session: ControllerSession) {
         guard var registration = session.registration else { return }
-        registration.sighting = core.address.sighting(of: session.connection)
+        registration.origin = core.address.sighting(of: session.connection)
         core.step(.register(session.id, registration))
     }
 }

@@ -63,7 +63,7 @@ extension ControllerServerSettings {
             settings, endpoints, etcdPrefix(settings, data).value, data, address, adminAddress)
     }
 
-    static func etcdPrefix(_ settings: Settings, _ data: String) -> Kept<String> {
+    static func etcdPrefix(_ settings: Settings, _ data: String) -> ResolvedSetting<String> {
         settings.text("etcd.prefix") { $0 == EtcdRollbackDetector.knownPrefix(in: data + "/etcd") }
     }
 

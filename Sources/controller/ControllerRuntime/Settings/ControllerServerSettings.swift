@@ -144,7 +144,7 @@ extension ControllerServerSettings {
             [directory.warning, ownName.warning, prefix.warning].compactMap(\.self)
             + targets.warnings
         files = MoveFiles(data: data)
-        startAction = try files.place(
+        startAction = try files.startAction(
             configured: configured, prefix: configuredEtcd.prefix, name: name)
         etcd = try Self.etcd(settings, startAction, data, address, admin)
         if etcd != nil { core.recordBytesMax = Limits.etcdRecordBytesMax }
@@ -217,6 +217,6 @@ extension BackupSettings {
     init(_ settings: Settings) {
         self.init()
         snapshotEvery = settings.duration("backup.snapshot.every").count / 1_000_000
-        keep = settings.duration("backup.keep").count / 1_000_000
+        retention = settings.duration("backup.keep").count / 1_000_000
     }
 }

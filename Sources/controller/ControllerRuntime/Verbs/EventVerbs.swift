@@ -30,7 +30,7 @@ struct EventVerbs {
             throw DatabaseError(
                 .invalidRequest, "kind must be one of \(Self.eventKinds.joined(separator: ", "))")
         }
-        let words = try EventWording(call.request.words ?? "")
+        let words = try EventSearch(call.request.words ?? "")
         let isOperation = if case .operation = subject { true } else { false }
         context.withCommands(call.context) { (views, commands) throws(DatabaseError) in
             let all = views.entries(
@@ -39,7 +39,7 @@ struct EventVerbs {
             if all.isEmpty { try views.checkKnown(subject, commands) }
             let found = all.filter { entry in
                 (kind == nil || (kind == "change" ? entry.isChange : entry.kind == kind))
-                    && words.areIn(entry)
+                    && words.matches(entry)
             }
             call.succeed(
                 TimelineView(

@@ -23,7 +23,7 @@ struct HeatVerbs {
 
     func showHeat(_ call: APICall<API.Heat>) throws(DatabaseError) {
         var question = try heatQuestion(call)
-        if question.by == HeatQuestion.slow { return try showSlowHeat(question, call) }
+        if question.by == HeatQuery.slow { return try showSlowHeat(question, call) }
         if let node = question.node {
             question.notes.append("Only load on \(node). Per-node history covers the last day.")
         }
@@ -60,13 +60,13 @@ struct HeatVerbs {
         }
     }
 
-    private func heatQuestion(_ call: APICall<API.Heat>) throws(DatabaseError) -> HeatQuestion {
+    private func heatQuestion(_ call: APICall<API.Heat>) throws(DatabaseError) -> HeatQuery {
         let request = call.request
         let views = try context.views()
         let word = request.by ?? HeatMeasure.requests.rawValue
-        guard let measure = word == HeatQuestion.slow ? .requests : HeatMeasure(rawValue: word)
+        guard let measure = word == HeatQuery.slow ? .requests : HeatMeasure(rawValue: word)
         else {
-            let known = (HeatMeasure.allCases.map(\.rawValue) + [HeatQuestion.slow]).joined(
+            let known = (HeatMeasure.allCases.map(\.rawValue) + [HeatQuery.slow]).joined(
                 separator: ", ")
             throw DatabaseError(
                 .invalidRequest, "the argument 'by' must be one of \(known), not '\(word)'")
@@ -84,17 +84,17 @@ struct HeatVerbs {
         if let name = request.node {
             let node =
                 views.controller.nodes.elements.first { $0.record.name == name }?.record.id
-                ?? views.forgottenNodes.filter { $0.value == name }.keys.max()
+                ?? views.removedNodes.filter { $0.value == name }.keys.max()
             guard let node else { throw DatabaseError(.refused, "there is no node named \(name)") }
             frame.part = .node(node)
         }
         let client = request.name.map {
             String(decoding: $0.utf8.prefix(SlowRequests.clientBytesMax), as: UTF8.self)
         }
-        return HeatQuestion(by: word, frame: frame, node: request.node, client: client)
+        return HeatQuery(by: word, frame: frame, node: request.node, client: client)
     }
 
-    private func showLoad(_ question: HeatQuestion, _ call: APICall<API.Heat>) {
+    private func showLoad(_ question: HeatQuery, _ call: APICall<API.Heat>) {
         heat.map(question.frame) { result in
             do throws(DatabaseError) {
                 try show(try result.get(), question, call)
@@ -104,14 +104,14 @@ struct HeatVerbs {
         }
     }
 
-    private func showSlowHeat(_ question: HeatQuestion, _ call: APICall<API.Heat>)
+    private func showSlowHeat(_ question: HeatQuery, _ call: APICall<API.Heat>)
         throws(DatabaseError)
     {
         let controller = try context.controller()
         let (tables, shards) = (controller.tables.elements, controller.shards.elements)
         let (routers, identity) = (pages.routers, pages.identity)
         try jobs.run("heat-routers") {
-            () throws(DatabaseError) -> (HeatMap, HeatQuestion, clients: [String?]) in
+            () throws(DatabaseError) -> (HeatMap, HeatQuery, clients: [String?]) in
             let (pages, silent) = try DaemonPages.read("/debug/slow", of: routers, identity)
             var question = question
             let requests = Self.slowRequests(pages, tables, &question)
@@ -141,7 +141,7 @@ struct HeatVerbs {
 
     /// Returns the requests that match the question, and adds notes about the filters to it.
     private static func slowRequests(
-        _ routers: [DaemonPage], _ known: some Sequence<Table>, _ question: inout HeatQuestion
+        _ routers: [DaemonPage], _ known: some Sequence<Table>, _ question: inout HeatQuery
     ) -> [HeatMap.SlowRequest] {
         var tables: [String: HeatTable] = [:]
         for table in known where table.state != .dropping {
@@ -153,7 +153,7 @@ struct HeatVerbs {
             let key = KeyText.key(request.key) ?? []
             let name = SlowRequests.table(of: request)
             guard question.frame.table == nil || question.frame.table == name,
-                question.node == nil || question.node == SlowRequests.holder(of: request),
+                question.node == nil || question.node == SlowRequests.slowestNode(of: request),
                 question.client == nil || question.client == SlowRequests.client(of: request)
             else { continue }
             let minute = UInt32(clamping: request.at / 60_000)
@@ -171,7 +171,7 @@ struct HeatVerbs {
         return requests
     }
 
-    private func show(_ map: HeatMap, _ question: HeatQuestion, _ call: APICall<API.Heat>)
+    private func show(_ map: HeatMap, _ question: HeatQuery, _ call: APICall<API.Heat>)
         throws(DatabaseError)
     {
         let views = try context.views()

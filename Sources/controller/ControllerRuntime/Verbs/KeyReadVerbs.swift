@@ -74,7 +74,7 @@ struct KeyReadVerbs {
             throw DatabaseError(.refused, "keys cannot be read over HTTP; use kvctl keys")
         }
         switch peer {
-        case .nobody:
+        case .anonymous:
             return keyring.state.user(named: User.defaultName).map {
                 CompiledPermissions($0.isEnabled ? $0.rules : [])
             }

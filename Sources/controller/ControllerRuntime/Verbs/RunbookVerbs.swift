@@ -34,10 +34,10 @@ struct RunbookVerbs {
     ) {
         context.ifKnown(subject, call.context) { views in
             let found = health.report(views)
-            let matter = views.matter(
+            let matter = views.alertState(
                 of: runbook.code, about: subject, told: call.request.words ?? "",
                 findings: found.findings)
-            call.succeed(RunbookView(runbook, matter, standing: views.standing(of:)))
+            call.succeed(RunbookView(runbook, matter, standing: views.progress(of:)))
         }
     }
 }

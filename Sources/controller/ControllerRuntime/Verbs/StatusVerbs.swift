@@ -31,7 +31,7 @@ struct StatusVerbs {
             isWhole: views.isFullyReplicated,
             findings: findings.map(\.text),
             notices: doctor.findings.filter { !$0.severity.affectsStatus }.map(\.text),
-            upgrade: Nullable(views.upgradeNews))
+            upgrade: Nullable(views.upgradeStatusLine))
         (view.health, view.summary) = (doctor.state.name, doctor.summary)
         view.routerMembers = views.routerMembers()
         call.succeed(view)

@@ -90,7 +90,7 @@ final class WhatIfVerbs {
         copy: @Sendable () throws(DatabaseError) -> ClusterCopy, census: ControllerCensus
     ) {
         guard let controller = core.controller, let state = core.backend.state else {
-            throw core.notActing
+            throw core.notActiveError
         }
         let (now, own) = (core.loop.now, core.name)
         let members = peers.views().filter { $0.state != "joining" }

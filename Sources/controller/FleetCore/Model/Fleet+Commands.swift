@@ -75,8 +75,8 @@ extension Fleet {
                 throw DatabaseError(.refused, "groups \(source) and \(target) share no disk here")
             }
         // These concern records, quorum tables, backups and throttling, which are not modelled.
-        case .holdCopy, .setAside, .write, .renewPages, .hold, .refill, .tellShards, .holdFill,
-            .fillFrom, .readFrom, .probeSource, .checkSplit:
+        case .holdCopy, .setAside, .write, .renewPages, .hold, .restoreQuorumShard, .listShards, .pauseSnapshot,
+            .snapshotSources, .readFrom, .probeSource, .checkSplit:
             break
         }
     }
@@ -151,7 +151,7 @@ extension Fleet {
             guard timings != nil else { return }
             for (node, var digest) in digests(of: shard, epoch, in: id) {
                 if case .inspect = command { digest.collections = CollectionReport() }
-                nodes[node].updateReplica(of: id) { $0.keep(digest) }
+                nodes[node].updateReplica(of: id) { $0.add(digest) }
             }
         case .split, .merge, .advance, .release, .takeOver, .releaseHandedOver, .decline,
             .raiseEpoch, .flush:

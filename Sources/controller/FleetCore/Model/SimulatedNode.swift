@@ -58,7 +58,7 @@ public struct SimulatedNode: Sendable {
             node: id, cluster: cluster, incarnation: incarnation, name: name,
             rpcAddress: rpcAddress, adminAddress: adminAddress, zone: zone, isSpare: isSpare,
             diskPaths: disks.map(\.path))
-        registration.formatVersions = .own(from: formatVersion)
+        registration.formatVersions = .supported(from: formatVersion)
         return registration
     }
 

@@ -32,7 +32,7 @@ public struct SimulatedReplica: Sendable {
         self.disk = disk
     }
 
-    mutating func keep(_ digest: ShardDigest) {
+    mutating func add(_ digest: ShardDigest) {
         digests.removeAll { $0.shard == digest.shard }
         digests.append(digest)
         if digests.count > Self.digestsMax { digests.removeFirst() }

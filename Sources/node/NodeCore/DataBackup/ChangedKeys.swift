@@ -87,7 +87,7 @@ public struct ChangedKeys: Sendable {
                 $0.shard.table == named.shard.table && $0.shard.range.contains(key)
             }
         if let holder { keys[holder.shard.id, default: []].insert(key) }
-        if operation.code == .updateName,
+        if operation.code == .updateKey,
             case .claim(_, into: let heir) = try RecordUpdate(operation.value).action, heir != .none
         {
             grown.insert(heir)

@@ -57,7 +57,7 @@ extension RecordChange {
         restoring routedKey: Bytes, of table: TableID, _ conflicts: Conflicts,
         from held: [(record: Bytes?, floor: Sequencer)]
     ) throws(DatabaseError) {
-        var whole = Holding(record: nil, floor: .zero)
+        var whole = KeyState(record: nil, floor: .zero)
         for (bytes, floor) in held {
             var record: QuorumRecord?
             if let bytes {
@@ -68,7 +68,7 @@ extension RecordChange {
                     return try QuorumRecord(stored, conflicts)
                 }
             }
-            whole.merge(Holding(record: record, floor: floor))
+            whole.merge(KeyState(record: record, floor: floor))
         }
         guard let merged = whole.record, !merged.values.isEmpty else { return nil }
         self = try merged.withoutIssuers().withStored { sequencer, flags, value in

@@ -44,7 +44,7 @@ public struct CheckpointSchedule: Sendable {
 
     /// Returns whether a checkpoint should begin now. `memtablePercent` is relative to the size at which a memtable must be
     /// flushed.
-    public mutating func look(
+    public mutating func poll(
         at now: Instant, loggedBytesMax: Int, memtablePercent: Int = 0, engines: Demand
     ) -> Bool {
         guard !isUnderWay else { return false }

@@ -66,7 +66,7 @@ public struct DiskSpace: Sendable {
 
     /// Records a measurement of the file system, and returns what to do with the reserve. `unflushed` is what the engines have
     /// yet to write, which counts as used.
-    public mutating func look(total: UInt64, free: UInt64, unflushed: UInt64 = 0) -> Step? {
+    public mutating func update(total: UInt64, free: UInt64, unflushed: UInt64 = 0) -> Step? {
         loggedBytes = 0
         guard total > 0 else { return nil }
         (self.total, self.free) = (total, free)

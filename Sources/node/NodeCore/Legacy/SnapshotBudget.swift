@@ -63,7 +63,7 @@ public struct SnapshotTail: Sendable {
 
     /// Records that a chunk took the waiting changes from `before` to `after`. Returns false when none are left, or a round has
     /// not reduced them by a quarter.
-    public mutating func goesOn(from before: Int, to after: Int) -> Bool {
+    public mutating func shouldContinue(from before: Int, to after: Int) -> Bool {
         let (size, left) = round ?? (before, before)
         let rest = left - (before - after)
         round = rest > 0 ? (size, rest) : (after, after)

@@ -24,7 +24,7 @@ public struct UnsentKeys: Sendable {
     }
 
     /// Removes and returns a key. Every key is returned eventually, however many are added.
-    public mutating func take() -> Bytes? {
+    public mutating func pop() -> Bytes? {
         guard !isEmpty else { return nil }
         while due.isEmpty {
             due = parts[nextPart].sorted { compareBytes($0, $1) > 0 }

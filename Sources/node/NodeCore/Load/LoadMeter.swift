@@ -250,7 +250,7 @@ public struct LoadMeter: Sendable {
     }
 
     /// Records that `group` has taken the shard over from another group, and serves it from now on.
-    public mutating func come(_ shard: ShardID, to group: GroupID, now: Instant) {
+    public mutating func didAcquire(_ shard: ShardID, to group: GroupID, now: Instant) {
         guard indexes[shard] == nil, slots.count < Self.countedShardsMax else { return }
         var slot = ShardCounters(shard: shard, group: group)
         slot.since = now
@@ -258,14 +258,14 @@ public struct LoadMeter: Sendable {
     }
 
     /// The group hands the shard over to another one.
-    public mutating func leave(_ shard: ShardID, from group: GroupID) {
+    public mutating func didHandOver(_ shard: ShardID, from group: GroupID) {
         guard let position = indexes[shard], slots[position].group == group else { return }
         if let index = groups.firstIndex(where: { $0.group == group }) {
             groups[index].reads.subtract(slots[position].reads)
             groups[index].writes.subtract(slots[position].writes)
         }
         let heat = slots[position].heat
-        if !heat.shard.heat.isNothing { departed.append(heat) }
+        if !heat.shard.heat.isZero { departed.append(heat) }
         remove(position)
     }
 
@@ -298,7 +298,7 @@ public struct LoadMeter: Sendable {
         var heat: [TimedHeat] = []
         if window.isOver(at: now) {
             heat = TimedHeat.costliest(
-                of: departed + slots.map(\.heat).filter { !$0.shard.heat.isNothing })
+                of: departed + slots.map(\.heat).filter { !$0.shard.heat.isZero })
             turn(now)
         }
         var busy: [(index: Int, owned: OwnedShard)] = []

@@ -28,12 +28,12 @@ public struct QuorumRestore: Sendable {
     public init(of range: KeyRange) { cursor = range.start }
 
     /// The progress that is sent with a page; nil when the restore is complete.
-    public var progress: RefillProgress? {
-        cursor.map { RefillProgress(cursor: $0, records: records, bytes: bytes) }
+    public var progress: QuorumRestoreProgress? {
+        cursor.map { QuorumRestoreProgress(cursor: $0, records: records, bytes: bytes) }
     }
 
     /// Skips what an earlier sender has completed.
-    public mutating func resume(after progress: RefillProgress) {
+    public mutating func resume(after progress: QuorumRestoreProgress) {
         guard let cursor, compareBytes(cursor, progress.cursor) < 0 else { return }
         (self.cursor, page) = (progress.cursor, nil)
         (records, bytes) = (progress.records, progress.bytes)

@@ -74,6 +74,6 @@ extension ClientOperation {
     /// A read of one record at the default consistency level, without side effects.
     @inlinable
     public var isPlainRead: Bool {
-        (code == .get || code == .look) && flags.isSubset(of: .withoutValue)
+        (code == .get || code == .readRecord) && flags.isSubset(of: .withoutValue)
     }
 }

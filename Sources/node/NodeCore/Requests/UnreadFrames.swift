@@ -34,7 +34,7 @@ public struct UnreadFrames {
 
     /// Has `body` read one request after the other for as long as it accepts them, and returns how many it did. They
     /// all stay. One that cannot be read is the last and counts, so that a caller that reads that many meets the error.
-    public func look(
+    public func peek(
         atMost countMax: Int, _ body: (inout ByteReader, Label) throws(DatabaseError) -> Bool
     ) -> Int {
         var (count, goesOn) = (0, true)
@@ -53,7 +53,7 @@ public struct UnreadFrames {
     }
 
     /// Has `body` read the requests that begin in the first `bytesMax`, and takes those out that it has dealt with.
-    /// Returns how many of them stay. One that cannot be read is the last and counts, as in `look`.
+    /// Returns how many of them stay. One that cannot be read is the last and counts, as in `peek`.
     public mutating func sift(
         bytesMax: Int, _ body: (inout ByteReader, Label) throws(DatabaseError) -> Bool
     ) -> Int {

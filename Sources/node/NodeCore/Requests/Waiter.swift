@@ -54,7 +54,7 @@ public enum RequestKind: UInt8, CaseIterable, Sendable {
 
     public init(_ code: OperationCode) {
         switch code {
-        case .get, .look, .lookMany, .query, .wait: self = .get
+        case .get, .readRecord, .readRecords, .query, .wait: self = .get
         case .list: self = .list
         case .delete: self = .delete
         default: self = .put

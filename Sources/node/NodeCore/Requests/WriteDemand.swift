@@ -20,7 +20,7 @@ public struct WriteDemand: Hashable, Sendable {
 
     fileprivate mutating func add(_ update: ValueUpdate) {
         if case .remove = update.change {} else { needsSpace = true }
-        if update.options.contains(.answersValue) { answersValue = true }
+        if update.options.contains(.returnsValue) { answersValue = true }
     }
 
     /// Adds an update of `byteCount` bytes to a value that is a whole record.
@@ -46,14 +46,14 @@ extension ClientOperation {
     public var dependsOnPrevious: Bool {
         switch code {
         case .put, .delete: !flags.isDisjoint(with: [.conditional, .wantsPrevious])
-        case .get, .look, .lookMany, .update, .updateName, .transact: true
+        case .get, .readRecord, .readRecords, .update, .updateKey, .transact: true
         case .list, .execute, .query, .wait, .store, .result: false
         }
     }
 
     /// The fields that it wants to read of an inline hash, nil for none.
     public func fieldNames() throws(DatabaseError) -> FieldNames? {
-        guard code == .look, !value.isEmpty || !flags.contains(.withoutValue) else { return nil }
+        guard code == .readRecord, !value.isEmpty || !flags.contains(.withoutValue) else { return nil }
         return try FieldNames(value)
     }
 
@@ -71,7 +71,7 @@ extension ClientOperation {
         var demand = WriteDemand()
         switch code {
         case .update: demand.add(try ValueUpdate(value), value.count)
-        case .updateName:
+        case .updateKey:
             switch try RecordUpdate(value).action {
             case .value(let update): demand.add(update, value.count)
             case .fields(let updates, _):
@@ -84,11 +84,11 @@ extension ClientOperation {
             case .release, .expire: break
             }
         case .get: demand.answersValue = !flags.contains(.withoutValue)
-        case .look: demand.answersValue = try fieldNames() != nil
+        case .readRecord: demand.answersValue = try fieldNames() != nil
         case .put, .store:
             demand.needsSpace = true
             demand.written = value.count
-        case .delete, .list, .transact, .lookMany, .execute, .query, .wait, .result: break
+        case .delete, .list, .transact, .readRecords, .execute, .query, .wait, .result: break
         }
         return demand
     }

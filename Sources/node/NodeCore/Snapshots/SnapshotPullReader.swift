@@ -59,7 +59,7 @@ public struct SnapshotPullReader {
         moving = keys(of: view.state.shards.elements.filter { $0.phase != .owned })
     }
 
-    public func response(_ query: SnapshotQuery) throws(DatabaseError) -> SnapshotResponse {
+    public func respond(_ query: SnapshotQuery) throws(DatabaseError) -> SnapshotResponse {
         var progress = query.progress
         guard applied.index >= query.oldestView, applied.index != .none else {
             let newest = progress.newestView

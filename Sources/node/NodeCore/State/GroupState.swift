@@ -48,7 +48,7 @@ public struct GroupState: Sendable {
     /// The group's shards, in the form in which they are reported to controllers.
     public var inventories: [ShardInventory] {
         shards.elements.map { held in
-            let standing: ShardStanding =
+            let standing: OwnershipState =
                 switch held.phase {
                 case .owned: .owned
                 case .fenced(let group, _, let isWhole): .fenced(to: group, isWhole: isWhole)
@@ -56,7 +56,7 @@ public struct GroupState: Sendable {
                 case .importing(.archive, _, _): .importing(from: .none)
                 }
             return ShardInventory(
-                shard: held.shard, partitioning: held.partitioning, standing: standing)
+                shard: held.shard, partitioning: held.partitioning, ownership: standing)
         }
     }
 
@@ -203,7 +203,7 @@ public struct GroupState: Sendable {
 
     /// Takes over cursors that were written after this state, or before: a copy only goes forward,
     /// so the one that is further is the newer one.
-    public mutating func takeCursors(from reader: inout ByteReader) throws(DatabaseError) {
+    public mutating func mergeCursors(from reader: inout ByteReader) throws(DatabaseError) {
         let cursors = try reader.readList(elementBytesMin: 9) { (reader) throws(DatabaseError) in
             let id: ShardID = try reader.read()
             let epoch: Epoch = try reader.read()

@@ -12,7 +12,7 @@ extension GroupState {
 
 /// The times by which a leader judges deadlines when it reads between two entries of its log.
 public struct ReadTime: Sendable {
-    public enum Standing: Sendable {
+    public enum Expiry: Sendable {
         case there
         /// It has expired for good: every later leader knows that too.
         case over
@@ -34,15 +34,15 @@ public struct ReadTime: Sendable {
     /// Whether the deadline has passed by the group's time or by the leader's clock.
     func hasPassed(_ deadline: Timestamp) -> Bool { present > deadline }
 
-    public func standing(of value: StoredValue) -> Standing {
-        value.isOver(at: group) ? .over : value.isOver(at: present) ? .ending : .there
+    public func expiry(of value: StoredValue) -> Expiry {
+        value.isExpired(at: group) ? .over : value.isExpired(at: present) ? .ending : .there
     }
 
     /// Whether a value has expired, and which of the requested fields of an inline hash exist. A single field may be expiring.
-    public func standing(
+    public func expiry(
         of value: StoredValue, _ names: FieldNames?
-    ) throws(DatabaseError) -> (Standing, HashExcerpt?) {
-        let whole = standing(of: value)
+    ) throws(DatabaseError) -> (Expiry, HashExcerpt?) {
+        let whole = expiry(of: value)
         guard case .there = whole, let names, value.kind == .hash else { return (whole, nil) }
         let excerpt = try value.excerpt(names, at: group)
         return excerpt.end < present ? (.ending, nil) : (.there, excerpt)

@@ -30,8 +30,8 @@ public struct JoinedUpdates {
     private let kind: Kind
 
     private init?(_ operation: ClientOperation, at index: Int) {
-        guard operation.code == .updateName, operation.flags.isEmpty,
-            let update = try? RecordUpdate(operation.value), update.gone == .none,
+        guard operation.code == .updateKey, operation.flags.isEmpty,
+            let update = try? RecordUpdate(operation.value), update.droppedTable == .none,
             case .fields(let updates, let options) = update.action, options.isEmpty
         else { return nil }
         if updates.allSatisfy({ !$0.update.mayRemove }) {

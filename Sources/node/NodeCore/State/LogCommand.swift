@@ -62,7 +62,7 @@ public enum LogCommand: Hashable, Sendable {
         case .dropShard(var shard):
             (code, id, epoch) = (.dropShard, shard.id, shard.epoch)
             // The range is never read, so a shard with long bounds can be dropped at any format version.
-            if shard.range.objection(at: formatVersion) != nil { shard.range = .all }
+            if shard.range.sizeError(at: formatVersion) != nil { shard.range = .all }
             OwnedShard(shard: shard, partitioning: .range).encode(into: &value)
         case .shard(let command):
             try Self.require(command.formatVersion, at: formatVersion)

@@ -5,7 +5,7 @@ import ShardCore
 import ValueCore
 
 extension OwnedShard {
-    /// Decides an `update` or `updateName`, alike on every replica. `time`: `GroupState.time`. `record`: as of
+    /// Decides an `update` or `updateKey`, alike on every replica. `time`: `GroupState.time`. `record`: as of
     /// the operation before, nil for none. Throws when that is damaged, or the update cannot be read.
     ///
     /// Precondition: shard, epoch and range were checked with `GroupState.owned`.
@@ -79,7 +79,7 @@ extension ClientOperation {
     fileprivate func response(with outcome: ValueOutcome) -> Bytes {
         var writer = ByteWriter()
         outcome.response.encode(into: &writer)
-        if code == .updateName {
+        if code == .updateKey {
             writer.write(list: outcome.fields) { writer, field in field.encode(into: &writer) }
         }
         return writer.take()

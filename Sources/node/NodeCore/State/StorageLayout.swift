@@ -274,11 +274,11 @@ public struct StoredRecord {
     public var isUnlisted: Bool { isTombstone || value.kind == .page }
 
     /// Whether operations find it at that time.
-    public func isThere(at time: Timestamp) -> Bool { !isTombstone && !value.isOver(at: time) }
+    public func isThere(at time: Timestamp) -> Bool { !isTombstone && !value.isExpired(at: time) }
 
     /// What a read is answered, unless it wants fields of an inline hash (`ClientOperation.fieldNames`).
     public func response(to operation: ClientOperation) -> UnsafeRawBufferPointer {
-        let namesFields = operation.code == .look && !operation.value.isEmpty
+        let namesFields = operation.code == .readRecord && !operation.value.isEmpty
         // TTL asks for no fields, and needs the `PagedHashExpiry` in the content.
         if namesFields, value.kind == .pagedHash, value.deadline != .never { return body }
         return response(
@@ -288,7 +288,7 @@ public struct StoredRecord {
 
     /// The response bytes for a read with this code.
     public func response(to code: OperationCode, withoutValue: Bool) -> UnsafeRawBufferPointer {
-        guard code == .look else {
+        guard code == .readRecord else {
             return withoutValue ? UnsafeRawBufferPointer(start: nil, count: 0) : value.content
         }
         guard withoutValue, value.kind != .table else { return body }

@@ -25,7 +25,7 @@ public struct TouchedKeys: Sendable {
     /// An open-addressing table of slot numbers, with linear probing. At least half are free (-1). A dictionary would hash the
     /// hash.
     private var indexes = [Int32](repeating: -1, count: 64)
-    /// The first slot added since `mark`. `takeBack` removes these slots, and restores the effects of earlier ones.
+    /// The first slot added since `mark`. `rollBack` removes these slots, and restores the effects of earlier ones.
     private var firstNew = 0
     private var overwritten: [(slot: Int, effect: Effect)] = []
 
@@ -50,7 +50,7 @@ public struct TouchedKeys: Sendable {
     }
 
     /// Undoes everything since `mark`.
-    public mutating func takeBack() {
+    public mutating func rollBack() {
         for (slot, effect) in overwritten.reversed() { slots[slot].effect = effect }
         while slots.count > firstNew {
             // The newest first, so that none is missed that lies behind a place which is free again.

@@ -71,10 +71,10 @@ final class CommandRunner {
         case .holdCopy(let group, let shard):
             try holdCopy(of: shard, in: group)
             controllers.finish(waiter, error: nil)
-        case .holdFill(let group, let member):
+        case .pauseSnapshot(let group, let member):
             try leader(of: group, if: \.isLeader).snapshots.hold(for: member)
             controllers.finish(waiter, error: nil)
-        case .fillFrom(let group, let member, let sources):
+        case .snapshotSources(let group, let member, let sources):
             if let replica = replicas[group], replica.id == member {
                 replica.snapshots.trust(sources)
             }
@@ -105,7 +105,7 @@ final class CommandRunner {
             let shard, let partitioning, let replica, let placement, let policy, let isFirst):
             try quorum.hold(
                 shard, partitioning, replica, placement, policy, isFirst: isFirst, waiter)
-        case .refill(let shard, let replica, let records, let awaited):
+        case .restoreQuorumShard(let shard, let replica, let records, let awaited):
             controllers.finish(
                 waiter,
                 error: quorum.restores.advance(
@@ -120,7 +120,7 @@ final class CommandRunner {
             services.archiveReads.sources.probe(source, object) { [unowned self] in
                 controllers.finish(waiter, error: $0)
             }
-        case .tellShards(let group):
+        case .listShards(let group):
             // Without the lease, a deposed leader could report an old state.
             let replica = try leader(of: group) { $0.core.canServeReads(at: context.now) }
             controllers.finish(waiter, error: nil, shards: replica.store.state.inventories)

@@ -77,7 +77,7 @@ final class ControllerLink {
     }
 
     func close() {
-        client?.connection?.close(.nodeStops)
+        client?.connection?.close(.nodeShutdown)
         client?.close()
     }
 
@@ -193,7 +193,7 @@ extension ControllerLink: RPCConnectionDelegate {
             ping(clockOffset: nil)
             // A controller that begins waits for every node, unless it is told that one is gone.
             for peer in context.peers.lost { reportUnreachable(peer) }
-        case .standing:
+        case .controllerRole:
             let role = try ControllerRole(from: &reader)
             delegate.receive(role)
             // A standby knows no registrations; when it comes to act it wants one.

@@ -18,7 +18,7 @@ struct AppliedChanges: Sendable {
         var floors: [RecordChange] = []
     }
 
-    var batches: KeptBatches
+    var batches: RetainedBatches
     var noted: [EngineChanges.RecordedChange]
     /// The batches' parts, in the order in which they were applied.
     var parts: [Part]

@@ -52,16 +52,16 @@ final class ChangeCapture {
             mark: replica.mark,
             events: replica.isRaftGroup
                 ? changes.events : changes.events.map { $0.inStream(of: replica.id) })
-        let start = changes.noted.isEmpty ? 0 : changes.batch.retainOperations()
+        let start = changes.recorded.isEmpty ? 0 : changes.batch.retainOperations()
         let count = noted.count
-        noted += changes.noted
+        noted += changes.recorded
         parts.append(
             AppliedChanges.Part(
                 run: run, start: start, noted: count..<noted.count, floors: changes.recordedFloors))
         if changes.endsSpan, replica.isRaftGroup {
             checkpointGate.didApplyShardCommand(in: run.group, through: last.index)
         }
-        if changes.batch.keptByteCount >= Self.deliveryBytes { deliver() }
+        if changes.batch.retainedByteCount >= Self.deliveryBytes { deliver() }
     }
 
     /// Stops capturing a removed replica, after delivering its last changes.
@@ -72,9 +72,9 @@ final class ChangeCapture {
 
     private func deliver() {
         guard !parts.isEmpty else { return }
-        uploader.take(
+        uploader.receive(
             AppliedChanges(
-                batches: changes.batch.takeKept(), noted: noted, parts: parts, time: loop.now))
+                batches: changes.batch.removeRetained(), noted: noted, parts: parts, time: loop.now))
         (noted, parts) = ([], [])
     }
 

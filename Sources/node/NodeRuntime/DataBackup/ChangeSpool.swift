@@ -99,7 +99,7 @@ final class ChangeSpool: Sendable {
     }
 
     /// Reads the saved upload progress. It is empty if the file is missing or damaged, and the backup then starts over.
-    func noted() -> [BackupProgress] {
+    func savedProgress() -> [BackupProgress] {
         let bytes = try? DurableFile.read(progressPath, bytesMax: Self.progressBytesMax)
         let stored = try? ByteReader.decode(bytes ?? []) { (reader) throws(DatabaseError) in
             try reader.readList(elementBytesMin: 20) { (reader) throws(DatabaseError) in

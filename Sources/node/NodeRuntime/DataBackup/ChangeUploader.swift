@@ -105,7 +105,7 @@ final class ChangeUploader: Sendable {
         return now - known.time < Self.silenceMax ? known.neededLog : nil
     }
 
-    func take(_ applied: AppliedChanges) {
+    func receive(_ applied: AppliedChanges) {
         let bytes = applied.byteCount
         // The next ones do not join then, and their groups start over.
         guard deliveries.load(ordering: .relaxed) < deliveriesMax else {
@@ -183,7 +183,7 @@ final class ChangeUploader: Sendable {
     }
 
     /// Uploads a shipment on the sender's thread. Returns the reason of a failure, or nil.
-    private func store(_ shipment: ChangeTap.Shipment) -> String? {
+    private func store(_ shipment: ChangeTap.Upload) -> String? {
         do throws(DatabaseError) {
             let (name, bytes) = try object(shipment)
             try archive.store.put(name, bytes)
@@ -198,7 +198,7 @@ final class ChangeUploader: Sendable {
     }
 
     private func object(
-        _ shipment: ChangeTap.Shipment
+        _ shipment: ChangeTap.Upload
     ) throws(DatabaseError) -> (name: String, bytes: Bytes) {
         guard let number = shipment.spooled else { return try encode(shipment) }
         do throws(DatabaseError) {
@@ -210,7 +210,7 @@ final class ChangeUploader: Sendable {
     }
 
     private func encode(
-        _ shipment: ChangeTap.Shipment
+        _ shipment: ChangeTap.Upload
     ) throws(DatabaseError) -> (name: String, bytes: Bytes) {
         let object = try archive.encodeChanges(shipment.parts.map { ($0.run, $0.changes) })
         return (object.name, object.bytes)
@@ -268,7 +268,7 @@ final class ChangeUploader: Sendable {
                 "cannot save the backup's progress", [LogField("reason", error.message)])
         }
         state.neededLog = state.tap.neededLog(at: state.now)
-        for number in state.tap.takeNeedless() { spool.delete(number) }
+        for number in state.tap.removeObsoleteObjects() { spool.delete(number) }
     }
 
     private func recordStored(_ tap: ChangeTap) throws(DatabaseError) {
@@ -276,7 +276,7 @@ final class ChangeUploader: Sendable {
     }
 
     private func look(_ state: inout State) {
-        if state.tap.takeHasJoined() { settle(&state) }
+        if state.tap.consumeClosedGap() { settle(&state) }
         var report = state.tap.report(state.problem, at: state.now)
         for index in report.assignments.indices {
             report.assignments[index].pagesDue =
@@ -302,7 +302,7 @@ final class ChangeUploader: Sendable {
         holdsViews.store(true, ordering: .releasing)
         edit { [self] state in
             recoverSpool(&state)
-            let noted = spool.noted()
+            let noted = spool.savedProgress()
             for replica in replicas {
                 let source = replica.source
                 // What is stored or on disk need not be read.

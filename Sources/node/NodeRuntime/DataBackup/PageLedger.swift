@@ -154,7 +154,7 @@ final class PageLedger: Sendable {
                 || page.header.group == one.group && page.header.position.index >= gap
             {
                 state.books[one.group, default: PageIndex()]
-                    .learn(page, in: one.range)
+                    .adopt(page, in: one.range)
             }
         }
     }

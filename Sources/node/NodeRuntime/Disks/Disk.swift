@@ -258,7 +258,7 @@ final class Disk {
 
     /// Whether it is time for a checkpoint of all engines. Asked at every tick.
     func wantsCheckpoint(loggedBytesMax: Int) -> Bool {
-        schedule.look(
+        schedule.poll(
             at: EventLoop.runningNow(),
             loggedBytesMax: min(loggedBytesMax, space.checkpointBytesMax),
             memtablePercent: lsm?.tableFillPercent ?? 0,
@@ -429,7 +429,7 @@ final class Disk {
                     _ = mailbox.post((number, nil))
                     return
                 } catch {
-                    guard error.fault?.isPassing == true, !isClosing.isSet else {
+                    guard error.fault?.isTransient == true, !isClosing.isSet else {
                         _ = mailbox.post((number, error))
                         return
                     }
@@ -478,7 +478,7 @@ final class Disk {
     private func maintainReserve() {
         let (volume, total) = (volume, size.totalBytes)
         let unflushed = engineFigures.unflushedBytes
-        switch space.look(total: total, free: size.freeBytes, unflushed: unflushed) {
+        switch space.update(total: total, free: size.freeBytes, unflushed: unflushed) {
         case .giveUpReserve: probes.submit { volume.removeFirstReserve() }
         case .makeReserve: probes.submit { volume.createReserves(forFileSystemOf: total) }
         case nil: break

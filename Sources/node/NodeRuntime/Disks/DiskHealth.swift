@@ -11,7 +11,7 @@ import ShardCore
 extension Disk {
     /// Handles any storage error of this disk, and fails the disk if the error is permanent.
     func report(_ error: DatabaseError) {
-        if error.fault?.isPassing != true { fail(error) }
+        if error.fault?.isTransient != true { fail(error) }
     }
 
     /// The disk's state, as it is reported to controllers.

@@ -20,7 +20,7 @@ protocol DiskLog: AnyObject {
     func submit() throws(DatabaseError) -> UInt64?
 
     func release(group: GroupID, upTo position: LogPosition)
-    func giveUp(group: GroupID, committed: LogIndex) -> Bool
+    func releaseAll(group: GroupID, committed: LogIndex) -> Bool
     func trim()
     var totalBytes: UInt64 { get }
     var bytesSinceOldestNeeded: UInt64 { get }

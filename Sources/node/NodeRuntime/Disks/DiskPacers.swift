@@ -7,14 +7,14 @@ import StorageAPI
 
 /// One pacer for each of `WritePacing.Paces`.
 struct DiskPacers {
-    let tableFiles = WritePacer()
-    let compactions = WritePacer()
-    let tree = WritePacer()
+    let tableFiles = WriteRateLimiter()
+    let compactions = WriteRateLimiter()
+    let tree = WriteRateLimiter()
     /// Deletes obsolete segments, which would otherwise stall the log's writer.
-    let logDeleter: PacedDeleter
+    let logDeleter: RateLimitedDeleter
 
     init() throws(DatabaseError) {
-        logDeleter = try PacedDeleter(compactions, threadName: "log-delete", descriptorsMax: 8)
+        logDeleter = try RateLimitedDeleter(compactions, threadName: "log-delete", descriptorsMax: 8)
     }
 
     func follow(_ paces: WritePacing.Paces) {
@@ -24,7 +24,7 @@ struct DiskPacers {
     }
 }
 
-extension WritePacer {
+extension WriteRateLimiter {
     fileprivate func follow(_ pace: WritePace?) {
         guard let pace else { return clear() }
         set(stepBytes: pace.stepBytes, restPercent: pace.restPercent)

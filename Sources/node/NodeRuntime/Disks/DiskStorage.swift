@@ -47,7 +47,7 @@ struct DiskStorage {
         lsmOptions.expectExisting = request.expectExisting
         lsmOptions.cache = cache
         lsmOptions.recordCacheBytes = recordCacheBytes
-        lsmOptions.pacers = LSMPacers(
+        lsmOptions.rateLimiters = LSMRateLimiters(
             tableFiles: pacers.tableFiles, compactions: pacers.compactions)
         lsmOptions.samplesStatistics = true
         var descriptors = rlimit()
@@ -58,7 +58,7 @@ struct DiskStorage {
         let lsm = try LSMEngine(path: "\(path)/lsm", options: lsmOptions, readers: readers)
         var btreeOptions = BTreeOptions()
         btreeOptions.expectExisting = request.expectExisting
-        btreeOptions.pacer = pacers.tree
+        btreeOptions.rateLimiter = pacers.tree
         let btree = try BTreeEngine(path: "\(path)/btree", options: btreeOptions, readers: readers)
         var logOptions = LogOptions()
         logOptions.expectExisting = request.expectExisting

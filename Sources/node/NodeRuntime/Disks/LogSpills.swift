@@ -137,7 +137,7 @@ final class LogSpills {
                 metrics.spillBytesRead.increment(by: UInt64(bytes))
                 replica.disk.scheduler.didCatchUp(bytes: bytes)
                 replica.step(.spill(.read(request, entries)))
-            case .failure(let error) where error.fault?.isPassing == true:
+            case .failure(let error) where error.fault?.isTransient == true:
                 replica.context.loop.schedule(after: .milliseconds(100)) { [weak replica] in
                     replica?.step(.spill(.read(request, [])))
                 }

@@ -191,7 +191,7 @@ final class RemappedEngine: StorageEngine {
     func scrub(_ rateLimiter: any ScrubRateLimiter) throws(DatabaseError) -> Bool {
         try base.scrub(rateLimiter)
     }
-    var isHeldUp: Bool { base.isHeldUp }
+    var isStalled: Bool { base.isStalled }
     var statistics: EngineStatistics { base.statistics }
     func endWaiting() { base.endWaiting() }
     func close() { base.close() }

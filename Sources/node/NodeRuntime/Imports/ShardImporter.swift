@@ -240,7 +240,7 @@ final class ShardImporter {
             var findings: [(StoredRecord?, HashExcerpt?)] = []
             for (bytes, _) in fetch.operations {
                 let finding = try? bytes.withOperation { (operation) throws(DatabaseError) in
-                    try time.standing(of: record.value, operation.fieldNames())
+                    try time.expiry(of: record.value, operation.fieldNames())
                 }
                 // What cannot be read is dealt with once it is logged.
                 guard let (standing, excerpt) = finding else { return false }

@@ -116,7 +116,7 @@ final class PushedSnapshots {
 
     /// Continues writing a received snapshot once the engine is no longer stalled. Call it at every tick.
     func resume() {
-        guard let receiver = incoming, receiver.hasWaiting, !replica.store.engine.isHeldUp,
+        guard let receiver = incoming, receiver.hasWaiting, !replica.store.engine.isStalled,
             replica.disk.lackOfSpace == nil
         else { return }
         do throws(DatabaseError) {

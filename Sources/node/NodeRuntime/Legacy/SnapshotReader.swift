@@ -160,7 +160,7 @@ final class SnapshotReader {
             cursor = records.end ?? cursor
             let before = changed.memoryBytes
             changes += try readChanged(into: &piece, bytesMax - changes, isLate)
-            if !tail.goesOn(from: before, to: changed.memoryBytes) { settle() }
+            if !tail.shouldContinue(from: before, to: changed.memoryBytes) { settle() }
             if isSettled {
                 piece.garbage = take(from: &contents.garbage, &changes, bytesMax)
                 piece.sweeps = take(from: &contents.sweeps, &changes, bytesMax)
@@ -198,7 +198,7 @@ final class SnapshotReader {
         // The engine finds recent writes faster, and is as a view that was just taken.
         let source: any EngineReader = isSettled ? view : store.engine
         var bytes = 0
-        while bytes < bytesMax, let key = changed.take() {
+        while bytes < bytesMax, let key = changed.pop() {
             bytes += key.count
             guard compareBytes(key, cursor) < 0 else { continue }
             if let value = try source.value(of: key) {

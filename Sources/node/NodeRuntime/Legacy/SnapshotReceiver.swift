@@ -48,7 +48,7 @@ final class SnapshotReceiver {
 
     /// Writes the next piece, unless the engine would have to wait for the disk.
     func write(into replica: ReplicaStore) throws(DatabaseError) -> SnapshotPiece? {
-        guard hasWaiting, !isWhole, !replica.engine.isHeldUp else { return nil }
+        guard hasWaiting, !isWhole, !replica.engine.isStalled else { return nil }
         let chunk = waiting.removeFirst()
         // Those behind one that fails come again with it.
         defer { if next == chunk.sequence { waiting = [] } }

@@ -58,7 +58,7 @@ final class InboundConnection: RPCConnectionDelegate {
             while !reader.isAtEnd {
                 handlers.quorum.receive(try QuorumRequest(from: &reader), for: .node(sender))
             }
-        case (.quorumAnswers, .node):
+        case (.quorumResponses, .node):
             while !reader.isAtEnd {
                 handlers.quorum.receive(try QuorumReply(from: &reader))
             }
@@ -110,7 +110,7 @@ final class InboundConnection: RPCConnectionDelegate {
             var progress: [BackupProgress] = []
             while !reader.isAtEnd { progress.append(try BackupProgress(from: &reader)) }
             handlers.services.backup.capture?.uploader.didStore(progress)
-        case (.holdingsRequest, .operatorTool):
+        case (.inventoryRequest, .operatorTool):
             try check(.viewer, connection)
             handlers.sendInventory(connection)
         case (.scrubRequest, .operatorTool):

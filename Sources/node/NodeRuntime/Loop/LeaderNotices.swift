@@ -55,7 +55,7 @@ struct LeaderNotices {
             .makeIterator()
         var next = fates.next()
         while next != nil {
-            connection.send(.writeFates) { writer in
+            connection.send(.writeOutcomes) { writer in
                 writer.write(inquiry.group)
                 writer.write(inquiry.term)
                 let start = writer.count

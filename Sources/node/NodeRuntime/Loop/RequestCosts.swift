@@ -176,12 +176,12 @@ final class RequestCosts {
         replication.apply(writes: writes, bytes: bytes, isQuorum: isQuorum)
     }
 
-    /// Call once for each load report. Returns the result of `UntimedWork.take`.
+    /// Call once for each load report. Returns the result of `UntimedWork.advance`.
     func update() -> (cpuTime: UInt64, weight: UInt64) {
         let reading = UntimedWork.Reading(
             cpuTime: vitals.processTime, requests: total,
             appliedEntries: context.metrics.appliedEntries.value)
-        let work = untimed.take(reading, now: context.now)
+        let work = untimed.advance(reading, now: context.now)
         let transferred = disks.reduce(UInt64(0)) { $0 &+ $1.scheduler.transferredBytes }
         let quorumTime = replication.update(
             untimed: Nanoseconds(work.cpuTime), frames: frameTime,

@@ -325,7 +325,7 @@ final class RequestIntake {
         let count = rounds.map { readAheadCount(of: $0.engine) }.min() ?? readAheadMin
         var budget = ReadAheadBudget(keys: count)
         let counts = sessions.map { session in
-            session.unread.look(atMost: count / sessions.count) {
+            session.unread.peek(atMost: count / sessions.count) {
                 (reader, frame) throws(DatabaseError) in
                 guard !budget.isSpent else { return false }
                 let before = reader.remaining

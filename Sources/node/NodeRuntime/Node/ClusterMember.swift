@@ -61,7 +61,7 @@ final class ClusterMember: ControllerLinkDelegate {
     func receive(_ role: ControllerRole) {
         guard let formatVersions = role.formatVersions else { return }
         context.cluster.formatVersions.hear(
-            formatVersions.finalized, closing: formatVersions.closing, term: formatVersions.term)
+            formatVersions.finalized, closing: formatVersions.finalization, term: formatVersions.term)
         markDisks()
         services.controllers.copyLimit.receive(role.copyRate, term: formatVersions.term)
         services.diskSupervisor.applyCopyLimit()
@@ -113,7 +113,7 @@ final class ClusterMember: ControllerLinkDelegate {
         context.peers.update(addresses)
     }
 
-    /// Answers `holdingsRequest`: the head, then each replica, then an empty frame.
+    /// Answers `inventoryRequest`: the head, then each replica, then an empty frame.
     func sendInventory(to connection: RPCConnection, keyring: Keyring) {
         let known = context.cluster.book
         // Prefer the address in the cluster map to the one at which the caller reached this node.
@@ -138,15 +138,15 @@ final class ClusterMember: ControllerLinkDelegate {
             keyring.state.encode(into: &writer)
             head.security = writer.take()
         }
-        connection.send(.holdings) { head.encodeHead(into: &$0) }
+        connection.send(.inventory) { head.encodeHead(into: &$0) }
         for replica in services.replicas.elements {
             var inventory = replica.inventory
             inventory.isLeaderless =
                 !replica.isRaftGroup
                 && formatVersions.highest >= FormatVersion.quorumTables.rawValue
-            connection.send(.holdings) { inventory.encode(into: &$0) }
+            connection.send(.inventory) { inventory.encode(into: &$0) }
         }
-        connection.send(.holdings) { _ in }
+        connection.send(.inventory) { _ in }
     }
 
     // MARK: Format version

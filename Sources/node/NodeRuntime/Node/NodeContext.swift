@@ -66,7 +66,7 @@ final class NodeContext {
         Hello(
             role: .node, cluster: cluster.identity.cluster, node: cluster.node, expects: expects,
             name: settings.name, version: BuildInfo.version,
-            formatVersions: .own(from: formatVersion),
+            formatVersions: .supported(from: formatVersion),
             supportsTelemetry: true)
     }
 

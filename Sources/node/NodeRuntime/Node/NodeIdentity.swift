@@ -38,7 +38,7 @@ struct NodeIdentity: Hashable {
         let damaged = DatabaseError(.damaged, "\(path) is damaged")
         func mark() throws(DatabaseError) -> FormatVersion {
             guard let level = UInt8(try value("level")) else { throw damaged }
-            return try FormatVersionMarker(level: level, version: try value("version")).known(
+            return try FormatVersionMarker(formatVersion: level, version: try value("version")).known(
                 in: directory)
         }
         var formatVersions = DiskFormatVersions()

@@ -387,7 +387,7 @@ final class NodeServer: LoopService {
         reporter.reportTelemetry(isLast: true)
         // First: they need not hear of replicas that end.
         controllers.close()
-        let reason = DatabaseError.nodeStops
+        let reason = DatabaseError.nodeShutdown
         for replica in replicas.elements { replica.end(reason) }
         for session in sessions.all {
             session.flush()

@@ -178,10 +178,10 @@ final class AntiEntropyWorkers {
                 ?? true
         }
         kept.update(shard) { entry in
-            entry.worker.place(held.placement)
+            entry.worker.setPlacement(held.placement)
             entry.worker.resumesCopies = context.formatVersion >= .bulkTransfers
             entry.isPaused = held.placement.joiningOwner.map(replica.snapshots.isHeld) ?? false
-            entry.worker.miss(away, now: context.now)
+            entry.worker.setUnreachable(away, now: context.now)
             entry.worker.pageBytes = IOGrant(rate: entry.scheduler.rate(of: .move)).chunkBytes
             entry.newestDelete = ranges.newestDelete(in: shard)
         }
@@ -194,10 +194,10 @@ final class AntiEntropyWorkers {
         var effects: [AntiEntropyWorker.Effect] = []
         kept.update(shard) { entry in
             let mayCopy = !entry.isPaused && (entry.hasGrant || entry.scheduler.isReady(.move))
-            entry.worker.restsUntil = mayCopy ? .origin : .distantFuture
+            entry.worker.throttledUntil = mayCopy ? .origin : .distantFuture
             body(&entry.worker, &effects)
         }
-        if kept[shard]?.worker.isResting == true { requestGrant(for: shard) }
+        if kept[shard]?.worker.isThrottled == true { requestGrant(for: shard) }
         for effect in effects {
             switch effect {
             case .send(var request):

@@ -64,7 +64,7 @@ final class QuorumRestores {
             refill: QuorumRestore(of: held.shard.range), shard: shard, replica: replica,
             records: records, movedAt: context.now)
         if let known = works[shard], known.replica == replica { work = known }
-        if let progress = held.core.refilled { work.refill.resume(after: progress) }
+        if let progress = held.core.restoreProgress { work.refill.resume(after: progress) }
         (work.awaited, work.until) = (awaited, context.now + NodeCommand.holdTime)
         works.set(work, for: shard)
         step(shard)
@@ -168,7 +168,7 @@ final class QuorumRestores {
     }
 
     private func send(
-        _ entries: [RecordPage.Entry], after progress: RefillProgress, to owners: [ReplicaID],
+        _ entries: [RecordPage.Entry], after progress: QuorumRestoreProgress, to owners: [ReplicaID],
         _ held: HeldRange
     ) {
         let placements = context.cluster.map.groups[held.shard.group]?.placements ?? []

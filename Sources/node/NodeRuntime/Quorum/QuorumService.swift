@@ -263,9 +263,9 @@ final class QuorumService {
         switch requester {
         case .router(let waiter):
             context.times.recordRange(receivedAt: waiter.received)
-            sessions.session(of: waiter)?.respond(as: .quorumAnswers) { response.encode(into: &$0) }
+            sessions.session(of: waiter)?.respond(as: .quorumResponses) { response.encode(into: &$0) }
         case .node(let node):
-            context.peers.send(.quorumAnswers, to: node) { response.encode(into: &$0) }
+            context.peers.send(.quorumResponses, to: node) { response.encode(into: &$0) }
         case .local:
             // The requester is still running, so it gets the response in the next turn.
             if ownResponses.isEmpty {
@@ -304,7 +304,7 @@ final class QuorumService {
             if replica.core.role == .follower, !rollbackGuard.awaitsController(replica.id) {
                 replica.step(.nominate(replica.core.term.next()))
             }
-            guard replica.core.canPropose, !replica.store.engine.isHeldUp else { continue }
+            guard replica.core.canPropose, !replica.store.engine.isStalled else { continue }
             do throws(DatabaseError) {
                 try replica.store.forgetDeletes(count: 100)
             } catch {

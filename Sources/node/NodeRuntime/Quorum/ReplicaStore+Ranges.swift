@@ -102,7 +102,7 @@ extension ReplicaStore {
                 response = held.core.didCopy(
                     from: start, to: end, of: held.shard.range, epoch: step.epoch)
             case .refill(_, let progress):
-                response = held.core.didRefill(after: progress, epoch: step.epoch)
+                response = held.core.didRestore(after: progress, epoch: step.epoch)
             default: return .key(.stored)
             }
             ranges.set(held)
@@ -220,7 +220,7 @@ extension ReplicaStore {
             if let last { range.start = last + [0] }
             let page = try self.page(
                 PageRequest(
-                    range: range, count: QuorumReply.keptMax, bytes: Limits.pieceBytesMax,
+                    range: range, count: QuorumReply.hintsMax, bytes: Limits.pieceBytesMax,
                     withValues: false), of: held)
             return .kept(
                 page.entries.map { HintedKey(key: $0.key, marks: $0.record.marks) }, end: page.end)
@@ -264,7 +264,7 @@ extension ReplicaStore {
         if let end = held.shard.range.end, range.end.map({ compareBytes(end, $0) < 0 }) ?? true {
             range.end = end
         }
-        let countMax = max(1, min(request.count, QuorumReply.keptMax))
+        let countMax = max(1, min(request.count, QuorumReply.hintsMax))
         let bytesMax = min(request.bytes, Limits.pieceBytesMax)
         var bytes = 0
         // Values are read also where they are not asked for.

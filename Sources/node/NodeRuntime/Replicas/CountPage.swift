@@ -95,7 +95,7 @@ struct CountPage: Sendable {
                     obstacle = .damaged
                     return
                 }
-                switch record.isUnlisted ? .over : time.standing(of: record.value) {
+                switch record.isUnlisted ? .over : time.expiry(of: record.value) {
                 case .there: found += 1
                 case .over: break
                 case .ending:

@@ -75,7 +75,7 @@ final class EngineChanges {
     /// Whether changes are recorded, for the data backup or an observer.
     @exclusivity(unchecked) var recordsChanges = false
     /// The recorded changes, in order. Records that are copied from another group do not count.
-    private(set) var noted: [RecordedChange] = []
+    private(set) var recorded: [RecordedChange] = []
     /// The changed floors of quorum shards, in order, if `recordsChanges`.
     var recordedFloors: [RecordChange] = []
     /// The sequencer to record changes with when records have their own: in a quorum replica, and when an inline hash is
@@ -110,7 +110,7 @@ final class EngineChanges {
         (entersCatalog, asksForDigest, endsSpan) = (false, false, false)
         (recordsChanges, allowsHandovers, exchange) = (false, false, nil)
         marks.removeAll()
-        noted.removeAll(keepingCapacity: true)
+        recorded.removeAll(keepingCapacity: true)
         recordedFloors.removeAll()
         stepSequencer = nil
         events.removeAll()
@@ -125,15 +125,15 @@ final class EngineChanges {
     func together(
         _ body: () throws(DatabaseError) -> DatabaseError?
     ) throws(DatabaseError) -> DatabaseError? {
-        let (count, byteCount, notedCount) = (batch.count, batch.byteCount, noted.count)
+        let (count, byteCount, notedCount) = (batch.count, batch.byteCount, recorded.count)
         touched.mark()
         let error = try body()
         if error == nil {
             touched.keep()
         } else {
-            touched.takeBack()
+            touched.rollBack()
             batch.cut(toCount: count, byteCount: byteCount)
-            noted.removeLast(noted.count - notedCount)
+            recorded.removeLast(recorded.count - notedCount)
         }
         return error
     }
@@ -148,7 +148,7 @@ final class EngineChanges {
 
     private func recordChange(_ sequencer: Sequencer, at index: Int) {
         guard recordsChanges else { return }
-        noted.append(RecordedChange(index: index, sequencer: stepSequencer ?? sequencer))
+        recorded.append(RecordedChange(index: index, sequencer: stepSequencer ?? sequencer))
     }
 
     // MARK: Records

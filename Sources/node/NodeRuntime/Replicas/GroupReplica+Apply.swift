@@ -15,7 +15,7 @@ extension GroupReplica {
         var budget = context.limits.applyBytesMax
         while raft.backlog.isDue, !isFailed, !isInstallingSnapshot {
             // What the engine cannot take without waiting would hold up the loop.
-            guard !store.engine.isHeldUp else { return applyLater() }
+            guard !store.engine.isStalled else { return applyLater() }
             guard budget > 0 else {
                 raft.backlog.endTurn()
                 return raft.postpone()

@@ -94,7 +94,7 @@ extension GroupReplica {
             if let event = responder.unconfirmed.ask(
                 group, key: operation.key, isLeased: isLeased, &waiter)
             {
-                guard raft.core.hasRoomForRead,
+                guard raft.core.canQueueRead,
                     responder.unconfirmed.byteCount <= UnconfirmedResponses.bytesMax
                 else {
                     responder.unconfirmed.withdraw(waiter)
@@ -115,7 +115,7 @@ extension GroupReplica {
                 switch operation.code {
                 case .list: try lists.serveList(operation, waiter: waiter)
                 case .transact: try admitTransaction(operation, waiter)
-                case .lookMany: try records.readMany(operation, waiter)
+                case .readRecords: try records.readMany(operation, waiter)
                 default: try admitSingle(operation, waiter)
                 }
             guard isAdmitted else {
@@ -160,8 +160,8 @@ extension GroupReplica {
     {
         switch operation.code {
         case .put, .delete: return try writes.admitWrite(operation, waiter)
-        case .update, .updateName: return try writes.admitUpdate(operation, waiter)
-        case .get, .look, .list, .transact, .lookMany:
+        case .update, .updateKey: return try writes.admitUpdate(operation, waiter)
+        case .get, .readRecord, .list, .transact, .readRecords:
             return try records.read(operation, owned, waiter, isOrdered: true)
         case .execute, .query, .wait, .store, .result:
             throw DatabaseError(

@@ -59,7 +59,7 @@ struct ListMerge: Sendable {
     private let pageBytes: Int
     private let chunkBytes: Int
 
-    /// `withoutValue`: records as `look` answers them without. `overlays`: what former owners hold, by the start
+    /// `withoutValue`: records as `readRecord` answers them without. `overlays`: what former owners hold, by the start
     /// of the range in `ranges`.
     init(
         engine: any EngineReader, store: StoreID, parts: [OwnedShard], request: ListRequest,
@@ -192,10 +192,10 @@ struct ListMerge: Sendable {
         var obstacle: Outcome?
         /// Adds a record to the chunk. Returns false to end the scan.
         func add(_ routedKey: UnsafeRawBufferPointer, _ record: StoredRecord) -> Bool {
-            switch record.isUnlisted ? .over : time.standing(of: record.value) {
+            switch record.isUnlisted ? .over : time.expiry(of: record.value) {
             case .there:
                 let value = record.response(
-                    to: withoutValue ? .look : .get, withoutValue: withoutValue)
+                    to: withoutValue ? .readRecord : .get, withoutValue: withoutValue)
                 chunk.append(
                     ListedRecord(
                         key: Bytes(

@@ -181,7 +181,7 @@ final class LogApplier {
     var isFetching: Bool {
         raft.backlog.entries.contains(where: \.isLargeTransaction) && !raft.isFailed
             && !store.isSwitching
-            && !store.engine.isHeldUp
+            && !store.engine.isStalled
     }
 
     /// Looks up the records of a large transaction at the head of the backlog, and returns false if the turn ends first.

@@ -29,7 +29,7 @@ enum ReadFinding {
         }
         let recordBytes = operation.flags.contains(.withoutValue) ? 0 : bytes.count
         let isPlain = record.value.deadline == .never && record.value.kind != .hash
-        switch isPlain ? (.there, nil) : try? time().standing(of: record.value, names) {
+        switch isPlain ? (.there, nil) : try? time().expiry(of: record.value, names) {
         case (.there, let excerpt)?:
             self = .response(
                 ReadResponse(record: record, excerpt: excerpt),

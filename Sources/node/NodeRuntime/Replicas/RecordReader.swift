@@ -63,7 +63,7 @@ final class RecordReader {
         _ operation: ClientOperation, _ owned: OwnedShard, _ waiter: Waiter, isOrdered: Bool
     ) throws(DatabaseError) -> Bool {
         let key = store.key.bytes
-        let names = try operation.code == .look ? operation.fieldNames() : nil
+        let names = try operation.code == .readRecord ? operation.fieldNames() : nil
         let step: Step = try store.engine.get(key) { bytes in
             let found: ReadResponse
             let presentBytes: Int
@@ -120,7 +120,7 @@ final class RecordReader {
     func serve(_ read: RequestQueue.Read, _ sequencer: Sequencer) throws(DatabaseError) {
         do throws(DatabaseError) {
             try read.operation.withOperation { (operation) throws(DatabaseError) in
-                guard operation.code != .lookMany else {
+                guard operation.code != .readRecords else {
                     return try serveMany(operation, read.waiter, sequencer)
                 }
                 try store.read(operation, sequencer) {
@@ -157,7 +157,7 @@ final class RecordReader {
 
     // MARK: Several keys
 
-    /// Responds to a `lookMany` at one position of the log: now, or behind the last pending write to any of its keys.
+    /// Responds to a `readRecords` at one position of the log: now, or behind the last pending write to any of its keys.
     func readMany(_ operation: ClientOperation, _ waiter: Waiter) throws(DatabaseError)
         -> Bool
     {
@@ -250,7 +250,7 @@ final class RecordReader {
         do throws(DatabaseError) {
             let ageMax = try operation.ageMax()
             guard operation.code == .get, !store.isSwitching,
-                let age = raft.core.mandate.stateAge(at: context.now), age <= ageMax
+                let age = raft.core.leaseState.stateAge(at: context.now), age <= ageMax
             else {
                 raft.respondNotLeader(waiter)
                 return true
@@ -297,7 +297,7 @@ final class RecordReader {
             if let bytes {
                 guard let record = StoredRecord(bytes) else { return nil }
                 // For a stale read, this node's clock alone decides whether a record has expired.
-                if case .there = time.standing(of: record.value), !record.isTombstone {
+                if case .there = time.expiry(of: record.value), !record.isTombstone {
                     found = record
                 }
             }
@@ -341,7 +341,7 @@ extension ClientOperation {
         var reader = ByteReader(value)
         let parts = try Transaction(from: &reader)
         guard parts.watched.isEmpty, parts.encodedCount == parts.operations.count,
-            parts.operations.allSatisfy({ $0.code == .look })
+            parts.operations.allSatisfy({ $0.code == .readRecord })
         else {
             throw DatabaseError(
                 .invalidRequest, "protocol error: a multi-key read may contain only read operations"

@@ -422,7 +422,7 @@ final class ReplicaLifecycle {
                     LogField("group", recovered.group), LogField("path", disk.path),
                     LogField("engine", applied.index), LogField("log", restored.last.index),
                 ])
-            restored.oweLog()
+            restored.discardLog()
             if let owed = restored.owed {
                 try store.recordOwed(owed)
                 try store.engine.checkpoint()

@@ -36,10 +36,10 @@ struct ReplicaServices {
         if replica.isLeader, case .shard(let command) = applied.command {
             switch command {
             case .fence(let shard, _, _):
-                intake.costs.load.leave(shard, from: group)
+                intake.costs.load.didHandOver(shard, from: group)
                 maintenance.sizes.publishSize(ofFenced: shard, in: replica)
             case .activate(let shard, _, _, _), .takeOver(let shard, _, _, _):
-                intake.costs.load.come(shard.id, to: group, now: context.now)
+                intake.costs.load.didAcquire(shard.id, to: group, now: context.now)
             default: break
             }
         }

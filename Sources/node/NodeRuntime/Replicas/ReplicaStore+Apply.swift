@@ -169,7 +169,7 @@ extension ReplicaStore {
         _ operation: ClientOperation, in owned: OwnedShard, _ sequencer: Sequencer, _ hash: UInt64,
         asksPrevious: Bool
     ) throws(DatabaseError) -> WriteDecision {
-        guard operation.code == .update || operation.code == .updateName else {
+        guard operation.code == .update || operation.code == .updateKey else {
             return try owned.decide(
                 operation, sequencer: sequencer, at: time(of: sequencer), routedKey: key.routedKey,
                 asksPrevious: asksPrevious

@@ -13,8 +13,8 @@ extension ReplicaStore {
     /// Adds the keys that admitting the operation reads. Puts and deletes read only when they are applied.
     func addKeysRead(taking operation: ClientOperation, to wanted: inout WantedKeys) {
         switch operation.code {
-        case .get, .look, .update, .updateName: addKey(of: operation, to: &wanted)
-        case .transact, .lookMany:
+        case .get, .readRecord, .update, .updateKey: addKey(of: operation, to: &wanted)
+        case .transact, .readRecords:
             for one in Self.small(operation)?.operations ?? [] { addKey(of: one, to: &wanted) }
         case .put, .delete, .list, .execute, .query, .wait, .store, .result: break
         }

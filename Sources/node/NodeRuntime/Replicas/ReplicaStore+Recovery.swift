@@ -24,7 +24,7 @@ extension ReplicaStore {
             })
         if let cursors = try engine.value(of: StorageLayout.cursorsKey(id)) {
             try ByteReader.decode(cursors) { (reader) throws(DatabaseError) in
-                try contents.state.takeCursors(from: &reader)
+                try contents.state.mergeCursors(from: &reader)
             }
         }
         contents.garbage = try ByteReader.decode(garbage) { (reader) throws(DatabaseError) in

@@ -330,7 +330,7 @@ final class WritePipeline {
             Self.expiry.withUnsafeBytes {
                 writer.writeOperation(
                     group: store.group, shard: owned.shard.id, epoch: owned.shard.epoch,
-                    code: .updateName, key: key, value: $0)
+                    code: .updateKey, key: key, value: $0)
             }
         }
         try enqueue(unawaited: writer.bytes, keyHash: hash, recordBytes: 2 * recordBytes)

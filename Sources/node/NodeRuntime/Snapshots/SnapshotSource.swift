@@ -22,7 +22,7 @@ final class SnapshotSource {
         var sentBytes: Counter
 
         func read(into writer: BlockWriter) throws(DatabaseError) -> Bytes {
-            let response = try SnapshotPullReader(view, into: writer).response(query)
+            let response = try SnapshotPullReader(view, into: writer).respond(query)
             sentBytes.increment(by: UInt64(writer.byteCount))
             // The files of a store that is given up are dropped whatever views there are.
             if revocation.isRevoked.load(ordering: .sequentiallyConsistent) {

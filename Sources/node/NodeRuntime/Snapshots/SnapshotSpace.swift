@@ -92,7 +92,7 @@ final class SnapshotSpace {
     private func dropRecords() {
         let (store, disk) = (replica.store, replica.disk)
         let (last, membership) = (replica.core.lastPosition, replica.core.membership)
-        let owed = replica.core.owesEntries ? replica.core.owed ?? last : last
+        let owed = replica.core.hasLostEntries ? replica.core.owed ?? last : last
         context.log.warning(
             "dropping the replica's outdated records to make room for a snapshot",
             [LogField("group", replica.group), LogField("path", disk.path)])

@@ -17,7 +17,7 @@ extension NodeStatus {
                 }) {
                     return .console(at: link)
                 }
-                return daemon.inPlaceOfConsole(request) { page.whole(status: sentence()) }
+                return daemon.fallbackPage(request) { page.whole(status: sentence()) }
             }
         }
     }
@@ -35,11 +35,11 @@ private struct NodePage {
 
     /// The controller that responded last as the active one. The node may also still be registered with a frozen predecessor.
     var activeController: NodeStatus.ControllerStatus? {
-        known.controllers.filter { $0.isRegistered && acceptSender($0) }
+        known.controllers.filter { $0.isRegistered && isHeard($0) }
             .max { $0.heardAt ?? .origin < $1.heardAt ?? .origin }
     }
 
-    private func acceptSender(_ controller: NodeStatus.ControllerStatus) -> Bool {
+    private func isHeard(_ controller: NodeStatus.ControllerStatus) -> Bool {
         controller.heardAt.map { EventLoop.monotonicNow() - $0 <= Self.silenceMax } ?? false
     }
 
@@ -118,7 +118,7 @@ private struct NodePage {
                     case nil: .bad(one.problem ?? "no connection")
                     case let name? where !one.isRegistered:
                         "\(name) is connected, but is not this node's active controller"
-                    case let name? where acceptSender(one): "\(name) is active"
+                    case let name? where isHeard(one): "\(name) is active"
                     case let name?: .bad("\(name) was active, and no longer responds")
                     }
                 return [.link("\(one.address)", to: link(to: Self.path, of: one)), state]

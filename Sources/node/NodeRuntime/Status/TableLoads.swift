@@ -32,7 +32,7 @@ struct TableLoads {
     /// Starts a new period.
     mutating func turn() {
         use(recent.table)
-        totals.turn()
+        totals.rotate()
         cpuTimes.turn()
     }
 
@@ -44,8 +44,8 @@ struct TableLoads {
 
     private mutating func use(_ table: TableID) {
         let former = recent.table
-        let usage = recent.turn(to: table)
-        if !usage.isNothing { totals.add(usage, to: former) }
+        let usage = recent.switchTable(to: table)
+        if !usage.isZero { totals.add(usage, to: former) }
         if usage.nodeTime.timed > 0 { cpuTimes.add(Nanoseconds(usage.nodeTime.timed), to: former) }
     }
 }

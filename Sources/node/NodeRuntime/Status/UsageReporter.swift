@@ -22,8 +22,8 @@ struct UsageReporter {
     ) {
         guard now - refreshedAt >= Self.refreshInterval else { return }
         refreshedAt = now
-        _ = untimedSpan.turn(now: now, busy: untimed.count)
-        if span.turn(now: now, busy: busy) {
+        _ = untimedSpan.rotate(now: now, busy: untimed.count)
+        if span.rotate(now: now, busy: busy) {
             tables.turn()
             commands.turn()
         }

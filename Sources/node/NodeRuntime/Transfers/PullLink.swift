@@ -102,7 +102,7 @@ extension PullLink: RPCConnectionDelegate {
     ) throws(DatabaseError) {
         var reader = ByteReader(body)
         let token = try reader.readUInt64()
-        guard kind == .pullAnswer, let received = pulls[token]?.byteCount,
+        guard kind == .pullResponse, let received = pulls[token]?.byteCount,
             received + body.count <= Self.responseBytesMax
         else {
             throw DatabaseError(

@@ -46,7 +46,7 @@ final class PullServer {
         connections[number] = connection
         @Sendable func send(_ part: PullPart) {
             var writer = ByteWriter()
-            Frame.append(.pullAnswer, to: &writer) { writer in
+            Frame.append(.pullResponse, to: &writer) { writer in
                 writer.write(token)
                 part.encode(into: &writer)
             }

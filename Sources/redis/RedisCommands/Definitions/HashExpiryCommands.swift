@@ -37,7 +37,7 @@ enum HashExpiryCommands {
             .update(.getAndDelete) { (command) throws(DatabaseError) in
                 UpdateRequest(
                     arguments: try fields(command, at: 2),
-                    update: ValueUpdate(.remove, nil, .answersValue))
+                    update: ValueUpdate(.remove, nil, .returnsValue))
             },
             reply: .each(Replies.value)),
         DataCommand(
@@ -118,7 +118,7 @@ enum HashExpiryCommands {
         }
         return UpdateRequest(
             arguments: try fields(command, at: index),
-            update: ValueUpdate(.keep, lifetime, .answersValue))
+            update: ValueUpdate(.keep, lifetime, .returnsValue))
     }
 
     /// The options may come in any order.

@@ -43,7 +43,7 @@ enum StringCommands {
                 summary: "read a value and change its TTL"),
             .updateKey(.getAndModify) { (command) throws(DatabaseError) in
                 let options = try readOptions(command, from: 2, isSet: false)
-                return ValueUpdate(.keep, try options.lifetime(command, "getex"), .answersValue)
+                return ValueUpdate(.keep, try options.lifetime(command, "getex"), .returnsValue)
             },
             reply: .one(Replies.value),
             variants: [DataCommand.Variant(command: get) { $0.count == 2 }]),
@@ -51,7 +51,7 @@ enum StringCommands {
             spec(
                 "getdel", arity: 2, [.read, .write], syntax: "key",
                 summary: "read a value and delete it"),
-            .updateKey(.getAndDelete) { _ in ValueUpdate(.remove, nil, .answersValue) },
+            .updateKey(.getAndDelete) { _ in ValueUpdate(.remove, nil, .returnsValue) },
             reply: .one(Replies.value)),
         DataCommand(
             spec(
@@ -141,7 +141,7 @@ enum StringCommands {
         spec(
             "getset", arity: 3, [.read, .write], syntax: "key value",
             summary: "write a value; returns the previous one"),
-        .updateKey(.getAndModify) { ValueUpdate(.set($0[2]), nil, .answersValue) },
+        .updateKey(.getAndModify) { ValueUpdate(.set($0[2]), nil, .returnsValue) },
         reply: .one(Replies.value))
 
     private static let set = DataCommand(
@@ -159,7 +159,7 @@ enum StringCommands {
         command: DataCommand(getSet.spec, .update(.getAndModify, parseSet), reply: getSet.reply)
     ) { command in
         (3..<command.count).contains { command.argument($0, is: "GET") }
-            && (try? setUpdate(command))?.options.contains(.answersValue) == true
+            && (try? setUpdate(command))?.options.contains(.returnsValue) == true
     }
 
     private static func parseSet(_ command: ParsedCommand) throws(DatabaseError) -> UpdateRequest {
@@ -244,7 +244,7 @@ enum StringCommands {
             {
                 options.conditions.insert(.ifPresent)
             } else if isSet, command.argument(index, is: "GET") {
-                options.conditions.insert(.answersValue)
+                options.conditions.insert(.returnsValue)
             } else if options.unit == nil, isSet, command.argument(index, is: "KEEPTTL") {
                 options.fixed = .kept
             } else if options.unit == nil, !isSet, command.argument(index, is: "PERSIST") {

@@ -177,7 +177,7 @@ final class ExchangeExecutor {
         var plan = TransactionPlan()
         for name in [command[1], command[2]] {
             plan.add(
-                .look, flags: .withoutValue, route: keyspace.keyRoute(name)!, key: name,
+                .readRecord, flags: .withoutValue, route: keyspace.keyRoute(name)!, key: name,
                 value: .noBytes, for: destination)
         }
         // Two groups have no common moment.
@@ -198,7 +198,7 @@ final class ExchangeExecutor {
             RecordUpdate(action).encode(into: &update)
             update.bytes.withUnsafeBytes {
                 plan.add(
-                    .updateName, route: keyspace.keyRoute(name)!, key: name, value: $0,
+                    .updateKey, route: keyspace.keyRoute(name)!, key: name, value: $0,
                     for: destination)
             }
         }

@@ -38,7 +38,7 @@ final class HashExecutor {
             if runsAsProgram { return try executors.programs.execute(command, id) }
             return try executors.inlineHashes.get(request, command, id)
         }
-        let code: OperationCode = id.traits.payload == .storedValue ? .look : .get
+        let code: OperationCode = id.traits.payload == .storedValue ? .readRecord : .get
         let flags = id.traits.projection!.flags
         let slot = try collector.open(command, id, parts: positions.count).slot
         collector.forEachDistinct(positions, of: command, slot) { key, destination in

@@ -127,7 +127,7 @@ final class KeyExecutor {
         }
         let mayBecomeTable =
             keyspace.database.hasTables
-            && positions.contains { router.core.map.isAppearing(named: command[$0]) }
+            && positions.contains { router.core.map.isCreatingTable(named: command[$0]) }
         // It was no table when the command was queued, and later commands may rely on its deletion.
         if transaction.isPlanning, mayBecomeTable || tableCount > 0 {
             return pipeline.abortTransaction(.dropInTransaction)

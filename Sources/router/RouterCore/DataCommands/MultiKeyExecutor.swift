@@ -108,7 +108,7 @@ final class MultiKeyExecutor {
             }
             value.bytes.withUnsafeBytes {
                 plan.add(
-                    isRead ? .look : .updateName,
+                    isRead ? .readRecord : .updateKey,
                     flags: id.traits.projection?.flags ?? .abortsOnError,
                     route: route, key: command[position], value: $0,
                     for: pipeline.destination(0, 0))
@@ -121,7 +121,7 @@ final class MultiKeyExecutor {
     private func send(_ plan: TransactionPlan, for queued: MultiKeyQueue.Command) {
         plan.encode().withUnsafeBytes {
             sender.submit(
-                queued.method == .snapshotRead ? .lookMany : .transact, [], nil, plan.route!,
+                queued.method == .snapshotRead ? .readRecords : .transact, [], nil, plan.route!,
                 .noBytes, $0, pipeline.destination(queued.slot, Self.allKeysPart))
         }
     }

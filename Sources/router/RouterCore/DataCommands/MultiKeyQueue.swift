@@ -4,7 +4,7 @@ import KVBase
 import ShardCore
 
 /// Keeps the per-key order of a pipeline. Nodes and `RequestRouter` do not order a multi-key operation against other
-/// operations, except `lookMany` against `lookMany`. So only such reads may share a key while in flight.
+/// operations, except `readRecords` against `readRecords`. So only such reads may share a key while in flight.
 ///
 /// Responses are handled oldest first. A command that is sent again may see newer data than the reads behind it, so
 /// those that share a key with it are sent again too.

@@ -85,7 +85,7 @@ final class InlineHashExecutor {
         var names = ByteWriter()
         if let positions { names.write(list: positions) { $0.write(command[$1]) } }
         names.bytes.withUnsafeBytes {
-            sender.submit(.look, flags, nil, route, command[1], $0, destination)
+            sender.submit(.readRecord, flags, nil, route, command[1], $0, destination)
         }
     }
 

@@ -66,7 +66,7 @@ final class OperationSender {
         router.updates.removeAll()
         update.encode(into: &router.updates)
         router.updates.bytes.withUnsafeBytes {
-            submit(.updateName, flags, expected, route, name, $0, destination)
+            submit(.updateKey, flags, expected, route, name, $0, destination)
         }
     }
 
@@ -109,10 +109,10 @@ final class OperationSender {
     ) {
         let flags = flags.union(projection.flags)
         guard projection == .expiry else {
-            return submit(.look, flags, nil, route, name, .noBytes, destination)
+            return submit(.readRecord, flags, nil, route, name, .noBytes, destination)
         }
         // An inline hash has its own expiry time in its content, so request that content without any field.
-        Self.noFields.withUnsafeBytes { submit(.look, flags, nil, route, name, $0, destination) }
+        Self.noFields.withUnsafeBytes { submit(.readRecord, flags, nil, route, name, $0, destination) }
     }
 }
 

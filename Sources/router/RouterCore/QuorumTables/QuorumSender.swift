@@ -25,7 +25,7 @@ final class QuorumSender {
             guard expected == nil else { throw .needsLeader("a conditional write") }
             let keepsConflicts = keepsConflicts(route)
             switch code {
-            case .get, .look: send(.read, route, key, destination)
+            case .get, .readRecord: send(.read, route, key, destination)
             case .put where keepsConflicts:
                 send(.put(Bytes(value), context: []), route, key, destination)
             case .put: send(.write(Bytes(value)), route, key, destination)

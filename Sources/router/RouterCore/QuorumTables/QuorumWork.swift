@@ -74,11 +74,11 @@ enum QuorumWork {
         case .waiting: break
         case .key(var operation):
             var effects: [QuorumOperation.Effect] = []
-            operation.place(placement, now: now, into: &effects)
+            operation.setPlacement(placement, now: now, into: &effects)
             take(operation, key, effects, into: &steps)
         case .page(var listing):
             var effects: [QuorumListing.Effect] = []
-            listing.place(placement, now: now, into: &effects)
+            listing.setPlacement(placement, now: now, into: &effects)
             take(listing, effects, into: &steps)
         }
     }

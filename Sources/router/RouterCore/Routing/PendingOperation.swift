@@ -13,9 +13,9 @@ struct Destination: Hashable, Sendable {
 
 extension OperationCode {
     /// Whether the operation reads keys, and so must stay in order with the same client's writes.
-    var isRead: Bool { self == .get || self == .look || self == .lookMany }
+    var isRead: Bool { self == .get || self == .readRecord || self == .readRecords }
     /// Whether the operation is encoded for a set of shards. If those change, its submitter must plan it again.
-    var isPlanned: Bool { self == .list || self == .transact || self == .lookMany || isProgram }
+    var isPlanned: Bool { self == .list || self == .transact || self == .readRecords || isProgram }
 }
 
 /// An operation that has no final response yet. Its index in the slab is its token on the wire.
@@ -87,8 +87,8 @@ struct PendingOperation {
 
     var isWrite: Bool { code.isWrite }
     var isStale: Bool { flags.contains(.stale) }
-    /// Whether the operation is exempt from its client's per-key order. All `lookMany` of a client count as reads of one key.
-    var isUnordered: Bool { code.isPlanned && code != .lookMany || isStale }
+    /// Whether the operation is exempt from its client's per-key order. All `readRecords` of a client count as reads of one key.
+    var isUnordered: Bool { code.isPlanned && code != .readRecords || isStale }
     /// Whether no client waits for the operation any more, although its index stays reserved for the node's response.
     var isDetached: Bool { state == .abandoned || state == .unconfirmed }
     /// Whether the operation was sent and has no known outcome.
@@ -103,7 +103,7 @@ struct ClientState {
     var heldCount: UInt32 = 0
     var firstHeld = PendingOperation.none
     var isListedAsHeld = false
-    /// The highest serial of a `lookMany` that has ended.
+    /// The highest serial of a `readRecords` that has ended.
     var lastLookMany: UInt64 = 0
     /// The router's route version when the client last had nothing unanswered.
     var routeVersion: UInt64 = 0

@@ -61,12 +61,12 @@ extension RequestRouter {
         _ table: TableID, _ index: UInt32, now: Instant, into effects: inout RouterEffects
     ) -> Bool {
         let code = operations[Int(index)].code
-        if code == .look {
+        if code == .readRecord {
             guard claimant(table) != .table, followsWrite(index) else { return false }
             hold(index, .behindHeld, retryAt: .origin, now: now)
             return true
         }
-        guard code == .updateName else { return false }
+        guard code == .updateKey else { return false }
         switch claimant(table) {
         case .table: return false
         case .gone:
@@ -86,7 +86,7 @@ extension RequestRouter {
             guard let encoding = try? OperationEncoding(from: &reader),
                 var update = try? RecordUpdate(encoding.value)
             else { return nil }
-            update.gone = table
+            update.droppedTable = table
             var value = ByteWriter(reserving: encoding.value.count + 4)
             update.encode(into: &value)
             var writer = ByteWriter(reserving: bytes.count + 4)

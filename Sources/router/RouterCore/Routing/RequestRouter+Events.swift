@@ -7,7 +7,7 @@ extension RequestRouter {
     // MARK: Answers
 
     /// Handles one response of `node`. `hint` is the leader that a `.notLeader` error names. `claimant` is the table
-    /// that an `.isTable` error names, or whose claim a `.look` has read. `holders` are the replicas that have a
+    /// that an `.isTable` error names, or whose claim a `.readRecord` has read. `holders` are the replicas that have a
     /// successful write.
     ///
     /// After `.deliver` the operation has ended, and the caller must pass the response, even an error, to the client.
@@ -39,7 +39,7 @@ extension RequestRouter {
             wakeSameKey(of: destination.client, now: now)
             return .held
         }
-        if error == .isTable || (error == nil && operation.code == .look),
+        if error == .isTable || (error == nil && operation.code == .readRecord),
             let claimant = claimant(),
             holdIfClaimed(claimant, token, now: now, into: &effects)
         {

@@ -136,10 +136,10 @@ extension RequestRouter {
         }
     }
 
-    /// Whether a later `lookMany` has ended, so that this one could see newer data if resent. Its submitter must repeat both.
+    /// Whether a later `readRecords` has ended, so that this one could see newer data if resent. Its submitter must repeat both.
     private func isOvertakenLookMany(_ index: UInt32) -> Bool {
         let operation = operations[Int(index)]
-        return operation.code == .lookMany
+        return operation.code == .readRecords
             && operation.serial < clients[Int(operation.destination.client)].lastLookMany
     }
 

@@ -51,7 +51,7 @@ extension RequestRouter {
         if !trails.isEmpty { trails[operations[Int(index)].serial] = nil }
         if operations[Int(index)].state == .held { unlinkHeld(index) }
         let client = Int(operations[Int(index)].destination.client)
-        if operations[Int(index)].code == .lookMany {
+        if operations[Int(index)].code == .readRecords {
             clients[client].lastLookMany = max(
                 clients[client].lastLookMany, operations[Int(index)].serial)
         }

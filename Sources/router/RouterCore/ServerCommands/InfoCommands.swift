@@ -207,7 +207,7 @@ extension Router {
             ("operations_submitted", String(counters.submitted)),
             ("operations_sent", String(counters.sent)), ("frames_sent", String(counters.frames)),
             ("operations_pending", String(core.pendingOperations)),
-            ("map_revision", core.map.revision.ofMap),
+            ("map_revision", core.map.revision.mapText),
         ]
     }
 

@@ -19,8 +19,8 @@ final class UsageRecorder {
 
     /// Reports the usage so far to the router, and attributes further usage to `table`.
     func use(_ table: TableID) {
-        let (former, used) = (unreported.table, unreported.turn(to: table))
-        guard !used.isNothing else { return }
+        let (former, used) = (unreported.table, unreported.switchTable(to: table))
+        guard !used.isZero else { return }
         router.record(used, for: UsageKey(client: connection.usageKey, table: former))
     }
 

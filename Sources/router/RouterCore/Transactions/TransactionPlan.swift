@@ -90,7 +90,7 @@ struct TransactionPlan: Sendable {
             Step(
                 destination: destination, route: route, isWrite: code.isWrite,
                 bytes: start..<operations.count, key: keyEnd - key.count..<keyEnd))
-        if code == .updateName, obstacle == nil {
+        if code == .updateKey, obstacle == nil {
             updateBytes[Bytes(key), default: 0] += value.count
         }
         checkSize()

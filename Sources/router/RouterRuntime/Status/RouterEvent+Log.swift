@@ -40,7 +40,7 @@ extension RouterEvent {
         case .invalidMap(let revision):
             log.error(
                 "invalid cluster map: the shards of a table do not cover its whole key range",
-                [LogField("revision", revision.ofMap)])
+                [LogField("revision", revision.mapText)])
         case .slowRequest(let slow):
             log.warning("slow request", Self.fields(of: slow), event: .slowRequest)
         }

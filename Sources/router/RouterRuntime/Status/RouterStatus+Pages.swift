@@ -42,7 +42,7 @@ extension RouterStatus {
             "{\"operations\":\(snapshot.pendingOperations)"
                 + ",\"operation_bytes\":\(snapshot.pendingBytes)"
                 + ",\"clients\":\(snapshot.clients)"
-                + ",\"map_revision\":\"\(snapshot.revision.ofMap)\""
+                + ",\"map_revision\":\"\(snapshot.revision.mapText)\""
                 + ",\"groups_unroutable\":\(snapshot.groupsUnroutable)"
                 + ",\"controller_connected\":\(snapshot.controllerIsConnected)"
                 + ",\"nodes\":[\(nodes.joined(separator: ","))]}\n")

@@ -44,7 +44,7 @@ struct RouterSnapshot: Sendable {
                 ?? "waiting for the cluster map: no controller has answered yet"
         }
         var text = "serving \(clients) client\(clients == 1 ? "" : "s")"
-        text += ", \(nodesOpen) of \(nodes) nodes connected, map \(revision.ofMap)"
+        text += ", \(nodesOpen) of \(nodes) nodes connected, map \(revision.mapText)"
         if let problem = problems.first { text += "; \(problem)" }
         return text
     }

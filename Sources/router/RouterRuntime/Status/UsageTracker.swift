@@ -34,11 +34,11 @@ struct UsageTracker {
 
     /// Begins a new span if one is due. Call before each report.
     mutating func turn(now: Instant, busy: UInt64) {
-        guard span.turn(now: now, busy: busy) else { return }
-        tables.turn()
-        clients.turn()
-        users.turn()
-        uses.turn()
+        guard span.rotate(now: now, busy: busy) else { return }
+        tables.rotate()
+        clients.rotate()
+        users.rotate()
+        uses.rotate()
         responses.turn()
     }
 

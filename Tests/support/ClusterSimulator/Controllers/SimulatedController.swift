@@ -143,7 +143,7 @@ public final class SimulatedController {
         if options.shortDelays {
             settings.core.releaseAfter = .milliseconds(500)
             settings.core.upgradeAfter = .seconds(1)
-            settings.core.wellAfter = .seconds(1)
+            settings.core.recoveryTime = .seconds(1)
             // Just beyond the 10 s after which repair would begin anyway.
             settings.core.repairGrace = .seconds(12)
         }

@@ -21,7 +21,7 @@ public final class UnsafeRecovery {
 
     private let cluster: SimulatedCluster
     private let operators: Operators
-    /// The groups to which `tellShards` commands went, by controller term and command id.
+    /// The groups to which `listShards` commands went, by controller term and command id.
     private var inquiries: [Term: [UInt64: GroupID]] = [:]
     /// What each group held when a reconciliation first asked.
     private var survivingShards: [GroupID: [ShardInventory]] = [:]
@@ -136,7 +136,7 @@ public final class UnsafeRecovery {
     private func recordHoldings(_ event: ControllerEvent, _ effects: [ControllerEffect]) {
         for case .send(_, let batch) in effects {
             for command in batch.commands {
-                guard case .tellShards(let group) = command.action else { continue }
+                guard case .listShards(let group) = command.action else { continue }
                 inquiries[batch.controllerTerm, default: [:]][command.id] = group
             }
         }
@@ -170,7 +170,7 @@ public final class UnsafeRecovery {
             }
             let mapped = core.shards.elements.filter { $0.group == group }
             let isEqual = held.elementsEqual(mapped) { held, shard in
-                held.standing == .owned && held.shard.id == shard.id
+                held.ownership == .owned && held.shard.id == shard.id
                     && held.shard.epoch == shard.epoch && held.shard.range == shard.range
             }
             if !isEqual { return "group \(group) holds \(held), but the map has \(mapped)" }
@@ -211,7 +211,7 @@ public final class UnsafeRecovery {
             $0.outcome.drop { $0 != ":" }.dropFirst().split { ", ".contains($0) }
         }
         recorder.count(reported.isEmpty ? "recovery.complete" : "recovery.reportedLoss")
-        let complete = survivingShards.values.joined().filter { $0.partner == nil }.map(\.shard)
+        let complete = survivingShards.values.joined().filter { $0.sourceGroup == nil }.map(\.shard)
         for table in cluster.core?.tables.elements ?? [] {
             let (old, new) = (before[table.id] ?? [:], after[table.id] ?? [:])
             recorder.count("recovery.comparedRecords", old.count)

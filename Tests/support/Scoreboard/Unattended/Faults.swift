@@ -87,7 +87,7 @@ struct Faults {
         recoveredAt = bed.second
         if !fault.incident.kind.isPermanent { kinds[fault.node] = nil }
         switch fault.incident.kind {
-        case .reboot, .crash: bed.fleet.revive(fault.node)
+        case .reboot, .crash: bed.fleet.restart(fault.node)
         case .deadNode, .deadDisk:
             bed.fleet.kill(fault.node)
             try bed.addNodes(1, areSpares: true)

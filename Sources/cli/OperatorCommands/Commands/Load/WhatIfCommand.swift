@@ -63,7 +63,7 @@ enum WhatIfCommand {
         let names = Names(copy, controllers)
         for name in list("lose", invocation) { try simulating(names.lose(name, in: &question)) }
         for name in list("fill", invocation) { try simulating(names.fill(name, in: &question)) }
-        let forecast = try simulating(Forecaster.response(question, about: copy, controllers))
+        let forecast = try simulating(Forecaster.forecast(question, about: copy, controllers))
         invocation.output.print(local: forecast) { ForecastReport($0).lines($1) }
         if let file = invocation.string("plan") {
             try writePlan(file, forecast.advice, cluster)
@@ -223,7 +223,7 @@ enum WhatIfCommand {
         }
         let (copy, _) = try clusterCopy(Cluster(invocation))
         let (course, nodes) = try simulating(
-            Forecaster.fact(copy, losing: forecast.question.nodes, since: forecast.madeAt))
+            Forecaster.actualOutage(copy, losing: forecast.question.nodes, since: forecast.madeAt))
         let comparison = ForecastComparison(forecast, course, nodes)
         return invocation.output.print(local: comparison) { $0.lines($1) }
     }

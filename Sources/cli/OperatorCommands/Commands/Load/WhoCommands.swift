@@ -157,14 +157,14 @@ extension WhoReport {
     private var summaryLine: String {
         var parts = ["\(Quantity.rate(operations)) requests/s"]
         guard let responses else { return parts[0] }
-        if let time = responses.slowestPercentMs {
+        if let time = responses.p99Milliseconds {
             parts.append("p99 about \(Self.duration(time))")
         }
         let commands = Quantity.of(Int(responses.commands), "command")
         parts.append(
             responses.errors > 0
                 ? "\(Quantity.of(Int(responses.errors), "error")) in \(commands)" : "no errors")
-        let without = responses.without.joined(separator: ", ")
+        let without = responses.routersWithoutStatistics.joined(separator: ", ")
         return parts.joined(separator: ", ")
             + (without.isEmpty ? "" : " (latency and errors exclude \(without): older version)")
     }

@@ -28,7 +28,7 @@ enum EtcdFlags {
         settings.keyFile = invocation.string("etcd-key")
         settings.user = invocation.string("etcd-user")
         settings.attemptTimeout = .seconds(10)
-        settings.patience = .seconds(30)
+        settings.totalTimeout = .seconds(30)
         if let file = invocation.string("etcd-password-file") {
             guard let text = try? String(contentsOfFile: file, encoding: .utf8) else {
                 throw Failure(.refused, "--etcd-password-file: \(file) cannot be read")

@@ -132,7 +132,7 @@ struct RestoreTarget {
                     + "controllers, move these directories away and keep them")
         }
         if let etcd {
-            switch try failing(library: etcd.transfer.look()) {
+            switch try failing(library: etcd.transfer.inspect()) {
             // An interrupted attempt leaves `incoming`, which is rechecked before it is replaced.
             case .nothing, .incoming: return nil
             case .metadata, .moved:
@@ -168,7 +168,7 @@ struct RestoreTarget {
             leaseHighest: .none, now: .origin)
         if let etcd {
             try failing(
-                library: etcd.transfer.bring(state, id: clock, cluster: recovered.cluster) {
+                library: etcd.transfer.stage(state, id: clock, cluster: recovered.cluster) {
                     ProgressLine.show(
                         "writing to \(directory): \($0) of \(state.records.count) records")
                 })

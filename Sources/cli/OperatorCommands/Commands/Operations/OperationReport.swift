@@ -127,7 +127,7 @@ enum OperationReport {
     }
 
     private static func kind(_ entry: OperationView) -> String {
-        OperationRecord.Kind.words(for: entry.kind)
+        OperationRecord.Kind.displayName(for: entry.kind)
     }
 
     /// Returns the operation's step as colored text.
@@ -141,7 +141,7 @@ enum OperationReport {
 
     /// Returns the operation's step as text, and says if it is paused or rolling back.
     static func words(_ entry: OperationView) -> String {
-        let step = OperationRecord.Step.words(for: entry.step)
+        let step = OperationRecord.Step.displayName(for: entry.step)
         if entry.finished { return step }
         if entry.paused { return "paused, \(step)" }
         let isRollback = entry.cancelled || entry.work?.turned == true

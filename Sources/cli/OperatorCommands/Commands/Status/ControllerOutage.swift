@@ -30,7 +30,7 @@ enum ControllerOutage {
             unreachable: zip(addresses, responses).filter { $0.1 == nil }.map {
                 names[$0.0] ?? $0.0
             },
-            standing: responses.compactMap { $0?.name })
+            standby: responses.compactMap { $0?.name })
         var view = DoctorView(
             verdict: ClusterVerdict.uncontrolled.rawValue,
             findings: [

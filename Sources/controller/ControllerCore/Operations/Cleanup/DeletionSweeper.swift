@@ -5,9 +5,9 @@ import ShardCore
 enum DeletionSweeper {
     static func releaseFormerShards(_ cluster: inout ClusterRecords, _ outbox: inout Outbox) {
         let now = cluster.now
-        guard now >= cluster.pendingDeletions.formerLookAt, !cluster.pendingDeletions.former.isEmpty
+        guard now >= cluster.pendingDeletions.formerSweepAt, !cluster.pendingDeletions.former.isEmpty
         else { return }
-        cluster.pendingDeletions.formerLookAt = now + cluster.settings.commandRetryDelay * 4
+        cluster.pendingDeletions.formerSweepAt = now + cluster.settings.commandRetryDelay * 4
         let inTheWay = cluster.operations.open.compactMap { status -> OperationID? in
             guard status.record.step == .forming, !cluster.operations.isHeldBack(status.record),
                 let work = status.record.work
@@ -68,8 +68,8 @@ enum DeletionSweeper {
 
     static func sweepRetired(_ cluster: inout ClusterRecords, _ outbox: inout Outbox) {
         let now = cluster.now
-        guard now >= cluster.pendingDeletions.retiredLookAt else { return }
-        cluster.pendingDeletions.retiredLookAt = now + cluster.settings.commandTimeout
+        guard now >= cluster.pendingDeletions.retiredSweepAt else { return }
+        cluster.pendingDeletions.retiredSweepAt = now + cluster.settings.commandTimeout
         let commands = RetiredReplicaSweep(cluster: cluster, pending: cluster.pendingDeletions)
             .commands(
                 now: now)
@@ -83,17 +83,17 @@ enum DeletionSweeper {
         if cluster.pendingDeletions.retired[report.replica] == nil,
             let returned = RetiredReplica(returned: report, on: node, ids: cluster.ids, in: cluster)
         {
-            cluster.pendingDeletions.keep(returned)
-            cluster.pendingDeletions.retiredLookAt = .origin
+            cluster.pendingDeletions.add(returned)
+            cluster.pendingDeletions.retiredSweepAt = .origin
         }
         guard cluster.pendingDeletions.retired[report.replica] == nil else {
-            return cluster.pendingDeletions.hear(
+            return cluster.pendingDeletions.recordLogEnd(
                 LogEnd(term: report.lastTerm, index: report.lastIndex), of: report.replica)
         }
         guard let record = cluster.operations.working(on: report.group)?.record,
             record.new.replica == report.replica, record.new.node == node
         else { return }
-        cluster.groups.keep(newcomer: report)
+        cluster.groups.observe(newcomer: report)
         cluster.operations.wake(record.id)
     }
 

@@ -54,7 +54,7 @@ public struct FormerShardRelease: Sendable {
     init(record: FormerShard) { self.record = record }
 
     /// The shard whose replicas were asked for digests.
-    var provesOwner: ShardID? {
+    var shardInVerification: ShardID? {
         guard !isReleasing, isConfirmed || command != 0, verifiedCount < owners.count else {
             return nil
         }
@@ -75,7 +75,7 @@ public struct FormerShardRelease: Sendable {
                 budget > 0, !isNeededByMember(in: cluster, now: now)
             else {
                 // A suspended verification must not block others of the same shard.
-                if provesOwner != nil { restart() }
+                if shardInVerification != nil { restart() }
                 return nil
             }
             budget -= 1
@@ -207,7 +207,7 @@ public struct FormerShardRelease: Sendable {
         guard now >= sendAgainAt else { return nil }
         // Digests at different log indexes are not comparable, so a shard has one verification at a time.
         if let other = cluster.pendingDeletions.former.elements.first(where: {
-            $0.record.operation != record.operation && $0.provesOwner == shard.id
+            $0.record.operation != record.operation && $0.shardInVerification == shard.id
         }) {
             return wait(
                 "shard \(shard.id) is being verified for operation \(other.record.operation) first")

@@ -10,19 +10,19 @@ public struct PendingDeletions: Sendable {
     /// The former copies of moved shards, by the operation that moved each.
     public private(set) var former = SortedRecords<OperationID, FormerShardRelease>()
     /// When each of the two sweeps is next due.
-    var retiredLookAt: Instant = .origin
-    var formerLookAt: Instant = .origin
+    var retiredSweepAt: Instant = .origin
+    var formerSweepAt: Instant = .origin
 
     init(_ retired: [RetiredReplica], _ former: [FormerShard]) {
-        for replica in retired { keep(replica) }
-        for shard in former { keep(shard) }
+        for replica in retired { add(replica) }
+        for shard in former { add(shard) }
     }
 
     func retired(on node: NodeID) -> [RetiredReplica] {
         retired.elements.filter { $0.node == node }
     }
 
-    mutating func keep(_ replica: RetiredReplica) { retired.set(replica, for: replica.replica) }
+    mutating func add(_ replica: RetiredReplica) { retired.set(replica, for: replica.replica) }
 
     /// Forgets a replica that has been deleted, or never will be.
     @discardableResult
@@ -31,11 +31,11 @@ public struct PendingDeletions: Sendable {
         return retired.remove(replica)
     }
 
-    mutating func hear(_ end: LogEnd, of replica: ReplicaID) { ends.set(end, for: replica) }
+    mutating func recordLogEnd(_ end: LogEnd, of replica: ReplicaID) { ends.set(end, for: replica) }
 
-    mutating func keep(_ shard: FormerShard) {
+    mutating func add(_ shard: FormerShard) {
         former.set(FormerShardRelease(record: shard), for: shard.operation)
-        if shard.departure == .handedOver { formerLookAt = .origin }
+        if shard.departure == .handedOver { formerSweepAt = .origin }
     }
 
     mutating func update(_ id: OperationID, _ body: (inout FormerShardRelease) -> Void) {

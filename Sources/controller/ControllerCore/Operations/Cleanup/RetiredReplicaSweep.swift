@@ -74,7 +74,7 @@ extension RetiredReplica {
         guard id.rawValue < ids.replica, let group = cluster.groups[report.group],
             group.record.isRaftGroup,
             group.isServing, let members = group.leaderReport?.members, !members.isEmpty,
-            !members.contains(where: { $0.replica == id }), group.place(of: id) == nil,
+            !members.contains(where: { $0.replica == id }), group.placement(of: id) == nil,
             !cluster.operations.open.contains(where: { $0.record.new.replica == id })
         else { return nil }
         self.init(

@@ -36,7 +36,7 @@ struct NodeDrain: OperationMachine {
         // Disks that become free go to repairs first.
         let isRepairing = cluster.pendingRepairs.contains { $0.node != record.old.node }
         let first = Pass(
-            groups: node.groups[...], placer: cluster.places(now: now),
+            groups: node.groups[...], placer: cluster.placer(now: now),
             busyDisks: parts.map(\.record.new),
             partsMax: isRepairing ? 1 : Int(cluster.runtime[.replacementsMax]))
         return [.wait(until: now + cluster.settings.commandTimeout)]
@@ -78,7 +78,7 @@ struct NodeDrain: OperationMachine {
                 break
             }
             pass.busyDisks.append(plan.new)
-            pass.placer.take(plan.new, bytes: plan.bytes, isReceiving: true)
+            pass.placer.reserve(plan.new, bytes: plan.bytes, isReceiving: true)
             self.pass = pass
             let reason = "part of operation \(record.id)"
             return [.startReplacement(plan, origin: record.origin, reason: reason), .runAgain]

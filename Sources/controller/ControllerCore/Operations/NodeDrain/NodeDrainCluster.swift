@@ -18,7 +18,7 @@ protocol NodeDrainCluster: ClusterState {
 
     // MARK: Placement
 
-    func places(now: Instant) -> ReplicaPlacer
+    func placer(now: Instant) -> ReplicaPlacer
     func replacement(
         of old: Placement, in group: GroupID, _ preference: ReplicaPlacer.Preference,
         with only: NodeID, _ freeSpace: ReplicaPlacer.SpaceRequirement, among placer: ReplicaPlacer

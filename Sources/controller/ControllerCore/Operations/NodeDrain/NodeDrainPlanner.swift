@@ -71,12 +71,12 @@ struct NodeDrainPlanner<Cluster: NodeDrainCluster> {
         }
         if able.isEmpty { try cluster.checkMajority(of: cluster.find(group: node.groups[0])) }
         var plans: [Replacement] = []
-        var placer = cluster.places(now: now)
+        var placer = cluster.placer(now: now)
         for group in able {
             let plan = try cluster.planReplacement(
                 of: name, in: group, with: wanted, isNamed: true, after: plans.last, among: placer)
             try checkLeaves(plan)
-            placer.take(plan.new, bytes: plan.bytes)
+            placer.reserve(plan.new, bytes: plan.bytes)
             plans.append(plan)
         }
         try checkOthersCanEnd(without: node)
@@ -141,7 +141,7 @@ struct NodeDrainPlanner<Cluster: NodeDrainCluster> {
             try cluster.checkMajority(of: cluster.find(group: group))
         }
         var plans: [Replacement] = []
-        var placer = cluster.places(now: now)
+        var placer = cluster.placer(now: now)
         for group in node.groups {
             guard let status = cluster.groups[group],
                 let index = status.placementIndex(node: node.record.id)
@@ -151,7 +151,7 @@ struct NodeDrainPlanner<Cluster: NodeDrainCluster> {
                 among: placer
             ).get()
             try checkLeaves(plan)
-            placer.take(plan.new, bytes: plan.bytes)
+            placer.reserve(plan.new, bytes: plan.bytes)
             plans.append(plan)
         }
         try checkOthersCanEnd(without: node)

@@ -17,7 +17,7 @@ struct CopyRates: Sendable {
 
     /// The speeds of the newest timed shard move, replica snapshot and restore.
     var move: CopySpeed?
-    var fill: CopySpeed?
+    var snapshot: CopySpeed?
     var restore: CopySpeed?
     /// The speed of the newest unthrottled verification, in units of `cost`.
     private var verification: CopySpeed?
@@ -25,7 +25,7 @@ struct CopyRates: Sendable {
     private var verificationPercent = CopyRates.usualVerificationPercent
 
     var shard: UInt64? { move?.bytesPerSecond }
-    var replica: UInt64? { fill?.bytesPerSecond }
+    var replica: UInt64? { snapshot?.bytesPerSecond }
 
     mutating func didVerify(_ bytes: UInt64, copiedAt speed: CopySpeed?, in time: Nanoseconds) {
         guard let speed, !speed.isThrottled, bytes >= CopySpeed.significantBytes,
@@ -109,9 +109,9 @@ struct CopyRates: Sendable {
     }
 
     /// Estimates the time to copy new replicas, one at a time on each disk and `parallelMax` at a time in all.
-    func seconds(toFill plans: [Replacement], parallelMax: UInt64) -> UInt64? {
+    func seconds(toCopyReplicas plans: [Replacement], parallelMax: UInt64) -> UInt64? {
         let byDisk = Dictionary(plans.map { ($0.new, $0.bytes) }, uniquingKeysWith: +).values
         let longest = max(byDisk.max() ?? 0, byDisk.reduce(0, +) / parallelMax)
-        return longest == 0 ? 0 : fill.map { TimeEstimate.seconds($0.milliseconds(for: longest)) }
+        return longest == 0 ? 0 : snapshot.map { TimeEstimate.seconds($0.milliseconds(for: longest)) }
     }
 }

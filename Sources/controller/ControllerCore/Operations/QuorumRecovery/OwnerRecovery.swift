@@ -112,7 +112,7 @@ enum OwnerRecovery {
                 ? [.note(error.message)] : [.end(record, as: .failed, error.message)]
         }
         var next = group.current
-        next.place(
+        next.setReplicas(
             loss.left.sorted { $0.replica < $1.replica },
             others: next.others.filter { !loss.left.contains($0) && !loss.lost.contains($0) })
         let event = ClusterEvent.quorumRecovered(

@@ -159,7 +159,7 @@ public struct RebalancePlanner {
             if let load { cluster.loads.assume(load.spread.part(below: cut), of: lower.id) }
             if let size, var estimate = cluster.shards.reports[lower.id] {
                 estimate.spread = size.spread.part(below: cut)
-                _ = cluster.shards.take(estimate)
+                _ = cluster.shards.observe(estimate)
             }
             moving = plan.movesUpper ? upper : lower
         }

@@ -122,7 +122,7 @@ struct Reconciliation: OperationMachine {
                 current.set(listing, for: group)
                 continue
             }
-            requests.append(.request(.tellShards(group), to: leader, about: .group(group)))
+            requests.append(.request(.listShards(group), to: leader, about: .group(group)))
             current.set(
                 Listing(
                     group: group, changes: changes, term: term,

@@ -29,7 +29,7 @@ struct ReconciliationPlan {
         /// Whether the group accepts writes for the shard.
         var isLive: Bool { inventory.isServing && !inventory.isRestoring }
         /// If two groups hold the same keys, the records of the one with the higher rank survive.
-        var rank: (Int, Epoch) { (inventory.partner == nil ? 1 : 0, shard.epoch) }
+        var rank: (Int, Epoch) { (inventory.sourceGroup == nil ? 1 : 0, shard.epoch) }
     }
 
     private struct CopyID: Hashable {
@@ -143,7 +143,7 @@ struct ReconciliationPlan {
         }
         let holders = holders(of: shard)
         guard !holders.contains(where: { finishCopy(of: $0) }) else { return }
-        let whole = holders.filter { $0.inventory.partner == nil }
+        let whole = holders.filter { $0.inventory.sourceGroup == nil }
         let isComplete = shard.range.without(whole.map(\.shard.range)).isEmpty
         guard isComplete || silent.isEmpty else { return }
         guard !hasSilentFormerCopy(shard) else { return }
@@ -169,24 +169,24 @@ struct ReconciliationPlan {
     /// Whether this copy has only some of the records, and is replaced by complete but older ones.
     private func losesWrites(_ one: Held, to whole: [Held]) -> Bool {
         let newer = whole.filter { $0.shard.epoch > one.shard.epoch }.map(\.shard.range)
-        return one.inventory.partner != nil && !one.shard.range.without(newer).isEmpty
+        return one.inventory.sourceGroup != nil && !one.shard.range.without(newer).isEmpty
     }
 
     /// A group that was copying the keys has the newest writes, so it first finishes the copy.
     /// Returns false if it was not copying, or if no group has the remaining records.
     private mutating func finishCopy(of one: Held) -> Bool {
-        guard case .importing(let source) = one.inventory.standing else { return false }
+        guard case .importing(let source) = one.inventory.ownership else { return false }
         let (id, epoch) = (one.shard.id, one.shard.epoch)
         if silent.contains(source) { return true }
         if source != .none {
             guard let former = inventories[CopyID(group: source, shard: id)],
-                former.shard.epoch.next() == epoch, former.partner ?? one.group == one.group
+                former.shard.epoch.next() == epoch, former.sourceGroup ?? one.group == one.group
             else { return false }
             if former.isServing {
                 send(.fence(id, former.shard.epoch, to: one.group), to: source)
                 return true
             }
-            guard case .fenced(one.group, _) = former.standing else { return false }
+            guard case .fenced(one.group, _) = former.ownership else { return false }
         }
         send(.finish(id, epoch), to: one.group)
         return true
@@ -227,7 +227,7 @@ struct ReconciliationPlan {
     /// keys in that group's log, or mistake their removal for the end of the table.
     private mutating func freeze(_ one: Held) {
         send(
-            .fence(one.shard.id, one.shard.epoch, to: one.inventory.partner ?? .none), to: one.group
+            .fence(one.shard.id, one.shard.epoch, to: one.inventory.sourceGroup ?? .none), to: one.group
         )
     }
 
@@ -235,7 +235,7 @@ struct ReconciliationPlan {
 
     /// Ensures that the other group of a moving shard holds it fenced, at the previous epoch.
     private mutating func completePair(of one: Held) {
-        guard let partner = one.inventory.partner, cluster.tables.isActive(one.shard.table) else {
+        guard let partner = one.inventory.sourceGroup, cluster.tables.isActive(one.shard.table) else {
             return
         }
         guard reported.contains(partner) else { return markNeeded(of: one.shard) }
@@ -259,7 +259,7 @@ struct ReconciliationPlan {
     /// Makes the source group of a running move adopt the shard, if the recovery has lost it there.
     private mutating func supply(_ shard: Shard, _ partitioning: Partitioning) {
         markNeeded(of: shard)
-        let whole = holders(of: shard).filter { $0.inventory.partner == nil }
+        let whole = holders(of: shard).filter { $0.inventory.sourceGroup == nil }
         let lacking = shard.range.without(
             whole.filter { $0.group == shard.group }.map(\.shard.range))
         // During a rollback, the other group still has the earlier records.

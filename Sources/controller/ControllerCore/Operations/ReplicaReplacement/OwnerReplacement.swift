@@ -30,7 +30,7 @@ struct OwnerReplacement {
         case .catchUp: return beginReads(in: cluster)
         case .swapVoters: return dropOldOwner(in: cluster)
         case .removeLearner:
-            guard group.place(of: record.new.replica) != nil else {
+            guard group.placement(of: record.new.replica) != nil else {
                 return ReplacementChanges(record).afterRemoval(in: cluster, now: now)
             }
             let others = group.current.others.filter { $0.replica != record.new.replica }
@@ -56,7 +56,7 @@ struct OwnerReplacement {
         let reporting = group.stored.members.filter { placement in
             cluster.nodes[placement.node].map { $0.isLive && $0.hasReported } == true
         }.map(\.replica)
-        let filled = shards.count { $0.fillers.contains(where: reporting.contains) }
+        let filled = shards.count { $0.copyConfirmers.contains(where: reporting.contains) }
         let progress: [OperationAction] =
             filled > copiedBefore ? [.measure(.reached(UInt64(filled)))] : []
         guard filled == shards.count, reporting.contains(record.new.replica) else {
@@ -95,7 +95,7 @@ struct OwnerReplacement {
         change.record.step = step
         if let others {
             var next = group.current
-            next.place(next.group.placements, others: others)
+            next.setReplicas(next.group.placements, others: others)
             change.group = next
         }
         return .advance(change)

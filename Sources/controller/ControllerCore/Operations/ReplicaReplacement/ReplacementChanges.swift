@@ -14,7 +14,7 @@ struct ReplacementChanges {
     ) -> [OperationAction] {
         guard !group.isStoring else { return [] }
         var next = group.current
-        next.place(
+        next.setReplicas(
             record.voters(afterChanging: group).sorted { $0.replica < $1.replica },
             others: next.others.filter { $0.replica != record.new.replica })
         let (isAddition, newNode) = (record.kind == .addReplica, cluster.name(record.new.node))
@@ -146,7 +146,7 @@ struct ReplacementChanges {
         var retired = retire(record.new, outcome)
         retired.end = logEnd
         var actions: [OperationAction] = []
-        if logEnd != nil, let report = cluster.groups.joiningOwners[retired.replica] {
+        if logEnd != nil, let report = cluster.groups.joiningReplicas[retired.replica] {
             let last = LogEnd(term: report.lastTerm, index: report.lastIndex)
             actions.append(.rememberLogEnd(last, of: retired.replica))
         }

@@ -16,7 +16,7 @@ protocol ReplacementCluster: QuorumGroupState {
     /// Returns whether the replica at this index is active and up to date, on a healthy node and disk.
     func isGood(_ index: Int, in group: GroupStatus) -> Bool
     /// Returns why the replica that a repair would replace can stay, or nil.
-    func needlessness(of record: OperationRecord, in group: GroupStatus) -> String?
+    func reasonToAbandon(of record: OperationRecord, in group: GroupStatus) -> String?
     /// Returns whether another operation is stalled, in which case it does not block this one.
     func isHeldUp(_ status: OperationStatus) -> Bool
     func checkServes(_ group: GroupStatus) throws(DatabaseError)
@@ -38,7 +38,7 @@ extension ClusterRecords: ReplacementCluster {
         for record: OperationRecord, only: NodeID, avoiding avoided: [NodeID],
         allowsDegraded: Bool, now: Instant
     ) -> Result<Replacement, DatabaseError> {
-        let placer = places(now: now)
+        let placer = placer(now: now)
         return replicaPlanner.choose(
             record.group, replacing: record.old, replicaPlanner.preference(of: record), with: only,
             avoiding: avoided, in: allowsDegraded ? placer : placer.withoutDegraded())
@@ -68,14 +68,14 @@ extension ClusterState {
         for (placement, report) in zip(group.record.placements, group.reports) {
             consider(report, on: placement.node)
         }
-        consider(groups.joiningOwners[record.new.replica], on: record.new.node)
+        consider(groups.joiningReplicas[record.new.replica], on: record.new.node)
         return best
     }
 
     /// Returns whether the node of the operation's new replica has confirmed or reported that replica.
     func isCreated(by record: OperationRecord, isConfirmed: Bool) -> Bool {
         guard record.step == .creating else { return record.step != .proposed }
-        return isConfirmed || groups.joiningOwners[record.new.replica] != nil
+        return isConfirmed || groups.joiningReplicas[record.new.replica] != nil
     }
 
     /// Returns why a new replica will never be ready, or nil.
@@ -85,7 +85,7 @@ extension ClusterState {
         if node?.lostExtras.replicas.contains(new.replica) == true {
             return "\(name(new.node)) has lost the new replica"
         }
-        return groups.joiningOwners[new.replica]?.state == .failed
+        return groups.joiningReplicas[new.replica]?.state == .failed
             ? "the new replica on \(name(new.node)) failed" : nil
     }
 }

@@ -75,7 +75,7 @@ struct ReplicaReplacement: OperationMachine {
             return hold(operation, on: leader.map { [$0.node] } ?? [], cluster)
         }
         if step.isInterruptible, leader != nil, record.isRepair,
-            let reason = cluster.needlessness(of: record, in: group)
+            let reason = cluster.reasonToAbandon(of: record, in: group)
         {
             return changes.abandon(reason, in: cluster)
         }
@@ -110,7 +110,7 @@ struct ReplicaReplacement: OperationMachine {
                 let live = group.stored.members.map(\.node).filter(cluster.isLive(node:))
                 return hold(operation, on: live, cluster)
             }
-            if record.isRepair, let reason = cluster.needlessness(of: record, in: group) {
+            if record.isRepair, let reason = cluster.reasonToAbandon(of: record, in: group) {
                 return ReplacementChanges(record).abandon(reason, in: cluster)
             }
             if let reason = cluster.failure(ofNewReplica: record.new) {
@@ -177,7 +177,7 @@ struct ReplicaReplacement: OperationMachine {
         if let other = older.first(where: { $0.new.sharesDisk(with: record.new) }) {
             return "waits for operation \(other.id), which is copying a replica to the same disk"
         }
-        let taken = record.isRepair ? Repair.turnsTaken(by: older) : older.count
+        let taken = record.isRepair ? Repair.slotsUsed(by: older) : older.count
         return taken < cluster.runtime[.replacementsMax]
             ? nil : "queued: \(plural(older.count, "new replica")) in progress"
     }
@@ -217,7 +217,7 @@ struct ReplicaReplacement: OperationMachine {
             return node.isLive && !node.isDegraded && !cluster.isLagging(placement.replica)
         }
         sendSourcesAt = now + cluster.settings.commandTimeout
-        let command = NodeCommand.Action.fillFrom(
+        let command = NodeCommand.Action.snapshotSources(
             record.group, record.new.replica, sources: healthy.map(\.node))
         return [.command(command, to: record.new.node, .hold)]
     }
@@ -233,7 +233,7 @@ struct ReplicaReplacement: OperationMachine {
             let learner = report.members.first(where: { $0.replica == record.new.replica })
         else { return [.measure(.idle)] }
         let isLive = cluster.isLive(node: record.new.node)
-        let ownReport = cluster.groups.joiningOwners[record.new.replica]
+        let ownReport = cluster.groups.joiningReplicas[record.new.replica]
         let shortage = ownReport?.shortage.map {
             $0.description(of: record.group, on: cluster.name(record.new.node))
         }

@@ -37,7 +37,7 @@ enum ActionExecutor {
                 StepCommands.holdOnAllReplicas(shard, of: group, cluster, &outbox)
                 scheduleHold(of: id, &cluster)
             case .holdSnapshot(let replica, let group, let nodes):
-                for node in nodes { outbox.command(node, .holdFill(group, replica), .hold) }
+                for node in nodes { outbox.command(node, .pauseSnapshot(group, replica), .hold) }
                 scheduleHold(of: id, &cluster)
             case .scheduleHold: scheduleHold(of: id, &cluster)
             case .runAgain: OperationRunner.advance(id, &cluster, &outbox)
@@ -48,7 +48,7 @@ enum ActionExecutor {
             case .store(let change): OperationStore.save(change, &cluster, &outbox)
             case .advance(let change):
                 let record = change.record
-                outbox.emit(.decided("operation \(record.id) continues: \(record.step.words)"))
+                outbox.emit(.decided("operation \(record.id) continues: \(record.step.displayName)"))
                 OperationStore.save(change, &cluster, &outbox)
             case .finish(let change, let step, let outcome, let event):
                 OperationStore.finish(change, as: step, outcome, event: event, &cluster, &outbox)
@@ -56,7 +56,7 @@ enum ActionExecutor {
             case .planGroup(let group): cluster.groups.plan(group)
             case .forgetReport(let replica): cluster.groups.forget(newcomer: replica)
             case .rememberLogEnd(let end, let replica):
-                cluster.pendingDeletions.hear(end, of: replica)
+                cluster.pendingDeletions.recordLogEnd(end, of: replica)
             case .log(let text, let event, let nodes, let group, let shard):
                 outbox.decide(
                     text, event: event, nodes: nodes, group: group, operation: id, shard: shard,
@@ -110,7 +110,7 @@ enum ActionExecutor {
     ) {
         let now = cluster.now
         switch measurement {
-        case .idle: cluster.operations.rest(id, now: now)
+        case .idle: cluster.operations.resetStallTimer(id, now: now)
         case .reached(let point):
             cluster.operations.update(id) { ($0.reached, $0.reachedAt) = (point, now) }
         case .copyInterrupted: cluster.operations.copy(id, now: now) { $0.interrupt() }

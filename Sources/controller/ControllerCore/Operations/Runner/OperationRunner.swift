@@ -127,7 +127,7 @@ enum OperationRunner {
         var record = status.record
         record.isPaused = isPaused
         outbox.decide(
-            "operation \(id) is \(isPaused ? "paused" : "resumed") while \(record.step.words) by the "
+            "operation \(id) is \(isPaused ? "paused" : "resumed") while \(record.step.displayName) by the "
                 + "operator", event: .plain(isPaused ? .operationPaused : .operationResumed),
             group: record.group, operation: id, shard: record.work?.shard ?? .none, in: cluster)
         OperationStore.save(OperationChange(record: record), &cluster, &outbox)

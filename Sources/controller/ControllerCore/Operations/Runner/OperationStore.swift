@@ -106,18 +106,18 @@ enum OperationStore {
             cluster.nodes.update(node.id) { $0.record.isSpare = node.isSpare }
             if let record = cluster.nodes[node.id]?.record { outbox.publish(.node(record)) }
         }
-        for replica in change.retired { cluster.pendingDeletions.keep(replica) }
+        for replica in change.retired { cluster.pendingDeletions.add(replica) }
         // A repair that cancelled the copy may need its node in the next pass.
         if change.record.step == .cancelled, !change.retired.isEmpty {
-            cluster.pendingDeletions.retiredLookAt = now
+            cluster.pendingDeletions.retiredSweepAt = now
         }
-        if let shard = change.former { cluster.pendingDeletions.keep(shard) }
+        if let shard = change.former { cluster.pendingDeletions.add(shard) }
         if change.held != .none { cluster.nodes.update(change.held) { $0.isHeld = true } }
         for node in change.released { cluster.nodes.update(node) { $0.isHeld = false } }
         for (node, weight) in change.weights { cluster.nodes.update(node) { $0.weight = weight } }
         for table in change.swappedTables { publishSwapped(table, &cluster, &outbox) }
         adopt(change.shards, removed: change.removedShards, &cluster, &outbox)
-        if let table = change.hiddenTable { cluster.tables.keep(table) }
+        if let table = change.hiddenTable { cluster.tables.applyStored(table) }
         for shard in change.hidden { cluster.shards.set(shard) }
         GroupBuilder.formed(change.newGroups, &cluster, &outbox)
         if let group = change.group {
@@ -154,7 +154,7 @@ enum OperationStore {
     private static func publishSwapped(
         _ table: Table, _ cluster: inout ClusterRecords, _ outbox: inout Outbox
     ) {
-        cluster.tables.keep(table)
+        cluster.tables.applyStored(table)
         cluster.tables.reserve(table)
         outbox.publish(.table(table))
         for status in cluster.owners.elements where cluster.shards[status.shard]?.table == table.id

@@ -43,7 +43,7 @@ enum ProposalReview {
         guard status.isProposed else {
             throw DatabaseError(
                 .refused,
-                "operation \(id) is \(status.record.step.words), not proposed: there is nothing to apply"
+                "operation \(id) is \(status.record.step.displayName), not proposed: there is nothing to apply"
             )
         }
         return status

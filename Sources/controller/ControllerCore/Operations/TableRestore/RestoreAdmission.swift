@@ -36,7 +36,7 @@ enum RestoreAdmission {
             // The drop has released the name.
             cluster.tables.reserve(table)
         }
-        cluster.restoreSources.keep(wanted.secrets, for: record.id)
+        cluster.restoreSources.setSecrets(wanted.secrets, for: record.id)
         OperationStore.begin(
             change, request: request, "restores table \(wanted.source.name) as \(wanted.name)",
             &cluster, &outbox)

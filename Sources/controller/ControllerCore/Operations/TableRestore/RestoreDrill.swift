@@ -51,13 +51,13 @@ enum RestoreDrill {
         var progress = state ?? RestoreProgress([])
         if progress.isDone {
             let live = cluster.shards.elements.filter { $0.table == table.id }
-            let known = progress.proofs
+            let known = progress.restorePoints
             let missing = live.filter { known[$0.id]?.epoch != $0.epoch }
             guard !missing.isEmpty else {
                 return restoreCopy(of: table, live, known: progress, record, ids: cluster.ids)
             }
             progress = RestoreProgress(missing.map { .init($0.id, .verifying) })
-            progress.proofs = known
+            progress.restorePoints = known
         }
         defer { state = progress }
         guard !operation.isPaused else {
@@ -91,7 +91,7 @@ enum RestoreDrill {
             case .agree(_, let digest):
                 let proof = ShardRestorePoint(
                     floor: digest.floor, digest: digest.digest, records: digest.records)
-                progress.proofs.set((shard.epoch, proof), for: shard.id)
+                progress.restorePoints.set((shard.epoch, proof), for: shard.id)
                 actions.append(progress.end(shard.id))
             case .differ(let text): return actions + [.end(record, as: .failed, text)]
             case .waits(let text):
@@ -114,7 +114,7 @@ enum RestoreDrill {
         var change = OperationChange(record: record, usesIDs: true)
         change.record.step = .copying
         change.record.restore?.table = table.id
-        change.record.restore?.proofs = shards.compactMap { known.proofs[$0.id]?.proof }
+        change.record.restore?.restorePoints = shards.compactMap { known.restorePoints[$0.id]?.proof }
         return [.allocate(ids), .storeHiddenTable(table, shards.map(\.range), with: change)]
     }
 }

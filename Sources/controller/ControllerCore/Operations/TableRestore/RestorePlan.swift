@@ -66,7 +66,7 @@ struct RestorePlan {
         var work = RestoreRecord(
             records: wanted.records, source: wanted.source.name, table: table.id,
             bytes: wanted.tableBytes)
-        work.proofs = wanted.recoveryPoints.map { ShardRestorePoint(floor: $0) }
+        work.restorePoints = wanted.recoveryPoints.map { ShardRestorePoint(floor: $0) }
         work.location = wanted.location
         work.needsSecrets = wanted.secrets != .empty
         work.skipsGaps = wanted.skipsGaps

@@ -45,9 +45,9 @@ struct RestoreProgress: Sendable {
 
     /// The parts that have not begun, in reverse order.
     var waiting: [Part]
-    private(set) var underWay = SortedRecords<ShardID, Part>()
+    private(set) var running = SortedRecords<ShardID, Part>()
     /// What a drill has found in the live shards, with the epochs that they had then.
-    var proofs = SortedRecords<ShardID, (epoch: Epoch, proof: ShardRestorePoint)>()
+    var restorePoints = SortedRecords<ShardID, (epoch: Epoch, proof: ShardRestorePoint)>()
     /// The number of restored records, or nil if a previous controller counted some of them.
     var records: UInt64?
     /// The size of the complete shards.
@@ -62,7 +62,7 @@ struct RestoreProgress: Sendable {
         let all = shards.elements.filter { $0.table == work.table }
         let parts = all.enumerated().filter { $0.element.state == .creating }.map {
             Part(
-                $0.element.id, .creating, proof: work.proofs.isEmpty ? nil : work.proofs[$0.offset])
+                $0.element.id, .creating, proof: work.restorePoints.isEmpty ? nil : work.restorePoints[$0.offset])
         }
         self.init(parts, countsRecords: parts.count == all.count)
     }
@@ -75,12 +75,12 @@ struct RestoreProgress: Sendable {
         self.init(shards.map { Part($0.id, .declining) })
     }
 
-    var parts: [Part] { Array(underWay.elements) }
+    var parts: [Part] { Array(running.elements) }
 
     /// The number of shards that receive slices now.
-    var copyingCount: Int { underWay.elements.count { $0.phase == .copying } }
+    var copyingCount: Int { running.elements.count { $0.phase == .copying } }
 
-    var isDone: Bool { waiting.isEmpty && underWay.isEmpty }
+    var isDone: Bool { waiting.isEmpty && running.isEmpty }
 
     /// About when the last shard's copy ended, or nil while a shard is still to be copied.
     var copiedAt: Instant? {
@@ -93,17 +93,17 @@ struct RestoreProgress: Sendable {
     func bytesToVerify(of total: UInt64) -> UInt64 {
         guard bytes > 0 else { return total }
         return (total - min(total, bytes)).share(
-            UInt64(underWay.count), of: UInt64(underWay.count + waiting.count))
+            UInt64(running.count), of: UInt64(running.count + waiting.count))
     }
 
     mutating func begin(_ part: Part, now: Instant) {
         var part = part
         part.since = now
-        underWay.set(part, for: part.shard)
+        running.set(part, for: part.shard)
     }
 
     mutating func update(_ shard: ShardID, _ body: (inout Part) -> Void) {
-        underWay.update(shard, body)
+        running.update(shard, body)
     }
 
     mutating func count(records added: UInt64, bytes addedBytes: UInt64) {
@@ -113,7 +113,7 @@ struct RestoreProgress: Sendable {
 
     /// Adds up the complete shards and those in progress.
     func measurement(in shards: Shards) -> OperationAction.Measurement {
-        let reports = underWay.elements.filter { $0.phase != .finishing }
+        let reports = running.elements.filter { $0.phase != .finishing }
             .compactMap { shards.copies[$0.shard] }
         return .restored(
             bytes: reports.reduce(bytes) { $0 + $1.bytes },
@@ -125,16 +125,16 @@ struct RestoreProgress: Sendable {
 
     /// Begins as many waiting parts as the limit allows.
     mutating func admit(_ limit: Limit, in shards: Shards, now: Instant) {
-        guard !waiting.isEmpty, underWay.count < limit.total else { return }
+        guard !waiting.isEmpty, running.count < limit.total else { return }
         // For look-up only.
         var counts: [GroupID: Int] = [:]
-        for part in underWay.elements {
+        for part in running.elements {
             counts[shards[part.shard]?.group ?? .none, default: 0] += 1
         }
         var remaining: [Part] = []
         for part in waiting.reversed() {
             let group = shards[part.shard]?.group ?? .none
-            if underWay.count < limit.total, counts[group] ?? 0 < limit.perGroup {
+            if running.count < limit.total, counts[group] ?? 0 < limit.perGroup {
                 counts[group, default: 0] += 1
                 begin(part, now: now)
             } else {
@@ -145,7 +145,7 @@ struct RestoreProgress: Sendable {
     }
 
     mutating func enter(_ phase: Part.Phase, _ shard: ShardID, now: Instant) -> [OperationAction] {
-        underWay.update(shard) { part in
+        running.update(shard) { part in
             let isRepeated = phase == .verifying && part.phase == phase
             part.digestTimeouts = isRepeated ? part.digestTimeouts + 1 : 0
             part.phase = phase
@@ -158,7 +158,7 @@ struct RestoreProgress: Sendable {
     }
 
     mutating func end(_ shard: ShardID) -> OperationAction {
-        underWay.remove(shard)
+        running.remove(shard)
         return .forgetCommands(about: .shard(shard))
     }
 
@@ -169,7 +169,7 @@ struct RestoreProgress: Sendable {
         _ command: NodeCommand.Action, for shard: Shard, to node: NodeID? = nil,
         in cluster: some TableRestoreCluster, now: Instant
     ) -> [OperationAction] {
-        guard let part = underWay[shard.id], now >= part.sendAgainAt else { return [] }
+        guard let part = running[shard.id], now >= part.sendAgainAt else { return [] }
         guard let node = node ?? cluster.serving(shard.group) else {
             return [.noLeader(of: shard.group)]
         }
@@ -194,7 +194,7 @@ struct RestoreProgress: Sendable {
     mutating func awaitDigests(
         of shard: Shard, note: String, in cluster: some TableRestoreCluster, now: Instant
     ) -> [OperationAction] {
-        guard let part = underWay[shard.id],
+        guard let part = running[shard.id],
             now - part.since
                 >= cluster.digestPatience(for: shard) * (4 << UInt64(min(part.digestTimeouts, 8)))
         else { return [.note(note)] }

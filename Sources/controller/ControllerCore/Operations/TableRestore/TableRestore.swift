@@ -192,7 +192,7 @@ struct TableRestore: OperationMachine {
         _ operation: OperationSnapshot, in cluster: some TableRestoreCluster, now: Instant
     ) -> [OperationAction] {
         guard case .shard(let shard) = subject, var progress,
-            let phase = progress.underWay[shard]?.phase, phase != .copying
+            let phase = progress.running[shard]?.phase, phase != .copying
         else { return [] }
         defer { self.progress = progress }
         guard let error = outcome.error else {
@@ -273,7 +273,7 @@ struct TableRestore: OperationMachine {
     private static func abandon(_ table: TableID, in cluster: some TableRestoreCluster)
         -> [OperationAction]
     {
-        cluster.tables.procedures[table]?.phase.isTelling == true ? [.abandonTable(table)] : []
+        cluster.tables.procedures[table]?.phase.isSendingCommands == true ? [.abandonTable(table)] : []
     }
 
     private static func abort(
@@ -322,7 +322,7 @@ extension RestoreRecord {
     }
 
     fileprivate var drillOutcome: String {
-        "the backup has all \(proofs.reduce(0) { $0 + $1.records }) records of table "
+        "the backup has all \(restorePoints.reduce(0) { $0 + $1.records }) records of table "
             + "\(source) and matches the live table" + damageRemark
     }
 }

@@ -42,10 +42,10 @@ extension ClusterRecords: VerifiedCluster {
             return running.record.id
         }
         let drill = operations.open.first {
-            $0.restoreProgress?.underWay[shard.id] != nil && !$0.record.isPaused
+            $0.restoreProgress?.running[shard.id] != nil && !$0.record.isPaused
         }
         return drill?.record.id
-            ?? pendingDeletions.former.elements.first { $0.provesOwner == shard.id }?.record
+            ?? pendingDeletions.former.elements.first { $0.shardInVerification == shard.id }?.record
             .operation
     }
 }

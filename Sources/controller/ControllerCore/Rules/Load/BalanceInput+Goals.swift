@@ -50,7 +50,7 @@ extension BalanceInput: GoalSource {
     }
 
     func spare() -> NodeID? {
-        cluster.places(now: cluster.now).spares.dropLast(Int(cluster.runtime[.sparesReserved]))
+        cluster.placer(now: cluster.now).spares.dropLast(Int(cluster.runtime[.sparesReserved]))
             .first { cluster.nodes[$0]?.isClockAhead != true }
     }
 

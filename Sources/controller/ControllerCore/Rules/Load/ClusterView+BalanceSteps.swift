@@ -30,7 +30,7 @@ extension ClusterView {
             guard let old = groups[id]?.record.placements.first(where: { $0.node == from }) else {
                 throw DatabaseError(.refused, "\(name(from)) holds no replica of group \(id)")
             }
-            var placer = known ?? places(now: now)
+            var placer = known ?? placer(now: now)
             let disks = step.goal == .space ? step.disks : space.disks(on: to, for: id, from: from)
             if !disks.isEmpty { placer.restrict(to, toDisks: disks) }
             return .replica(

@@ -7,7 +7,7 @@ import ShardCore
 struct GoalTurn {
     private let input: BalanceInput
     private var cluster: any ClusterView { input.cluster }
-    private lazy var placer = cluster.places(now: cluster.now)
+    private lazy var placer = cluster.placer(now: cluster.now)
 
     private(set) var step: (wanted: GoalStep, planned: RebalanceStep)?
     private(set) var impasses: [Impasse] = []
@@ -48,8 +48,8 @@ struct GoalTurn {
     private mutating func sharesMoreDomains(_ plan: Replacement) -> Bool {
         let others = (cluster.groups[plan.group]?.record.placements ?? []).map(\.node)
             .filter { $0 != plan.old.node }
-        return placer.neighbours(of: plan.node, among: others)
-            > placer.neighbours(of: plan.old.node, among: others)
+        return placer.overlap(of: plan.node, among: others)
+            > placer.overlap(of: plan.old.node, among: others)
     }
 
     /// Whether the move would give a further zone or host the majority of a group, although that is

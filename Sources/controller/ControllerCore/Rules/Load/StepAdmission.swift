@@ -25,7 +25,7 @@ struct StepAdmission {
         if !isRelief, let pauseReason = cluster.rules.repair.pauseReason {
             throw DatabaseError(.refused, pauseReason)
         }
-        var next = placer ?? cluster.places(now: cluster.now)
+        var next = placer ?? cluster.placer(now: cluster.now)
         for target in copy.targets {
             if let lack = next.lackOfSpace(at: target, for: copy.bytes, .beyondReserve) {
                 throw DatabaseError(.refused, "\(cluster.name(target.node)) has \(lack)")

@@ -63,7 +63,7 @@ struct StepHolds {
         }
         guard case .moveReplica = step.action else { return cluster.hasFreeSlot(.rebalance) }
         let slots = Int(cluster.runtime[.replacementsMax])
-        return Repair.turnsTaken(by: cluster.runningReplacements)
+        return Repair.slotsUsed(by: cluster.runningReplacements)
             < (cluster.rules.repair.hasWork ? slots / 2 : max(1, slots - 1))
     }
 

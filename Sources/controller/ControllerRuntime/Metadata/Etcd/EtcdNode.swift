@@ -191,11 +191,11 @@ final class EtcdNode: MetadataBackend {
         if isOpen { store.flush() }
         if hasInspected, loop.now >= keepAliveAt, !session.isKeepAliveInFlight {
             keepAliveAt = loop.now + Self.keepAliveInterval
-            session.beat(
+            session.keepAlive(
                 now: loop.now, known: store.sequence,
                 campaigns: isValid && isRecognized && store.outage == nil && store.failure == nil)
         }
-        if session.isBehind { store.doubt() }
+        if session.isBehind { store.requestHeadCheck() }
         if !isValid || store.outage != nil { inspectPrefix() }
         checkLeadership()
     }
@@ -253,7 +253,7 @@ final class EtcdNode: MetadataBackend {
                 [LogField("controller", settings.name)])
         }
         var held: UInt64?
-        if let holding = session.holding, holding != lostIn, loop.now < session.validUntil,
+        if let holding = session.electionRevision, holding != lostIn, loop.now < session.validUntil,
             holding == leadsIn || !session.isNearlyOver, isRecognized,
             store.outage == nil, store.failure == nil
         {
@@ -300,10 +300,10 @@ final class EtcdNode: MetadataBackend {
         inspectAt = loop.now + Self.inspectionInterval
         let expected = settings.move
         jobs.run("etcd-look") { [transfer] () throws(DatabaseError) in
-            var found = try transfer.look()
+            var found = try transfer.inspect()
             if let expected, case .incoming(expected.id, _) = found {
                 try transfer.complete(id: expected.id)
-                found = try transfer.look()
+                found = try transfer.inspect()
             }
             return found
         } _: { [unowned self] result in

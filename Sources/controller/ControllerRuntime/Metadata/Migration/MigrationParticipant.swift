@@ -50,7 +50,7 @@ final class MigrationParticipant {
         }
         do throws(DatabaseError) {
             var etcd = try settings.etcdSettingsAt(endpoints, prefix).etcd
-            etcd.patience = .seconds(4)
+            etcd.totalTimeout = .seconds(4)
             let transfer = try EtcdTransfer(etcd)
             jobs.run("etcd-check") { () throws(DatabaseError) in
                 do throws(DatabaseError) {

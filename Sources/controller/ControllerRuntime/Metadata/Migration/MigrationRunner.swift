@@ -71,7 +71,7 @@ final class MigrationRunner {
         var settings = etcd
         // Long timeouts are harmless, because the event loop does not wait for these calls.
         settings.attemptTimeout = .seconds(5)
-        settings.patience = .seconds(15)
+        settings.totalTimeout = .seconds(15)
         transfer = try EtcdTransfer(settings)
     }
 
@@ -114,7 +114,7 @@ final class MigrationRunner {
         case .copyToEtcd(let state, let move):
             logStart(of: move)
             run("meta-move") { [transfer, progress] () throws(DatabaseError) in
-                try transfer.bring(state, id: move.id, cluster: move.cluster) {
+                try transfer.stage(state, id: move.id, cluster: move.cluster) {
                     progress.count.store($0, ordering: .relaxed)
                 }
                 return .copiedToEtcd

@@ -61,7 +61,7 @@ final class MetadataRaftLink: RPCConnectionDelegate {
             lastError = nil
             links.introduced(self)
         // A standby announces its role on every connection.
-        case .standing: break
+        case .controllerRole: break
         default:
             throw DatabaseError(
                 .malformed, "protocol error: unexpected \(kind) message from another controller")

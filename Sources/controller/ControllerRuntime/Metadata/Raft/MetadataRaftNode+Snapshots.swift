@@ -84,7 +84,7 @@ extension MetadataRaftNode {
                 log.error(
                     "a metadata snapshot cannot be read", [LogField("reason", error.message)])
             // The leader sends all of it again as long as this controller lacks it.
-            case .failure(let error) where error.fault?.isPassing == true:
+            case .failure(let error) where error.fault?.isTransient == true:
                 log.warning(
                     "cannot write a metadata snapshot; will retry",
                     [LogField("reason", error.message)])

@@ -300,7 +300,7 @@ final class MetadataRaftNode {
         var next = identity
         next.mark =
             formatVersion == .first
-            ? nil : FormatVersionMarker(level: formatVersion.rawValue, version: BuildInfo.version)
+            ? nil : FormatVersionMarker(formatVersion: formatVersion.rawValue, version: BuildInfo.version)
         jobs.run("meta-mark") { [files, next] () throws(DatabaseError) in
             try files.write(next)
         } _: { [unowned self] result in
@@ -352,7 +352,7 @@ final class MetadataRaftNode {
         } _: { [unowned self] result in
             isWritingSnapshot = false
             switch result {
-            case .failure(let error) where error.fault?.isPassing == true:
+            case .failure(let error) where error.fault?.isTransient == true:
                 // The log has everything: the next one is due when as much has come again.
                 log.warning(
                     "cannot write a metadata snapshot; will retry",
@@ -369,7 +369,7 @@ final class MetadataRaftNode {
     /// Set while the log cannot be written for lack of disk space or descriptors, which is transient. A controller that
     /// still leads in this state is needed for a majority.
     var resourceShortage: DatabaseError? {
-        replica?.stands(at: loop.now) == true ? replicated?.writeLatency.obstacle : nil
+        replica?.isStalled(at: loop.now) == true ? replicated?.writeLatency.obstacle : nil
     }
 
     private func checkLog() {
@@ -564,7 +564,7 @@ final class MetadataRaftNode {
                     + ", then kvctl controller add")
         }
         // The other members may send data in their format version.
-        let mark = FormatVersionMarker(level: formatVersions.lowest, version: BuildInfo.version)
+        let mark = FormatVersionMarker(formatVersion: formatVersions.lowest, version: BuildInfo.version)
         let adopted = MetadataRaftIdentity(
             cluster: introduction.cluster, replica: target.replica, name: settings.name,
             mark: formatVersions.lowest > FormatVersion.first.rawValue ? mark : nil)

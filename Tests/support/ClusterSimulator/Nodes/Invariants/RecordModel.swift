@@ -28,7 +28,7 @@ struct RecordModel {
             $0.kind == .flushed && (!overlaps || $0.sequencer > known.floor)
         }[...]
         defer { for event in flushes { flush(event) } }
-        guard !store.changes.noted.isEmpty else { return }
+        guard !store.changes.recorded.isEmpty else { return }
         let writable = (Array(known.shards.elements) + store.state.shards.elements)
             .filter(\.isWritable).map { Self.range(of: $0.shard) }
         for (key, value, sequencer) in Self.writes(in: store.changes)
@@ -105,8 +105,8 @@ struct RecordModel {
     private static func writes(in changes: EngineChanges) -> [(Bytes, Bytes?, Sequencer)] {
         var batch = changes.batch
         let start = batch.retainOperations()
-        let operations = batch.takeKept()
-        return changes.noted.map { change in
+        let operations = batch.removeRetained()
+        return changes.recorded.map { change in
             operations.withOperation(at: start + change.index) { operation in
                 switch operation {
                 case .put(let key, let value):

@@ -84,7 +84,7 @@ final class SimulatedLog: DiskLog {
         groups[group]?.compacted = position
     }
 
-    func giveUp(group: GroupID, committed: LogIndex) -> Bool {
+    func releaseAll(group: GroupID, committed: LogIndex) -> Bool {
         guard let state = groups[group], state.last.index > state.compacted.index,
             state.last.index <= committed
         else { return false }

@@ -58,12 +58,12 @@ struct TestStore {
             result.error = .conditionFailed
         case .put: result.sequencer = write(NewValue(content: Bytes(operation.value)), to: key)
         case .delete: result.sequencer = write(nil, to: key)
-        case .look:
+        case .readRecord:
             try record?.value.withStored {
                 payload.write($0.flags)
                 $0.write(into: &payload)
             }
-        case .update, .updateName:
+        case .update, .updateKey:
             func apply(to value: StoredValue?) throws(DatabaseError) -> ValueOutcome {
                 var reader = ByteReader(operation.value)
                 return try operation.code == .update
@@ -78,11 +78,11 @@ struct TestStore {
             case .put(let value): result.sequencer = write(value, to: key)
             }
             outcome.response.encode(into: &payload)
-            if operation.code == .updateName {
+            if operation.code == .updateKey {
                 payload.write(list: outcome.fields) { $1.encode(into: &$0) }
             }
         case .execute, .query, .wait, .store, .result: result.error = .invalidRequest
-        case .transact, .lookMany:
+        case .transact, .readRecords:
             var reader = ByteReader(operation.value)
             return execute(try Transaction(from: &reader), at: time)
         case .list:

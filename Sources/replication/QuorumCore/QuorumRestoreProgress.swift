@@ -5,7 +5,7 @@ import KVBase
 /// The progress of a quorum shard's restore. All records below `cursor` are on a write quorum. It
 /// describes the shard, not the owner that stores it, so any one owner's copy is enough to resume.
 /// Owner changes preserve it, as they preserve acknowledged writes.
-public struct RefillProgress: Hashable, Sendable {
+public struct QuorumRestoreProgress: Hashable, Sendable {
     /// The routed key at which the restore continues.
     public var cursor: Bytes
     /// The number of records below the cursor.

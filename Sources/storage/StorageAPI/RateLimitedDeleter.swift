@@ -7,21 +7,21 @@ import Threads
 
 /// Freeing 64 MiB at once can occupy a device for 50 ms or more, above all if the file system discards the blocks. This
 /// type removes a file's name at once, and frees its blocks in steps on a thread of its own.
-public final class PacedDeleter: Sendable {
+public final class RateLimitedDeleter: Sendable {
     /// How much larger a deletion step is than a write step, since freeing blocks costs the device
     /// less than writing them.
     private static let stepFactor = 4
     /// `F_SETSIG` and `F_SETLEASE`, which Swift's Glibc module hides.
     private static let (setSignal, setLease): (Int32, Int32) = (10, 1_024)
 
-    private let pacer: WritePacer
+    private let pacer: WriteRateLimiter
     private let thread: WorkerThread
     private let pendingMax: Int
     /// The number of unlinked files that wait for the thread. Each holds a descriptor.
     private let pending = Atomic<Int>(0)
     private let isClosing = Atomic<Bool>(false)
 
-    public init(_ pacer: WritePacer, threadName: String, descriptorsMax: Int) throws(DatabaseError)
+    public init(_ pacer: WriteRateLimiter, threadName: String, descriptorsMax: Int) throws(DatabaseError)
     {
         self.pacer = pacer
         pendingMax = descriptorsMax

@@ -8,7 +8,7 @@ import Synchronization
 /// threads obey it. Initially there is none.
 ///
 /// It really sleeps, by the real clock, so a simulation must never set a limit.
-public final class WritePacer: Sendable {
+public final class WriteRateLimiter: Sendable {
     /// The minimum write rate. Steps grow and pauses shrink on a slow device, so that syncs and
     /// pauses alone never hold a writer below it.
     private static let bytesPerSecondMin = Double(48 << 20)
