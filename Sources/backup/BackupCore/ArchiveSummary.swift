@@ -1,7 +1,6 @@
 // Summary figures of a data backup.
 
 import KVBase
-import ShardCore
 
 extension Archive {
     /// The newest time that any data in the backup covers.

@@ -39,7 +39,6 @@ public struct ChangeList: Sendable {
     }
 
     public var byteCount: Int { bytes.count }
-    public var isEmpty: Bool { count == 0 }
 
     public mutating func append(_ change: Change) {
         func write(_ value: UInt32) {

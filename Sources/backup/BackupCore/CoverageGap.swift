@@ -1,7 +1,6 @@
 // Why a recovery point cannot be restored.
 
 import KVBase
-import ReplicationCore
 import ShardCore
 
 /// A key range that cannot be fully restored to some time. It is found before anything is written.

@@ -1,7 +1,6 @@
 // Finds keys to back up: those in no page, and those whose page has many later changes.
 
 import KVBase
-import ShardCore
 
 /// The latest backup pages of a group, with the volume of changes since each.
 ///

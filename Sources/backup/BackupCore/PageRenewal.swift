@@ -1,7 +1,6 @@
 // Bounds how long deleted and overwritten records stay in a backup.
 
 import KVBase
-import ShardCore
 
 /// Finds key ranges to copy again although they changed little.
 ///

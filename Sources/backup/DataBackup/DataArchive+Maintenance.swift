@@ -3,7 +3,6 @@
 import BackupCore
 import KVBase
 import ObjectStore
-import ShardCore
 import Synchronization
 
 extension DataArchive {

@@ -4,7 +4,6 @@ import BackupCore
 import Compression
 import KVBase
 import ObjectStore
-import ShardCore
 import Synchronization
 
 /// A data backup destination and its encryption keys.

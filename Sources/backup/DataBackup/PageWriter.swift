@@ -4,8 +4,6 @@ import BackupCore
 import Compression
 import KVBase
 import NodeCore
-import ReplicationCore
-import ShardCore
 
 public struct PageWriter {
     private var object: ObjectWriter
@@ -20,10 +18,6 @@ public struct PageWriter {
             ObjectID(.page, of: archive.encryption.cluster, at: now), archive.encryption,
             version: ObjectVersion(header), level: Zstd.levelFast)
     }
-
-    /// The approximate compressed size of the page so far.
-    public var byteCount: Int { object.byteCount }
-    public var records: UInt64 { digest.records }
 
     /// Appends a record, whose `body` starts with the flags byte. Precondition: keys ascend, and
     /// there are no tombstones.

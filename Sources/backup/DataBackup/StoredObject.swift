@@ -1,6 +1,5 @@
 // Reads a backup object: its description first, and then rows by key range.
 
-import BackupCore
 import Checksum
 import KVBase
 import ObjectStore

@@ -1,7 +1,6 @@
 // Operator views of a backup, used by controllers and by tools that read it directly.
 
 import AdminAPI
-import ControllerCore
 import KVBase
 import MetadataRecovery
 import ObjectStore

@@ -34,8 +34,6 @@ public struct SortedMap: Sendable {
 
     public init() {}
 
-    public var isEmpty: Bool { count == 0 }
-
     /// An estimate of the memory in use, with allocator and map overhead.
     public var memoryBytes: Int { byteCount + count * 64 }
 

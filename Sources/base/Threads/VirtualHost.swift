@@ -1,7 +1,5 @@
 // The interface through which a simulator replaces the operating system.
 
-import KVBase
-
 /// The clocks, randomness and threads of one simulated process. Everything runs on the simulator's thread.
 public protocol VirtualHost: AnyObject {
     func nanoseconds(on clock: Host.Clock) -> UInt64

@@ -1,7 +1,6 @@
 // `playground.json`: what runs in a playground directory, and where.
 
 import FoundationEssentials
-import KVBase
 import SecurityCore
 import SecurityFiles
 

@@ -1,7 +1,5 @@
 // Options for reading a file, and the warnings that the reader collects.
 
-import KVBase
-
 public struct ReadingOptions: Sendable {
     /// How to read a quoted CR LF in a file with CR LF line endings. It may have been a line feed
     /// before a Windows program saved the file.

@@ -1,7 +1,6 @@
 // What it costs to count: `kvbench observe`.
 
 import Compression
-import EventLoop
 import KVBase
 import Metrics
 import Quantities

@@ -1,7 +1,5 @@
 // Pursues an ordered list of goals over one layout. No step for a goal may set an earlier goal back.
 
-import KVBase
-
 /// The balancing goals, in order of priority.
 public enum GoalName: CaseIterable, Sendable {
     case space, groupRate, cost, replicaCount, groupBytes, leaderCount

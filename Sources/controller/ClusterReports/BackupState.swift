@@ -2,7 +2,6 @@
 
 import ControllerCore
 import KVBase
-import ShardCore
 
 public struct MetadataBackupState {
     let destination: String

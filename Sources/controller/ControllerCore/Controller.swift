@@ -1,6 +1,4 @@
-import BalanceCore
 import KVBase
-import SecurityCore
 import ShardCore
 
 /// The active controller as a deterministic state machine. It only connects parts: `step` routes each event to

@@ -1,4 +1,3 @@
-import BuildInfo
 import ClusterReports
 import Configuration
 import ControllerCore
@@ -7,14 +6,11 @@ import EventLoop
 import KVBase
 import MetadataBackup
 import MetadataCore
-import MetadataStore
 import Metrics
 import RPC
-import ReplicationCore
 import SecurityCore
 import ShardCore
 import SystemdSupport
-import TelemetryCore
 import Trust
 import WireProtocol
 

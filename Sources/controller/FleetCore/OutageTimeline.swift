@@ -2,7 +2,6 @@
 // forecasts and real clusters, so that the two are comparable.
 
 import ControllerCore
-import KVBase
 import ShardCore
 
 public struct OutageTimeline: Hashable, Sendable, Codable {

@@ -1,7 +1,6 @@
 // Node failures and restarts, as the groups and the controller notice them.
 
 import ControllerCore
-import KVBase
 import ShardCore
 
 extension SimulatedFleet {

@@ -1,7 +1,6 @@
 // The records of a simulated controller's metadata store.
 
 import KVBase
-import ShardCore
 
 struct SimulatedMetadata {
     private(set) var revision = Revision.none

@@ -1,7 +1,6 @@
 // One step of time in the history of load, in the form in which it is kept, stored and passed on.
 
 import KVBase
-import ShardCore
 
 /// The load of one minute or quarter of an hour. It stays encoded, so its memory use is known.
 public struct HeatColumn: Hashable, Sendable {

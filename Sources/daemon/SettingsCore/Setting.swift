@@ -135,10 +135,3 @@ public struct Setting: Sendable {
         }
     }
 }
-
-extension String {
-    /// Returns the string with every `old` replaced by `new`.
-    func replacing(_ old: Character, with new: Character) -> String {
-        String(map { $0 == old ? new : $0 })
-    }
-}

@@ -1,7 +1,5 @@
 // How fast the cluster's disks have been filling over the last day.
 
-import KVBase
-
 /// Estimates the growth of the cluster's disk usage. It sums the changes that each node reports, so
 /// that a node that joins or goes silent does not look like growth.
 struct DiskGrowth: Sendable {

@@ -1,7 +1,5 @@
 // Request latencies that can be merged across daemons and intervals.
 
-import KVBase
-
 /// A compact histogram of request latencies in microseconds, which daemons send and controllers
 /// merge. It has the buckets of the daemons' request duration metrics: bounds double from 100 µs to
 /// 6.5536 s, and the last bucket is unbounded.

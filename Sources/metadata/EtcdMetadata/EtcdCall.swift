@@ -1,7 +1,5 @@
 // The requests that the worker thread sends to etcd, and their results.
 
-import KVBase
-
 /// The work of one worker job: one request to etcd, or a few related ones.
 enum EtcdCall: Sendable {
     case load(known: UInt64?)

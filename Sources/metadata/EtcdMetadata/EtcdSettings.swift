@@ -1,7 +1,5 @@
 // How to reach etcd.
 
-import KVBase
-
 /// The settings for connecting to etcd.
 public struct EtcdSettings: Sendable {
     /// `http://HOST:PORT` or `https://HOST:PORT`, at least one.

@@ -9,7 +9,6 @@ import Glibc
 import KVBase
 import MetadataCore
 import ReplicatedLog
-import ReplicationCore
 
 /// Records metadata migrations in a controller's data directory, and stages its replica for them.
 public struct MoveFiles: Sendable {

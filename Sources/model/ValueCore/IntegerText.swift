@@ -1,7 +1,5 @@
 // Parses integers as strictly as Redis does.
 
-import KVBase
-
 extension Int64 {
     /// Fails unless `text` is the number's canonical form: no plus sign, leading zero or space.
     public init?(canonical text: UnsafeRawBufferPointer) {

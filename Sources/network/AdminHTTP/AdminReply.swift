@@ -2,7 +2,6 @@
 // others.
 
 import CMicroHTTPD
-import KVBase
 import Synchronization
 
 /// A pointer to a libmicrohttpd connection or server. `@unchecked`: the library does its own

@@ -1,7 +1,6 @@
 // Keeps room for new connections on an admin port, however slowly the open ones send or read.
 
 import CMicroHTTPD
-import EventLoop
 import Glibc
 import SecurityCore
 import Synchronization

@@ -1,6 +1,5 @@
 // The bounded queue by which other threads reach a loop.
 
-import KVBase
 import Synchronization
 
 /// Messages from any thread to one loop. `post` costs one short lock, and one wake-up of the loop
@@ -53,9 +52,6 @@ public final class Mailbox<Message: Sendable>: @unchecked Sendable {
         if waiting == 0, count > 0 { wake.withLock { $0?.wake() } }
         return waiting != nil
     }
-
-    /// The number of messages that wait for the loop.
-    public var count: Int { state.withLock { $0.queue.count } }
 
     func attach(to driver: any LoopDriver, _ receive: @escaping ([Message]) -> Void) {
         let waker = driver.makeWaker { [self] in

@@ -3,7 +3,6 @@
 import Cryptography
 import EventLoop
 import KVBase
-import SecurityCore
 import WireProtocol
 
 /// Receives the events of an RPC connection, always on the loop's thread.
@@ -31,8 +30,6 @@ public final class RPCConnection {
     public var localAddress: SocketAddress? { tcp.localAddress }
     /// The kernel's counters for the connection, at the cost of a system call.
     public var statistics: TCPStatistics? { tcp.statistics }
-    /// A value for the owner's use, such as the session that this connection belongs to.
-    public var tag: UInt64 = 0
     /// How far the peer last reported its clock ahead of the active controller's, in nanoseconds.
     public private(set) var peerClockOffset: Int64?
     /// Called for each of this side's pings that gets a response.

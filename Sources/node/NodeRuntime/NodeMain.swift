@@ -5,7 +5,6 @@ import Daemon
 import DataBackup
 import EventLoop
 import KVBase
-import Metrics
 import NodeCore
 import ReplicatedLog
 import SecurityCore

@@ -4,7 +4,6 @@ import KVBase
 import Metrics
 import NodeCore
 import ReplicationCore
-import ShardCore
 import TelemetryCore
 
 /// Requests per frame, operations per entry and entries per engine batch are the quotients of

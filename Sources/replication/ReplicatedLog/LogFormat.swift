@@ -3,7 +3,6 @@
 import Checksum
 import Glibc
 import KVBase
-import ReplicationCore
 
 enum LogFormat {
     static let version: UInt32 = 1

@@ -14,8 +14,6 @@ import KVBase
 
     init(compacted: LogPosition) { self.compacted = compacted }
 
-    var count: Int { entries.count }
-    var firstIndex: LogIndex { compacted.index.next() }
     var lastIndex: LogIndex { compacted.index.advanced(by: entries.count) }
     @usableFromInline var last: LogPosition {
         guard let entry = entries.last else { return compacted }

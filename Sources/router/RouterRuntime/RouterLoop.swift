@@ -9,7 +9,6 @@ import KVBase
 import Metrics
 import RPC
 import RouterCore
-import SecurityCore
 import ShardCore
 import Synchronization
 import SystemdSupport

@@ -5,7 +5,6 @@ import Daemon
 import EventLoop
 import Glibc
 import KVBase
-import Metrics
 import RouterCore
 import SecurityCore
 import SystemdSupport

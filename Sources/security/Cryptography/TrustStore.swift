@@ -1,7 +1,6 @@
 // Certificate verification by OpenSSL: the same rules for TLS handshakes, renewed certificates and admin pages.
 
 import COpenSSL
-import KVBase
 
 /// Restricts a CA that also serves others to one cluster: a certificate with an identity must have the cluster's name
 /// as an organizational unit (OU) of its subject. Release 0.3 ignores the subject, whereas it would refuse a second URI.

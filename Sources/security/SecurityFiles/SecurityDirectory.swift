@@ -9,7 +9,6 @@ import Glibc
 import KVBase
 import ReplicatedLog
 import SecurityCore
-import StorageAPI
 
 /// A daemon's keys and certificates. A node keeps a copy on each disk, to survive losing one.
 public struct SecurityDirectory: Sendable {

@@ -1,7 +1,6 @@
 // Values of the tree with their checksums: LMDB's pages have none.
 
 import Checksum
-import KVBase
 
 /// A stored B-tree value: the content, then the CRC32C of the key and content (4 bytes,
 /// little-endian). A value stored under the wrong key fails verification.

@@ -3,7 +3,6 @@
 import CLMDB
 import Glibc
 import KVBase
-import StorageAPI
 
 struct FreePages {
     /// The fewest adjacent free pages for which a hole is punched. Shorter runs are not worth a

@@ -1,7 +1,6 @@
 // The write-heavy engine: a log-structured merge tree under recent writes in memory.
 
 import KVBase
-import StorageAPI
 import StorageOverlay
 import Synchronization
 import Threads

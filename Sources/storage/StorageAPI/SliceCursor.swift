@@ -1,7 +1,5 @@
 // The records of a slice under their storage keys.
 
-import KVBase
-
 /// Changes in key order, as a store writes them. The bytes are valid until the next move.
 public protocol ChangeCursor: AnyObject {
     /// Whether the cursor is at a change, which all other members require.

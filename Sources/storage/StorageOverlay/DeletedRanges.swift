@@ -1,7 +1,6 @@
 // Ranges of keys that were deleted, with their place in the order of changes.
 
 import KVBase
-import StorageAPI
 
 /// Deleted key ranges. The parts are in order, not empty, and do not overlap; their ends are not
 /// nil. Where ranges overlapped the newest counts.

@@ -9,8 +9,6 @@ public struct FrozenWrites: Sendable {
     public let deleted: DeletedRanges
     public let size: RecentSize
     let memory: [RecordMemory.Segment]
-
-    public var isEmpty: Bool { runs.isEmpty && deleted.isEmpty }
 }
 
 /// Iterates forward over the newest change of each key in some layers of recent writes. Keys and

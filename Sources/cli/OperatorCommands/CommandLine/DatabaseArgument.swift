@@ -1,6 +1,5 @@
 // The number of a Redis database on the command line.
 
-import KVBase
 import ShardCore
 
 extension Flag {

@@ -1,7 +1,6 @@
 // Finds the controllers and the client certificate in flags, the environment and saved contexts.
 
 import Glibc
-import KVBase
 import OperatorClient
 
 /// Resolves the addresses of a cluster and the client certificate for it.

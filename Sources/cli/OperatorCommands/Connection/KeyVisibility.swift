@@ -1,7 +1,6 @@
 // SCAN and DBSIZE silently leave out the keys that a user may not read.
 
 import AdminAPI
-import KVBase
 import OperatorClient
 import RESP
 import SecurityCore

@@ -1,7 +1,6 @@
 // The request and the reply of KV.LIST, for listings and exports.
 
 import KVBase
-import OperatorClient
 import RESP
 
 /// One page of a table's records, in key order.

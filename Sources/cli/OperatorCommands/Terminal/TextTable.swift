@@ -1,7 +1,5 @@
 // Aligned columns of text.
 
-import KVBase
-
 /// A table whose columns are as wide as their widest cell. Cells may carry color.
 struct TextTable {
     /// A string literal is a left-aligned column with that title.

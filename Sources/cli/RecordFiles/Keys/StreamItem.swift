@@ -1,7 +1,5 @@
 // One entry of a Redis stream.
 
-import KVBase
-
 public struct StreamItem: Hashable, Sendable {
     public struct ID: Hashable, Comparable, Sendable, CustomStringConvertible {
         /// The ID `0-0`, which is below that of every entry.

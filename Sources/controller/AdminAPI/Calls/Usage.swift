@@ -223,12 +223,6 @@ public struct SlowRequestView: Codable, Sendable {
         public var tookMillis: Int
         public var reason: Nullable<String>
 
-        public init(node: Nullable<String>, tookMillis: Int, reason: Nullable<String>) {
-            self.node = node
-            self.tookMillis = tookMillis
-            self.reason = reason
-        }
-
         private enum CodingKeys: String, CodingKey {
             case node, reason
             case tookMillis = "took_ms"
@@ -257,29 +251,6 @@ public struct SlowRequestView: Codable, Sendable {
     public var script: String?
     public var node: Nullable<String>
     public var tried: [Attempt]
-
-    public init(
-        at: Int, tookMillis: Int, command: String, result: String, table: String, key: String,
-        bytes: Int, client: String, user: String, address: String, router: String,
-        queueMillis: Nullable<Int>, upstreamMillis: Nullable<Int>, node: Nullable<String>,
-        tried: [Attempt]
-    ) {
-        self.at = at
-        self.tookMillis = tookMillis
-        self.command = command
-        self.result = result
-        self.table = table
-        self.key = key
-        self.bytes = bytes
-        self.client = client
-        self.user = user
-        self.address = address
-        self.router = router
-        self.queueMillis = queueMillis
-        self.upstreamMillis = upstreamMillis
-        self.node = node
-        self.tried = tried
-    }
 
     private enum CodingKeys: String, CodingKey {
         case at, command, result, table, key, bytes, client, user, address, router, node, tried

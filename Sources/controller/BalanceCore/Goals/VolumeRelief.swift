@@ -1,7 +1,5 @@
 // The search for one step that takes data off a crowded or filling volume.
 
-import KVBase
-
 struct VolumeRelief {
     private typealias Candidate = (group: Layout.Group, data: Footprint, merit: Int)
 

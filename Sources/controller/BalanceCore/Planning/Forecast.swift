@@ -1,7 +1,5 @@
 // What a whole round would achieve.
 
-import KVBase
-
 struct Forecast: Sendable {
     let moves: [Move]
     let before: Layout

@@ -1,7 +1,5 @@
 // Relief that copies nothing.
 
-import KVBase
-
 struct LeaderSearch {
     private typealias Transfer = (group: Int, from: Int, to: Int)
 

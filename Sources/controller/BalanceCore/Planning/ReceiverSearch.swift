@@ -1,7 +1,5 @@
 // Which groups, existing or new, could take load from a group, and how much.
 
-import KVBase
-
 /// The strategies for deciding how much load a node receives, in the order in which they are tried.
 enum Filling: CaseIterable {
     /// Gives each node its share of the leader cost. That leaves room for the follower cost that later

@@ -1,7 +1,5 @@
 // Relief by moving a replica, and with it the leadership if the node has it.
 
-import KVBase
-
 struct ReplicaSearch {
     let layout: Layout
     let node: Int

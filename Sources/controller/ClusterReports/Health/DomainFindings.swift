@@ -2,7 +2,6 @@
 
 import ControllerCore
 import HealthCore
-import KVBase
 
 extension Finding {
     init(_ risk: DomainRisk) {

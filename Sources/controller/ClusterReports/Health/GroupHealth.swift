@@ -1,7 +1,6 @@
 // The health of a replication group.
 
 import ControllerCore
-import KVBase
 import ShardCore
 
 /// How well a group serves its shards; raw values index `ControllerMetrics.shardHealths` and

@@ -2,7 +2,6 @@
 
 import ControllerCore
 import HealthCore
-import KVBase
 import ShardCore
 
 extension ClusterViews {

@@ -1,6 +1,5 @@
 // Findings about databases. Both are notices: either state may be what the operator wants.
 
-import ControllerCore
 import HealthCore
 import KVBase
 import ShardCore

@@ -3,7 +3,6 @@
 import AdminAPI
 import ControllerCore
 import KVBase
-import ShardCore
 
 struct EventChanges {
     enum Item: Hashable {

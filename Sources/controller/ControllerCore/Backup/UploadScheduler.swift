@@ -1,5 +1,4 @@
 import KVBase
-import QuorumCore
 import ShardCore
 
 /// Assigns the node that uploads each group's changes to the data backup. It prefers a follower that keeps up, to

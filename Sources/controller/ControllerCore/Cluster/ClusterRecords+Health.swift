@@ -2,7 +2,6 @@
 
 import KVBase
 import QuorumCore
-import SecurityCore
 import ShardCore
 
 extension ClusterRecords {

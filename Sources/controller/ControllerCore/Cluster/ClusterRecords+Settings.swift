@@ -1,10 +1,7 @@
 // The settings and the format version that are in effect.
 
-import BalanceCore
 import KVBase
-import SecurityCore
 import ShardCore
-import ValueCore
 
 extension ClusterRecords {
     /// Every setting that can be changed at run time.

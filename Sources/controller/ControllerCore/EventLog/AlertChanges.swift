@@ -1,7 +1,5 @@
 // Logs each Prometheus alert from Alertmanager once when it fires, and once when it resolves.
 
-import KVBase
-
 public struct Alert: Hashable, Sendable {
     /// The name includes the labels, so it identifies the alert.
     public var name: String

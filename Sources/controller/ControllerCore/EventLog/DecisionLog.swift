@@ -3,7 +3,6 @@
 
 import BalanceCore
 import KVBase
-import ShardCore
 
 struct DecisionLog: Sendable {
     /// Decisions kept; the oldest go first.

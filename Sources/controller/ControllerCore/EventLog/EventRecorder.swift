@@ -1,5 +1,4 @@
 import KVBase
-import ShardCore
 
 /// Logs daemons that join or leave, and findings and alerts, once they are stable.
 struct EventRecorder: Sendable {

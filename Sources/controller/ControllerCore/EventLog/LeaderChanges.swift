@@ -2,7 +2,6 @@
 // second, which makes one entry.
 
 import KVBase
-import ShardCore
 
 /// The previous leader of a group.
 struct FormerLeader: Sendable {

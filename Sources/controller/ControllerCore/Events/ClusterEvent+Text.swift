@@ -1,7 +1,6 @@
 // The wording of events. Nothing parses it: change it freely, then run `make golden`.
 
 import KVBase
-import ShardCore
 
 extension ClusterEvent {
     /// The text to store at a format version. Callers may append details.

@@ -1,7 +1,6 @@
 // What an entry of the event log is about, for programs. Code branches on this, never on the entry's text.
 
 import KVBase
-import ShardCore
 
 /// A typed entry of the event log. Case and field names are stored, so they never change.
 public enum ClusterEvent: Hashable, Sendable {

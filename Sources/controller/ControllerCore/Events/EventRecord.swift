@@ -1,7 +1,6 @@
 // An event as a type name and named fields: its stored format, and the source of its JSON.
 
 import KVBase
-import ShardCore
 
 /// An event as stored. It is self-describing, so new types and fields need no format version.
 public struct EventRecord: Hashable, Sendable {

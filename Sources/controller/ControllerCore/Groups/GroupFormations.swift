@@ -1,7 +1,6 @@
 // The nodes that a rule chose for the group that an operation forms.
 
 import KVBase
-import ShardCore
 
 /// Remembers the nodes chosen for groups that operations will form. This is not stored: a new
 /// controller chooses again, and balancing corrects the leader.

@@ -2,7 +2,6 @@
 // those releases parse them after a rollback.
 
 import KVBase
-import ShardCore
 
 /// Events as older releases stored them, in text. The wording is a storage format, so it is frozen.
 enum LegacyEvents {

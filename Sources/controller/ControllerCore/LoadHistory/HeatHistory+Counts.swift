@@ -2,7 +2,6 @@
 
 import KVBase
 import LoadHistory
-import ShardCore
 
 extension HeatHistory {
     /// Adds the minute's totals by key, by node and by client.

@@ -1,7 +1,6 @@
 // Predicts whether a request would be accepted, by submitting it to a copy of the controller.
 
 import KVBase
-import ShardCore
 
 public enum OperationRehearsal {
     /// Throws the error that the request would get now. A dry run thus makes the checks of the real one, including

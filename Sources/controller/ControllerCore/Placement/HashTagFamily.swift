@@ -1,7 +1,6 @@
 // Valid split points in the table of Redis keys.
 
 import KVBase
-import ShardCore
 
 /// Redis keys with the same prefix up to the first `}`, such as `{cart:7}:items` and
 /// `{cart:7}:total`. They stay in one shard, so that a transaction can always span them.

@@ -2,7 +2,6 @@
 // Mass failures usually have a shared cause (a rack, a switch, this controller's network) and end
 // together, and copying would starve the nodes that still serve.
 
-import KVBase
 import ShardCore
 
 /// Limits on automatic actions that remove replicas or move leaders.

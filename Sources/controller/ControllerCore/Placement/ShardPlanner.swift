@@ -1,7 +1,6 @@
 // Which groups take the shards of a new table.
 
 import KVBase
-import ShardCore
 
 /// Spreads the shards of a table over groups.
 enum ShardPlanner {

@@ -1,5 +1,4 @@
 import KVBase
-import QuorumCore
 import ShardCore
 
 /// Stores the changes of hint replicas that `HintedHandoffRule` proposes.

@@ -1,5 +1,4 @@
 import KVBase
-import QuorumCore
 import ShardCore
 
 /// Sends replicas the placements of their quorum shards until they have stored them: after a table is created or

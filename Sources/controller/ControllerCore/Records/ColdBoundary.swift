@@ -1,7 +1,6 @@
 // The stored state of the rule that merges cold shards.
 
 import KVBase
-import ShardCore
 
 /// The boundary between two cold shards. Stored every few minutes, so that the timer survives a
 /// failover. Times are wall-clock milliseconds since 1970.

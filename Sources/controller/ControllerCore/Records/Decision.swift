@@ -2,7 +2,6 @@
 
 import BalanceCore
 import KVBase
-import ShardCore
 
 /// An entry of the operators' event log: what the controller decided, refused or noticed, and why.
 public struct Decision: Hashable, Sendable {

@@ -2,7 +2,6 @@
 
 import KVBase
 import QuorumCore
-import ShardCore
 
 struct OwnerRecord: Hashable, Sendable {
     var shard: ShardID

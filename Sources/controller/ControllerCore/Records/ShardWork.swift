@@ -1,7 +1,6 @@
 // What operations on shards are asked to do, and what they do.
 
 import KVBase
-import ShardCore
 
 /// Where a shard is to go.
 public enum MoveTarget: Hashable, Sendable {

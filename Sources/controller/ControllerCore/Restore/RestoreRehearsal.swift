@@ -1,7 +1,6 @@
 // Predicts whether restores would start, by starting them on a copy of the controller.
 
 import KVBase
-import ShardCore
 
 public struct RestoreRehearsal {
     public enum Verdict: Equatable, Sendable {

@@ -1,7 +1,6 @@
 // The rule for shards with more bytes than `split.bytes`: cut them in the middle, and move one half
 // where another group has clearly less.
 
-import BalanceCore
 import KVBase
 import ShardCore
 

@@ -1,8 +1,5 @@
 // The rule that tests the data backup each night by restoring one table.
 
-import KVBase
-import ShardCore
-
 struct NightlyDrillRule: Rule {
     static let origin = RuntimeSetting.dataBackupDrill.name
     /// The minimum time between nightly drills, in milliseconds, in case the clock is changed.

@@ -2,7 +2,6 @@
 
 import BalanceCore
 import KVBase
-import ShardCore
 
 struct Proposal: Sendable {
     enum Action: Sendable {

@@ -1,7 +1,6 @@
 // Deduplicates the reasons why rules cannot act: each is logged once, and its repetitions are counted.
 
 import KVBase
-import ShardCore
 
 struct Refusals: Sendable {
     /// What a refusal is about.

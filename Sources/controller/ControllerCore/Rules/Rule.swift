@@ -1,7 +1,6 @@
 // The interface between the controller and its rules.
 
 import KVBase
-import ShardCore
 
 /// A policy with private state. It reads the cluster and returns proposals; only the controller acts.
 protocol Rule: Sendable {

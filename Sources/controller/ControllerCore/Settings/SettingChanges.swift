@@ -1,6 +1,5 @@
 import KVBase
 import SettingsCore
-import ShardCore
 
 /// Changes settings at run time. A new value takes effect once it is stored.
 enum SettingChanges {

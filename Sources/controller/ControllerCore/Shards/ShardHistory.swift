@@ -2,7 +2,6 @@
 // shard operation, so that it survives a failover.
 
 import KVBase
-import ShardCore
 
 /// What operations last did to a shard. Times are in milliseconds since 1970, or 0 for never.
 struct ShardHistory: Hashable, Sendable {

@@ -1,7 +1,5 @@
-import BalanceCore
 import KVBase
 import ShardCore
-import ValueCore
 
 /// Accepts requests to create and drop tables. Each begins a durable procedure, which survives a change of leader
 /// or controller, and which `TableProcedureRunner` carries out.

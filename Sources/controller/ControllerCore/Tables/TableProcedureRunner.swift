@@ -1,6 +1,4 @@
-import BalanceCore
 import KVBase
-import QuorumCore
 import ShardCore
 import ValueCore
 

@@ -1,6 +1,5 @@
 import KVBase
 import SecurityCore
-import ShardCore
 
 /// Raises the format version of the cluster, one stored step at a time, once all daemons support the next one.
 struct FormatUpgrader: Sendable {

@@ -1,7 +1,6 @@
 // The envelopes of admin requests and responses.
 
 import FoundationEssentials
-import KVBase
 
 /// What the controller decodes of a request before it checks the caller's role.
 struct AdminRequestHeader: Decodable {

@@ -5,7 +5,6 @@ import Cryptography
 import EventLoop
 import KVBase
 import MetadataStore
-import RPC
 import SecurityCore
 import ShardCore
 import WireProtocol

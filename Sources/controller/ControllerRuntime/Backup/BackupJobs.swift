@@ -1,7 +1,6 @@
 // Long-running backup work that operators request. A tool starts a job and polls it until it has ended.
 
 import AdminAPI
-import EventLoop
 import KVBase
 import Synchronization
 

@@ -1,5 +1,4 @@
 import AdminAPI
-import Configuration
 import ControllerCore
 import EventLoop
 import KVBase

@@ -3,7 +3,6 @@
 import BackupCore
 import EventLoop
 import KVBase
-import ShardCore
 
 /// Converts the admin API's notation for recovery points into sequencers.
 struct RecoveryPointParser {

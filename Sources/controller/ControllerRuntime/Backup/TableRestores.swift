@@ -5,7 +5,6 @@ import ControllerCore
 import DataBackup
 import EventLoop
 import KVBase
-import Metrics
 import RestoreCore
 import SecurityCore
 import ShardCore

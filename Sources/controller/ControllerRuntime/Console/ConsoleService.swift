@@ -3,7 +3,6 @@ import AdminHTTP
 import BuildInfo
 import ControllerCore
 import EventLoop
-import HealthCore
 import KVBase
 import RPC
 import SecurityCore

@@ -1,4 +1,3 @@
-import AdminHTTP
 import Cryptography
 import KVBase
 import SecurityCore

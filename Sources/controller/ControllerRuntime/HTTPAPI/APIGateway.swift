@@ -1,6 +1,5 @@
 import AdminAPI
 import AdminHTTP
-import ClusterReports
 import ControllerCore
 import Cryptography
 import EventLoop

@@ -2,7 +2,6 @@
 
 import AdminHTTP
 import ControllerCore
-import EventLoop
 import KVBase
 
 /// Represents an HTTP request as the caller of an admin verb, until it has a response.

@@ -4,9 +4,7 @@ import Daemon
 import EventLoop
 import HealthCore
 import KVBase
-import Metrics
 import RPC
-import ShardCore
 import TelemetryCore
 import Trust
 import WireProtocol

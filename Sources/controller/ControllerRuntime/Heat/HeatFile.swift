@@ -1,5 +1,4 @@
 import Checksum
-import ControllerCore
 import Glibc
 import KVBase
 import LoadHistory

@@ -2,7 +2,6 @@
 
 import EventLoop
 import KVBase
-import MetadataBackup
 import Metrics
 
 /// The metrics of the metadata backup.

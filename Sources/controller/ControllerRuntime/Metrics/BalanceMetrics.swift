@@ -1,6 +1,5 @@
 import BalanceCore
 import ControllerCore
-import KVBase
 import Metrics
 import ShardCore
 import Synchronization

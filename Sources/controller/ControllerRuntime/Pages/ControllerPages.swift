@@ -5,7 +5,6 @@ import ControllerCore
 import Daemon
 import KVBase
 import MetadataCore
-import MetadataStore
 import RPC
 import Synchronization
 

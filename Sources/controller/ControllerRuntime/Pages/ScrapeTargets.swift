@@ -3,7 +3,6 @@
 
 import AdminAPI
 import ControllerCore
-import EventLoop
 import KVBase
 import MetadataCore
 import ShardCore

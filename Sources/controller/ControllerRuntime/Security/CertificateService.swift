@@ -3,12 +3,8 @@ import ControllerCore
 import Cryptography
 import EventLoop
 import KVBase
-import Metrics
 import RPC
 import SecurityCore
-import ShardCore
-import SystemdSupport
-import Trust
 import WireProtocol
 
 /// Issues certificates. It verifies the requester's credentials, lets the core decide, and signs once the certificate's

@@ -1,7 +1,6 @@
 import ControllerCore
 import EventLoop
 import KVBase
-import Metrics
 import RPC
 import ShardCore
 import WireProtocol

@@ -12,7 +12,6 @@ import MetadataStore
 import ObjectStore
 import SecurityCore
 import Trust
-import WireProtocol
 
 /// The validated settings of one controller process.
 struct ControllerServerSettings: Sendable {

@@ -1,5 +1,4 @@
 import AdminAPI
-import ClusterReports
 import ControllerCore
 import EventLoop
 import KVBase

@@ -5,7 +5,6 @@ import ControllerCore
 import DataBackup
 import EventLoop
 import KVBase
-import Metrics
 import ObjectStore
 
 /// Handles the verbs about the data backup, except restores.

@@ -3,7 +3,6 @@ import ControllerCore
 import EventLoop
 import KVBase
 import MetadataBackup
-import Metrics
 import ObjectStore
 
 /// Handles the verbs about the metadata backup.

@@ -1,9 +1,7 @@
 import AdminAPI
 import ClusterReports
 import ControllerCore
-import EventLoop
 import KVBase
-import RPC
 import SecurityCore
 import ShardCore
 import Trust

@@ -2,7 +2,6 @@ import AdminAPI
 import ControllerCore
 import EventLoop
 import KVBase
-import Metrics
 import ShardCore
 
 /// Handles the verbs of `kvctl quota`.

@@ -1,6 +1,5 @@
 import AdminAPI
 import ClusterReports
-import ControllerCore
 import HealthCore
 import KVBase
 

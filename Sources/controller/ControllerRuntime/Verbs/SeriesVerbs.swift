@@ -2,10 +2,8 @@ import AdminAPI
 import ControllerCore
 import EventLoop
 import KVBase
-import RPC
 import ShardCore
 import TelemetryCore
-import WireProtocol
 
 /// Handles `metrics.series`, from which the console draws its graphs.
 struct SeriesVerbs {

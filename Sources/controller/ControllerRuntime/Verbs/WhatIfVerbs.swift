@@ -1,5 +1,4 @@
 import AdminAPI
-import ClusterReports
 import Compression
 import ControllerCore
 import EventLoop

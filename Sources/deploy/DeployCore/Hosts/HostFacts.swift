@@ -22,18 +22,6 @@ public struct HostFacts: Hashable, Sendable {
     public var missingMounts: [String] = []
 
     public init(name: String) { self.name = name }
-
-    /// The systemd credential `name`, such as `kvcontrollerd.security.seal`.
-    public func credential(_ name: String) -> FileFacts? { files[HostPaths.credential(name)] }
-
-    public func needsRestart(_ unit: String) -> Bool {
-        guard let facts = units[unit], facts.isActive else { return false }
-        return facts.runsReplacedBinary || state[PendingAction.restart.stateKey(unit)] != nil
-    }
-
-    public func needsReload(_ unit: String) -> Bool {
-        units[unit]?.isActive == true && state[PendingAction.reload.stateKey(unit)] != nil
-    }
 }
 
 /// An action that a unit still needs. It is recorded before the unit's files change, so that an interrupted run does

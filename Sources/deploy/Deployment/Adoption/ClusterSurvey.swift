@@ -2,7 +2,6 @@
 
 import AdminAPI
 import DeployCore
-import KVBase
 import TopologyFile
 
 /// Inspects an installed cluster. The fleet's hosts are named after their SSH destinations.

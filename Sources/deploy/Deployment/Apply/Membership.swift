@@ -4,7 +4,6 @@ import AdminAPI
 import DeployCore
 import KVBase
 import OperatorClient
-import Threads
 
 /// Adds members to a cluster and removes them. Long operations are polled, because a command that waited on a host
 /// would hold that host's lock after the operator has interrupted the run.

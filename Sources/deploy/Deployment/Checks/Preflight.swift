@@ -1,7 +1,6 @@
 // Gathers the observations for `kvctl cluster check`, and for `apply` before it changes anything.
 
 import DeployCore
-import KVBase
 
 public struct Preflight {
     private let topology: Topology

@@ -72,14 +72,6 @@ extension HostSession {
         try writeFile(HostPaths.credential(name), secret, mode: 0o600)
     }
 
-    public func readCredential(_ name: String) throws(DeployError) -> Bytes? {
-        try readFile(HostPaths.credential(name))
-    }
-
-    public func removeCredential(_ name: String) throws(DeployError) {
-        try removeFile(HostPaths.credential(name))
-    }
-
     /// Sets the mode and owner of an existing directory too, but not of its parents or contents.
     ///
     /// Follows a symbolic link only in a directory that root alone can change. The service user owns

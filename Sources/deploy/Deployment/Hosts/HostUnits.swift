@@ -51,12 +51,6 @@ extension HostSession {
             """, timeout: timeout)
     }
 
-    /// Records on the host that the unit needs this action. `systemctl` clears the marker in the same script that
-    /// performs the action.
-    public func markPending(_ action: PendingAction, _ unit: String) throws(DeployError) {
-        try setState(action.stateKey(unit), "pending")
-    }
-
     public func reloadSystemd() throws(DeployError) {
         try require("reload systemd", "systemctl daemon-reload", timeout: .seconds(120))
     }

@@ -24,8 +24,6 @@ public struct PackageSet: Sendable {
 
     public var version: String { build.version }
 
-    public func matches(_ installedVersion: String) -> Bool { installedVersion == version }
-
     /// Throws if the directory lacks one of the packages.
     public func require(_ names: [String], architecture: String) throws(DeployError) {
         for name in names { _ = try directory?.file(name, architecture: architecture) }

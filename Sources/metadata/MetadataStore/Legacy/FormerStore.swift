@@ -12,7 +12,6 @@ import Checksum
 import Glibc
 import KVBase
 import MetadataCore
-import ReplicationCore
 
 /// A read-only view of a metadata directory in the former format.
 struct FormerStore {

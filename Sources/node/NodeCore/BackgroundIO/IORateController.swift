@@ -1,7 +1,5 @@
 // How much background work a disk can do before clients notice.
 
-import KVBase
-
 /// Adapts the rate of background work: small increases while client requests are fast, and a large decrease otherwise.
 /// A minimum rate ensures that every copy finishes. Rates are in `CopyCost` per second.
 struct IORateController: Sendable {

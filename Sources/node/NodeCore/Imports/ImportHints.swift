@@ -1,7 +1,6 @@
 // Facts about imports that the replicated state does not keep.
 
 import KVBase
-import ReplicationCore
 import ShardCore
 
 /// Tracks what lets an import skip work, such as the floor of a reversed move. It is gathered while applying the log, and

@@ -1,7 +1,6 @@
 // What replicas exchange while a shard is copied in slices.
 
 import KVBase
-import ShardCore
 
 /// Asks for the next records of a shard that is moved or restored.
 public struct SliceQuery: Hashable, Sendable {

@@ -1,7 +1,6 @@
 // Transactions on shards that are being copied: which of their records the former owners are asked for, and when.
 
 import KVBase
-import ShardCore
 
 /// Holds transactions until the records that they need from former owners are logged. One may name thousands of large records,
 /// so only some are requested at a time, and each is logged as it arrives. The transaction with the fewest keys left goes

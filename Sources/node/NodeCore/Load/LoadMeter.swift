@@ -11,7 +11,6 @@ import ShardCore
 ///
 /// It keeps about 200 bytes for each shard with requests in the last 20 s, up to `countedShardsMax` shards.
 public struct LoadMeter: Sendable {
-    public static let window = RateWindow.length
     /// Bounds the samples of one large request, so that it does not pass for a hot key.
     private static let weightMax = 4 * KeySampler.interval
     private static let samplesPerPageMax: UInt64 = 32

@@ -1,7 +1,6 @@
 // A digest over records, alike wherever they are stored.
 
 import KVBase
-import ShardCore
 
 /// Takes in keys, sequencers, flags and values, in order of keys. Two replicas that hold the
 /// same records have the same digest, whatever their engines and stores.

@@ -3,7 +3,6 @@
 import KVBase
 import QuorumCore
 import ShardCore
-import ValueCore
 
 /// What a replica of a quorum table knows about one of its shards. It changes only by applying the replica's own log.
 public struct HeldRange: Hashable, Sendable {

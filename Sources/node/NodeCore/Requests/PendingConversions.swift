@@ -1,7 +1,6 @@
 // Shards that may still wait for the fields of an inline hash.
 
 import KVBase
-import ShardCore
 
 /// The shard for an inline hash is created empty, and a later entry moves the fields into it. A
 /// stale read between the two would report fields as missing that are much older than the replica's

@@ -1,7 +1,6 @@
 // Write responses that wait for replication to every voter.
 
 import KVBase
-import ReplicationCore
 
 /// Writes that a leader has applied but not acknowledged. On timeout, the response says only that a
 /// majority has the write.

@@ -1,6 +1,5 @@
 // Decides how a replica serves a read. The event loop and the read lanes both call it.
 
-import KVBase
 import ShardCore
 
 /// The state of a replica that decides about reads, at one instant.

@@ -2,7 +2,6 @@
 
 import KVBase
 import ReplicationCore
-import ShardCore
 
 /// Holds the responses to reads until a majority has confirmed that their replica led when they arrived.
 ///

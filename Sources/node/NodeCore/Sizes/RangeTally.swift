@@ -2,7 +2,6 @@
 
 import KVBase
 import ShardCore
-import ValueCore
 
 struct RangeTally: Sendable {
     /// Cuts are kept at the boundaries of about this many equal shares of the bytes.

@@ -2,7 +2,6 @@
 
 import KVBase
 import ShardCore
-import ValueCore
 
 struct Segment: Sendable {
     /// A storage key. The segment ends where the next one starts.

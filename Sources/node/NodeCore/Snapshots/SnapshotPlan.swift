@@ -1,7 +1,6 @@
 // The target's side of a snapshot transfer: what to pull next, and in which order answers become durable.
 
 import KVBase
-import ReplicationCore
 
 /// Decides the steps that write a pulled snapshot. One pull at a time runs beside one step at a time. After a crash between any
 /// two steps, a new plan continues from the progress that was stored last.

@@ -5,7 +5,6 @@ import KVBase
 import NodeCore
 import ReplicationCore
 import ShardCore
-import StorageAPI
 import SystemdSupport
 
 /// Passes each command of a controller to the replica or part that carries it out, and reports its outcome.

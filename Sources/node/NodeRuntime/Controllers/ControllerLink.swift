@@ -3,7 +3,6 @@
 import Daemon
 import EventLoop
 import KVBase
-import NodeCore
 import RPC
 import SecurityCore
 import ShardCore

@@ -2,7 +2,6 @@
 
 import KVBase
 import NodeCore
-import RPC
 import ShardCore
 
 /// Sends heartbeats and command outcomes to all controllers, and fences stale ones. It is a class because a

@@ -2,7 +2,6 @@
 
 import BackupCore
 import DataBackup
-import EventLoop
 import KVBase
 import NodeCore
 import ObjectStore

@@ -3,7 +3,6 @@
 import BackupCore
 import EventLoop
 import KVBase
-import NodeCore
 import ReplicationCore
 import StorageAPI
 

@@ -7,7 +7,6 @@ import BackupCore
 import DataBackup
 import KVBase
 import Metrics
-import NodeCore
 import ObjectStore
 import ReplicationCore
 import ShardCore

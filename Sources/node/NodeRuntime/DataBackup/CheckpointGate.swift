@@ -2,7 +2,6 @@
 
 import EventLoop
 import KVBase
-import ReplicationCore
 
 /// After a crash, the changes of entries that an engine has made durable are rebuilt from its records (`SpanSource`).
 /// That is impossible across a command that adds, removes or flushes a shard. A checkpoint therefore passes such a

@@ -4,7 +4,6 @@ import BackupCore
 import DataBackup
 import KVBase
 import NodeCore
-import ReplicationCore
 import ShardCore
 import StorageAPI
 import Synchronization

@@ -5,7 +5,6 @@
 
 import KVBase
 import NodeCore
-import ReplicatedLog
 import ShardCore
 
 extension Disk {

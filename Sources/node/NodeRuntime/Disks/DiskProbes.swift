@@ -3,13 +3,9 @@
 
 import EventLoop
 import KVBase
-import NodeCore
 import ReplicatedLog
-import ReplicationCore
-import ShardCore
 import StorageAPI
 import Synchronization
-import SystemdSupport
 import Threads
 
 /// Measures the latency of one disk. The loop calls `measure` at every tick and never waits for the disk, because the log and

@@ -1,4 +1,3 @@
-import EventLoop
 import KVBase
 import NodeCore
 import ReplicationCore

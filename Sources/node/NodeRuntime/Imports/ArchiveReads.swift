@@ -1,7 +1,5 @@
 // What shards here are restored with: a few at a time, on threads of their own.
 
-import BackupCore
-import DataBackup
 import KVBase
 import NodeCore
 import ShardCore

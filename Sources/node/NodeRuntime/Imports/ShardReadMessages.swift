@@ -2,7 +2,6 @@
 
 import KVBase
 import NodeCore
-import ShardCore
 
 /// Asks a replica of the former owner for records. Any replica that has applied the fence may
 /// answer: nothing changes behind a fence.

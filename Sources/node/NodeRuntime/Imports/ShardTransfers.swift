@@ -5,7 +5,6 @@ import KVBase
 import NodeCore
 import ReplicationCore
 import ShardCore
-import StorageAPI
 
 /// What an import needs of the replica that receives the shard.
 protocol ImportingReplica: HostedReplica {

@@ -6,7 +6,6 @@ import QuorumCore
 import ShardCore
 import StorageAPI
 import Threads
-import ValueCore
 import WireProtocol
 
 /// Answers the reads that `ReadAdmission` admits at once, and leaves everything else to the loop, in order: a lane refuses

@@ -1,8 +1,6 @@
 // The transfers of a replica in a cluster at format version 5 or below.
 
 import KVBase
-import NodeCore
-import ShardCore
 
 /// Owns a replica's pushed snapshots and its chunked shard copy. Both are created on first use, so from format version 6
 /// on this stays empty.

@@ -4,8 +4,6 @@ import KVBase
 import Metrics
 import NodeCore
 import ReplicationCore
-import ShardCore
-import StorageAPI
 import SystemdSupport
 import WireProtocol
 

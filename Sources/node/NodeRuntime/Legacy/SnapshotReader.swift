@@ -4,7 +4,6 @@
 
 import KVBase
 import NodeCore
-import ReplicationCore
 import ShardCore
 import StorageAPI
 

@@ -5,7 +5,6 @@
 import KVBase
 import NodeCore
 import ReplicationCore
-import ShardCore
 import StorageAPI
 
 /// Receives one snapshot. Until the switch the replica's own store is untouched; a crash before it

@@ -7,8 +7,6 @@ import KVBase
 import Metrics
 import NodeCore
 import ReplicationCore
-import ShardCore
-import SystemdSupport
 import WireProtocol
 
 /// Streams one group to one follower, a few chunks ahead of its acknowledgements. Chunks not yet

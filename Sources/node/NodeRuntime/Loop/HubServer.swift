@@ -1,6 +1,5 @@
 // Connects the pub/sub hub to the node's replicas and router connections.
 
-import KVBase
 import NodeCore
 import PubSubCore
 import RPC

@@ -1,13 +1,11 @@
 // What others dial: routers with requests, nodes with replication messages.
 
-import EventLoop
 import KVBase
 import Metrics
 import NodeCore
 import PubSubCore
 import QuorumCore
 import RPC
-import ReplicationCore
 import SecurityCore
 import ShardCore
 import Trust

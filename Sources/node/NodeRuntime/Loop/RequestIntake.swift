@@ -6,11 +6,9 @@ import Metrics
 import NodeCore
 import QuorumCore
 import RPC
-import ReplicationCore
 import ShardCore
 import StorageAPI
 import Threads
-import WireProtocol
 
 /// Reads the requests of routers and hands them to replicas. It divides each turn among the connections, and keeps
 /// the order within each.

@@ -1,11 +1,7 @@
 // How long requests take on this node, how much it is strained by them, and where the time of slow ones went.
 
-import EventLoop
 import KVBase
-import Metrics
 import NodeCore
-import ShardCore
-import SystemdSupport
 
 /// A request that was answered in this turn.
 struct CompletedRequest {

@@ -3,7 +3,6 @@
 import EventLoop
 import KVBase
 import NodeCore
-import ShardCore
 import SystemdSupport
 import WireProtocol
 

@@ -2,7 +2,6 @@
 
 import EventLoop
 import KVBase
-import ShardCore
 
 /// Orders the replicas that have something to propose or apply in this turn or the next. They are queued by group, so
 /// that their parts can queue them without a reference to the replica.

@@ -2,12 +2,10 @@
 //
 // The leader finds them and logs their removal. No replica deletes one by itself, so all hold the same.
 
-import EventLoop
 import KVBase
 import NodeCore
 import ReplicationCore
 import ShardCore
-import StorageAPI
 import ValueCore
 
 /// Finds expired records and logs their removal. Each disk has one step at a time, and its shards take turns.

@@ -1,9 +1,5 @@
 // The records of shards and replicas that are gone, deleted a bounded piece at a time.
 
-import KVBase
-import ShardCore
-import StorageAPI
-
 /// Queues the stores that have records to delete, and works on the oldest first.
 final class GarbageCollector {
     private var replicas: [any HostedReplica] = []

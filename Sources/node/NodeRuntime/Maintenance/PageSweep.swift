@@ -6,7 +6,6 @@
 import CollectionCore
 import EventLoop
 import KVBase
-import LeaderCommands
 import NodeCore
 import ReplicationCore
 import ShardCore

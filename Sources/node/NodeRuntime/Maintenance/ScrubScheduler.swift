@@ -6,7 +6,6 @@
 import EventLoop
 import KVBase
 import Metrics
-import NodeCore
 import StorageAPI
 import SystemdSupport
 import WireProtocol

@@ -1,6 +1,5 @@
 // Digests of shards for the comparison of replicas, made off the loop on a view of the engine.
 
-import EventLoop
 import KVBase
 import NodeCore
 import ReplicationCore
@@ -8,7 +7,6 @@ import ShardCore
 import StorageAPI
 import Synchronization
 import SystemdSupport
-import Threads
 
 /// One shard as a replica held it behind one entry of the log, digested piece by piece. The view
 /// ends with the last reference, which may be the scanner's. It cannot be renewed between pieces: replicas are

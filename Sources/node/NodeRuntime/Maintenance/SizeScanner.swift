@@ -1,13 +1,9 @@
 // How many records and bytes the shards of led groups have, counted off the loop.
 
-import EventLoop
 import KVBase
 import NodeCore
-import ReplicationCore
 import ShardCore
 import StorageAPI
-import Threads
-import ValueCore
 
 /// Scans the shards that are led here, and keeps their latest size reports. `StoreSizes` decides what is read.
 final class SizeScanner {

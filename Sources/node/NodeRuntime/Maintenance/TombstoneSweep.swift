@@ -2,11 +2,8 @@
 //
 // Each replica does so in its own time; comparisons of replicas leave such tombstones out.
 
-import EventLoop
 import KVBase
 import NodeCore
-import ShardCore
-import StorageAPI
 
 /// Removes the tombstones that finished shard copies have left. Each disk has one step at a time.
 final class TombstoneSweep {

@@ -3,7 +3,6 @@
 import KVBase
 import NodeCore
 import ShardCore
-import WireProtocol
 
 struct ClusterView {
     private(set) var identity: NodeIdentity

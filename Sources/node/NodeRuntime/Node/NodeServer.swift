@@ -8,10 +8,8 @@ import LSMEngine
 import Metrics
 import NodeCore
 import RPC
-import ReplicatedLog
 import ReplicationCore
 import ShardCore
-import StorageAPI
 import SystemdSupport
 import TelemetryCore
 import Threads

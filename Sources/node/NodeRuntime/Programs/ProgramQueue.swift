@@ -3,7 +3,6 @@
 import EventLoop
 import KVBase
 import LeaderCommands
-import Metrics
 import NodeCore
 import ReplicationCore
 import ShardCore

@@ -4,7 +4,6 @@ import KVBase
 import LeaderCommands
 import NodeCore
 import ShardCore
-import StorageAPI
 import ValueCore
 
 /// Lives for one evaluation, during which the replica does not change.

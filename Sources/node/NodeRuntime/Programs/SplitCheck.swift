@@ -3,13 +3,11 @@
 // Pages must stay in the shard of their key. Sharded databases ensure that by their slots, but `_keys` can be split
 // anywhere. Programs wait behind a split, so none can add pages after the check.
 
-import EventLoop
 import KVBase
 import LeaderCommands
 import NodeCore
 import ReplicationCore
 import ShardCore
-import ValueCore
 
 /// Searches a shard for pages of collections before it is split. Each replica has one, owned by the loop.
 final class SplitCheck {

@@ -1,13 +1,11 @@
 // Runs anti-entropy for the quorum shards whose first live owner is on this node.
 
-import EventLoop
 import KVBase
 import Metrics
 import NodeCore
 import QuorumCore
 import ReplicationCore
 import ShardCore
-import WireProtocol
 
 /// Runs the anti-entropy workers of quorum shards, one per shard. It is safe for two nodes to run one for the same shard.
 final class AntiEntropyWorkers {

@@ -1,6 +1,5 @@
 // Restored quorum shards whose records this node reads from the backup, for all of their owners.
 
-import EventLoop
 import KVBase
 import NodeCore
 import QuorumCore

@@ -8,7 +8,6 @@ import QuorumCore
 import ReplicationCore
 import ShardCore
 import StorageAPI
-import Threads
 import WireProtocol
 
 /// The origin of a request.

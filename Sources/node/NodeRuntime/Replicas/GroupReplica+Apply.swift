@@ -5,8 +5,6 @@ import KVBase
 import Metrics
 import NodeCore
 import ReplicationCore
-import ShardCore
-import StorageAPI
 
 extension GroupReplica {
     /// Writes the committed entries to the engine, as a rule in one atomic batch, and responds. What exceeds `applyBytesMax`

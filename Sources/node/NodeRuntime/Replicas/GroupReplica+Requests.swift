@@ -4,7 +4,6 @@ import KVBase
 import NodeCore
 import ReplicationCore
 import ShardCore
-import WireProtocol
 
 extension GroupReplica {
     private var responder: Responder { services.intake.responder }

@@ -1,12 +1,9 @@
 // One replica as the node runs it.
 
-import EventLoop
 import KVBase
 import NodeCore
 import ReplicationCore
-import ShardCore
 import SystemdSupport
-import WireProtocol
 
 /// Creates the parts of one replica and passes events between them. Confined to the node's event loop.
 ///

@@ -3,7 +3,6 @@
 import KVBase
 import NodeCore
 import ReplicationCore
-import ShardCore
 
 /// Lets background work read a replica's state and add to its log, without access to its requests or its node. The
 /// request path uses `GroupReplica` itself, because each use of `core` through this protocol copies it.

@@ -1,12 +1,10 @@
 // Applying committed entries: every replica decides alike, and only the one that proposed them responds.
 
 import KVBase
-import Metrics
 import NodeCore
 import ReplicationCore
 import ShardCore
 import StorageAPI
-import WireProtocol
 
 /// Turns the entries of a replica's backlog into batches of changes to its store, and serves the reads that are queued
 /// between their operations.

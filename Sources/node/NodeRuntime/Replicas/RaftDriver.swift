@@ -1,7 +1,6 @@
 // A replica's Raft core, connected to the disk's log and to the network.
 
 import KVBase
-import Metrics
 import NodeCore
 import ReplicationCore
 import ShardCore

@@ -6,7 +6,6 @@ import NodeCore
 import ReplicationCore
 import ShardCore
 import StorageAPI
-import ValueCore
 import WireProtocol
 
 /// Serves the reads of one replica from its store: at once, or in order with the pending writes of their keys.

@@ -11,7 +11,6 @@ import ReplicationCore
 import ShardCore
 import StorageAPI
 import SystemdSupport
-import Threads
 
 /// Creates, recovers and removes the replicas of a node, in an order that survives a crash at any step.
 final class ReplicaLifecycle {

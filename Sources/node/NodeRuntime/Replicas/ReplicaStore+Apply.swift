@@ -6,7 +6,6 @@ import KVBase
 import NodeCore
 import ReplicationCore
 import ShardCore
-import StorageAPI
 import ValueCore
 
 extension ReplicaStore {

@@ -2,7 +2,6 @@
 
 import KVBase
 import NodeCore
-import ReplicationCore
 import ShardCore
 import StorageAPI
 

@@ -5,7 +5,6 @@ import Metrics
 import NodeCore
 import ReplicationCore
 import ShardCore
-import StorageAPI
 import ValueCore
 import WireProtocol
 

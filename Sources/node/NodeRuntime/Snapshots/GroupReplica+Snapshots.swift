@@ -4,7 +4,6 @@ import KVBase
 import Metrics
 import NodeCore
 import ReplicationCore
-import ShardCore
 import SystemdSupport
 
 /// What a leader does when it starts or ends a snapshot.

@@ -4,7 +4,6 @@ import KVBase
 import Metrics
 import NodeCore
 import ReplicationCore
-import ShardCore
 import StorageAPI
 import SystemdSupport
 

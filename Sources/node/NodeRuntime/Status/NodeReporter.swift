@@ -7,15 +7,11 @@ import LSMEngine
 import Metrics
 import NodeCore
 import RPC
-import ReplicatedLog
 import ReplicationCore
 import ShardCore
-import StorageAPI
 import Synchronization
 import TelemetryCore
-import Threads
 import Trust
-import WireProtocol
 
 /// Summarizes the state of a node's parts in heartbeats and telemetry for the controllers, and in the `NodeStatus` that
 /// metrics and debug pages show.

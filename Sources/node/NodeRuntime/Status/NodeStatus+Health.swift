@@ -1,6 +1,5 @@
 // The node's status line, and what its watchdog looks at.
 
-import KVBase
 import ReplicatedLog
 
 extension NodeStatus {

@@ -11,7 +11,6 @@ import ReplicationCore
 import ShardCore
 import StorageAPI
 import Synchronization
-import Trust
 
 /// The node's status for metrics and debug pages. The loop publishes it every second, and the admin server's thread reads it.
 final class NodeStatus: Sendable {

@@ -5,7 +5,6 @@ import KVBase
 import NodeCore
 import RPC
 import StorageAPI
-import Threads
 import WireProtocol
 
 /// The loop takes the view and sends finished frames. The disk's reader thread does all work per record.

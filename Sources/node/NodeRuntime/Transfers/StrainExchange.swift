@@ -3,7 +3,6 @@
 import KVBase
 import NodeCore
 import ReplicationCore
-import ShardCore
 import WireProtocol
 
 /// Exchanges latency reports with the nodes that share a group with this one, so that background I/O yields to

@@ -2,7 +2,6 @@
 
 import CollectionCore
 import KVBase
-import RESP
 import RedisCommands
 import ValueCore
 

@@ -3,7 +3,6 @@
 import KVBase
 import RESP
 import RedisCommands
-import ValueCore
 
 extension LeaderCommand {
     /// Adapts a router's command for leaders. Scans of all keys throw when they run.

@@ -1,6 +1,5 @@
 // Commands that combine sorted sets. Their inputs may also be plain sets.
 
-import CollectionCore
 import KVBase
 import RESP
 import RedisCommands

@@ -1,6 +1,5 @@
 // The subcommands of OBJECT.
 
-import KVBase
 import RESP
 import SecurityCore
 import ValueCore

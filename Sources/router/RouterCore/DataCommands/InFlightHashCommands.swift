@@ -4,7 +4,6 @@
 // later commands for the same Redis key must not overtake them.
 
 import KVBase
-import ShardCore
 
 struct InFlightHashCommands: Sendable {
     /// A command that must run again, because its key has become a table.

@@ -1,7 +1,6 @@
 // The atomic multi-key commands (MGET, MSET, DEL, EXISTS) that one connection has in flight.
 
 import KVBase
-import ShardCore
 
 /// Keeps the per-key order of a pipeline. Nodes and `RequestRouter` do not order a multi-key operation against other
 /// operations, except `readRecords` against `readRecords`. So only such reads may share a key while in flight.

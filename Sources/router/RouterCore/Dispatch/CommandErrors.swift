@@ -1,9 +1,7 @@
 // Errors that several commands or executors share.
 
 import KVBase
-import RESP
 import RedisCommands
-import ValueCore
 
 extension DatabaseError {
     static let tableIsBeingDropped = DatabaseError(

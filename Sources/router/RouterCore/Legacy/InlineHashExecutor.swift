@@ -3,7 +3,6 @@ import RESP
 import RedisCommands
 import ShardCore
 import ValueCore
-import WireProtocol
 
 /// Executes commands on a hash that is packed into the record of its key, as one operation that each replica evaluates.
 /// If the hash has become a table, `CommandReplay` runs the command again.

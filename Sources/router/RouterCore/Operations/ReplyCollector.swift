@@ -1,7 +1,6 @@
 import KVBase
 import RESP
 import RedisCommands
-import ShardCore
 import ValueCore
 
 /// The results so far, where the slot's `tally` is not enough.

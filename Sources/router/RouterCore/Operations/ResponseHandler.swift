@@ -1,6 +1,5 @@
 import KVBase
 import QuorumCore
-import RESP
 import RedisCommands
 import ShardCore
 import ValueCore

@@ -4,7 +4,6 @@ import RedisCommands
 import SecurityCore
 import ShardCore
 import ValueCore
-import WireProtocol
 
 /// Defers a command until its table exists or a controller has confirmed the map, and then has it run again.
 final class TableWaiter {

@@ -1,6 +1,5 @@
 // The commands that the leader evaluates.
 
-import KVBase
 import LeaderCommands
 import RESP
 import RedisCommands

@@ -4,7 +4,6 @@ import LeaderCommands
 import RESP
 import RedisCommands
 import ShardCore
-import ValueCore
 
 /// Sends the commands that a leader evaluates: collections, hashes and scripts. Within EXEC it hands them to
 /// `TransactionEvaluator`.

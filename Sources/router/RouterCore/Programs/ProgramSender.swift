@@ -1,7 +1,5 @@
 import KVBase
 import LeaderCommands
-import RESP
-import RedisCommands
 import ShardCore
 
 /// Does what pipelines and transactions share when they run as programs: routing, claims of tables, and replies.

@@ -1,7 +1,6 @@
 import KVBase
 import LeaderCommands
 import RESP
-import RedisCommands
 import SecurityCore
 
 /// The scripts that this router has seen, by their digests in hexadecimal.

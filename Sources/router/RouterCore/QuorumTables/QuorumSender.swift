@@ -1,9 +1,6 @@
 import KVBase
 import QuorumCore
-import RESP
-import RedisCommands
 import ShardCore
-import WireProtocol
 
 /// Sends operations on quorum tables, which have no leader, to the owners of their keys.
 final class QuorumSender {

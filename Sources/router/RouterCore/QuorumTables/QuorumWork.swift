@@ -2,7 +2,6 @@
 
 import KVBase
 import QuorumCore
-import ShardCore
 
 enum QuorumWork {
     /// An operation on a key that has not begun, because an earlier one is running or the router has no sequencer ID yet.

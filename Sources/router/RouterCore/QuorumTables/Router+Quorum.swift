@@ -2,8 +2,6 @@
 
 import KVBase
 import QuorumCore
-import ShardCore
-import WireProtocol
 
 extension Router {
     public func receiveQuorumResponses(

@@ -1,6 +1,5 @@
 // Presents the commands of one connection to the router's quotas.
 
-import KVBase
 import RESP
 import RedisCommands
 import SecurityCore

@@ -4,7 +4,6 @@
 
 import KVBase
 import ShardCore
-import WireProtocol
 
 final class KeyCounter {
     /// How long after the start of a count INFO waits for it.

@@ -1,7 +1,6 @@
 // What the connection core reports for the log.
 
 import KVBase
-import ShardCore
 
 public enum RouterEvent {
     /// The log is rate-limited per `site`, so that a flood of one refusal does not hide the others.

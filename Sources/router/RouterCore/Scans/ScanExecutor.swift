@@ -3,7 +3,6 @@ import RESP
 import RedisCommands
 import SecurityCore
 import ShardCore
-import WireProtocol
 
 private struct RunningScan {
     /// What happens when `walk` is complete.

@@ -1,7 +1,5 @@
 import KVBase
 import RESP
-import RedisCommands
-import ShardCore
 
 /// One client connection: reads its commands, and connects the parts that execute them.
 ///

@@ -2,7 +2,6 @@
 
 import KVBase
 import RESP
-import RedisCommands
 import SecurityCore
 
 extension Pipeline {

@@ -1,7 +1,6 @@
 import KVBase
 import RESP
 import RedisCommands
-import ShardCore
 
 /// Receives the response to an operation, whether a node or the router itself has produced it.
 protocol ResponseReceiver: AnyObject {

@@ -2,7 +2,6 @@
 
 import KVBase
 import RESP
-import ShardCore
 
 /// Each command in flight has a slot. Slots finish in any order, and a reply is stashed until its slot is the oldest.
 ///

@@ -1,7 +1,6 @@
 // Replies in the order of requests: the slots of one client connection.
 
 import KVBase
-import ShardCore
 
 /// The unanswered commands of one client, oldest first. They may finish in any order, and the owner stashes an early
 /// reply until the earlier ones are sent.

@@ -1,6 +1,4 @@
 import KVBase
-import RESP
-import RedisCommands
 import ShardCore
 
 /// Attributes each reply of a connection to its command in `CommandStatistics`, and each error to its first word.

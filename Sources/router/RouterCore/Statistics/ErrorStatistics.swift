@@ -1,7 +1,5 @@
 // Error replies by their first word, for INFO errorstats.
 
-import KVBase
-
 /// Counts error replies by their first word. Scripts can choose any, so words beyond a number or length count as `ERR`.
 struct ErrorStatistics {
     static let wordsMax = 128

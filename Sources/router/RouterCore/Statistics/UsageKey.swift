@@ -1,7 +1,6 @@
 // Whom usage is attributed to.
 
 import KVBase
-import ShardCore
 
 /// How operators identify a client's connections.
 public struct ClientKey: Hashable, Comparable, Sendable {

@@ -1,5 +1,4 @@
 import KVBase
-import RedisCommands
 import ShardCore
 import WireProtocol
 

@@ -1,7 +1,6 @@
 // What a transaction costs the quotas of its tables.
 
 import KVBase
-import ShardCore
 
 /// The operations of an EXEC travel as one request, but each counts against its own table.
 struct TransactionCharges: Sendable {

@@ -1,7 +1,6 @@
 import KVBase
 import LeaderCommands
 import RESP
-import RedisCommands
 import ShardCore
 
 /// Runs a transaction as a program.

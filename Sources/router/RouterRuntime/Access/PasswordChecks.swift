@@ -4,7 +4,6 @@ import Cryptography
 import EventLoop
 import KVBase
 import RouterCore
-import SecurityCore
 import Threads
 
 /// Does the hashing and waiting that `LoginGate` decides on. Used on the loop's thread.

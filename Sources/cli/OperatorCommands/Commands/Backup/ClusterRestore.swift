@@ -2,14 +2,12 @@
 
 import AdminAPI
 import BackupCore
-import ControllerCore
 import KVBase
 import MetadataBackup
 import MetadataRecovery
 import OperatorClient
 import Quantities
 import RESP
-import SecurityCore
 import ShardCore
 
 /// Plans the restore of a lost cluster, applies its metadata, and waits for the restores of its tables.

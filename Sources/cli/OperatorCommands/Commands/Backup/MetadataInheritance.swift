@@ -2,7 +2,6 @@
 
 import AdminAPI
 import BackupCore
-import ControllerCore
 import KVBase
 import MetadataRecovery
 import OperatorClient

@@ -2,13 +2,11 @@
 
 import AdminAPI
 import BackupCore
-import ControllerCore
 import DataBackup
 import KVBase
 import MetadataBackup
 import MetadataRecovery
 import ObjectStore
-import OperatorClient
 import Quantities
 
 /// Checks a data backup without a cluster, for `backup verify --from`.

@@ -4,7 +4,6 @@ import AdminAPI
 import BackupCore
 import FoundationEssentials
 import KVBase
-import MetadataBackup
 import OperatorClient
 import Quantities
 

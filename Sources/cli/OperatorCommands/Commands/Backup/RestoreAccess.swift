@@ -4,9 +4,7 @@ import AdminAPI
 import DataBackup
 import FoundationEssentials
 import Glibc
-import KVBase
 import ObjectStore
-import OperatorClient
 import Synchronization
 import Threads
 

@@ -3,7 +3,6 @@
 import DeployCore
 import Deployment
 import Glibc
-import KVBase
 import TopologyFile
 
 enum DeploymentFlags {

@@ -2,7 +2,6 @@
 
 import AdminAPI
 import KVBase
-import OperatorClient
 import Quantities
 
 /// Shows the event log and the controller's decisions.

@@ -2,7 +2,6 @@
 
 import AdminAPI
 import FleetCore
-import OperatorClient
 import Quantities
 
 struct ForecastReport {

@@ -1,7 +1,6 @@
 // `load who|slow`, which query routers and nodes directly.
 
 import AdminAPI
-import KVBase
 import OperatorClient
 import Quantities
 

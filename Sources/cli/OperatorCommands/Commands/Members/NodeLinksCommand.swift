@@ -1,7 +1,5 @@
 // `node links`: the network between nodes.
 
-import KVBase
-import OperatorClient
 import Quantities
 
 /// Shows the measured network links between nodes.

@@ -2,7 +2,6 @@
 
 import EtcdMetadata
 import FoundationEssentials
-import KVBase
 
 enum EtcdFlags {
     static let all: [Flag] = [

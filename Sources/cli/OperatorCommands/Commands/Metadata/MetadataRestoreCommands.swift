@@ -3,21 +3,15 @@
 
 import AdminAPI
 import BuildInfo
-import ControllerCore
 import Cryptography
-import EtcdMetadata
 import FoundationEssentials
 import Glibc
 import KVBase
 import MetadataBackup
-import MetadataCore
 import MetadataRecovery
-import MetadataStore
 import OperatorClient
 import Quantities
-import ReplicationCore
 import SecurityCore
-import SecurityFiles
 
 /// Rebuilds the metadata of lost controllers from a backup and the nodes.
 enum MetadataRestoreCommands {

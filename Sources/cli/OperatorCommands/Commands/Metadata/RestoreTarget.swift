@@ -1,17 +1,14 @@
 // Checks and writes the destination of restored metadata.
 
-import ControllerCore
 import Cryptography
 import EtcdMetadata
 import FoundationEssentials
 import Glibc
 import KVBase
-import MetadataBackup
 import MetadataCore
 import MetadataRecovery
 import MetadataStore
 import OperatorClient
-import ReplicationCore
 import SecurityCore
 import SecurityFiles
 

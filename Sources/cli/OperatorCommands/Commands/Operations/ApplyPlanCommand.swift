@@ -1,7 +1,6 @@
 // `ops apply`.
 
 import KVBase
-import OperatorClient
 
 /// Starts the operation of a saved plan or of a proposal.
 enum ApplyPlanCommand {

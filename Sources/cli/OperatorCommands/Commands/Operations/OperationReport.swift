@@ -2,7 +2,6 @@
 
 import ControllerCore
 import Glibc
-import OperatorClient
 import Quantities
 
 enum OperationReport {

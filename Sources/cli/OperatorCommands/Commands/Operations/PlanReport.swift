@@ -1,6 +1,5 @@
 // Plans as lines of text.
 
-import OperatorClient
 import Quantities
 
 enum PlanReport {

@@ -1,7 +1,5 @@
 // `shard split|move|merge`.
 
-import KVBase
-import OperatorClient
 import ShardCore
 
 /// Splits, moves and merges shards.

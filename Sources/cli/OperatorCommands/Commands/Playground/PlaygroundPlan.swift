@@ -1,7 +1,6 @@
 // What a playground consists of: how many daemons of each kind, their ports, their command lines.
 
 import Glibc
-import OperatorClient
 
 /// The topology and options of a playground. The topology is fixed, except for added nodes.
 struct PlaygroundPlan: Codable, Hashable {

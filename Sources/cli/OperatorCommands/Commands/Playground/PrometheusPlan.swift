@@ -2,7 +2,6 @@
 
 import BuildInfo
 import Glibc
-import OperatorClient
 
 /// How a playground's Prometheus is started. It is kept until `--with-prometheus` is given again.
 struct PrometheusPlan: Codable, Hashable {

@@ -3,7 +3,6 @@
 import AdminAPI
 import Cryptography
 import KVBase
-import OperatorClient
 import SecurityCore
 
 /// Creates, lists and revokes the bearer tokens of the HTTP API.

@@ -1,6 +1,5 @@
 // Exchanges a password for a certificate, for `user login` and `cluster apply`.
 
-import AdminAPI
 import Cryptography
 import KVBase
 import OperatorClient

@@ -4,7 +4,6 @@ import AdminAPI
 import Cryptography
 import KVBase
 import OperatorClient
-import SecurityCore
 
 /// Builds and sends the requests that create or change a user.
 enum UserChange {

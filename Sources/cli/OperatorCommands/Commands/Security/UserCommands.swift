@@ -1,8 +1,6 @@
 // `user`: manages users, their passwords and their permissions.
 
 import AdminAPI
-import Cryptography
-import KVBase
 import OperatorClient
 import SecurityCore
 

@@ -1,7 +1,6 @@
 // Formats nodes, groups, shards and tables as text.
 
 import HealthCore
-import OperatorClient
 import Quantities
 
 /// The sections of `kvctl status`.

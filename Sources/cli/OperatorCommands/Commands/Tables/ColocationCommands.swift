@@ -1,7 +1,5 @@
 // `kvctl table colocate`, `release` and `set`.
 
-import OperatorClient
-
 /// Sets how the transactions of a table constrain its placement.
 enum ColocationCommands {
     static let commands: [Command] = [

@@ -3,7 +3,6 @@
 // Release 0.3 converted such a hash to a table, so scripts may name it as one. Controllers do not know it; routers do.
 
 import KVBase
-import OperatorClient
 import ShardCore
 
 /// Retries a command that found no table, if the name belongs to a large (paged) hash.

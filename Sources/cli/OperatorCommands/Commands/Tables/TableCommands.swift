@@ -2,7 +2,6 @@
 
 import KVBase
 import OperatorClient
-import RESP
 
 /// Creates, shows, swaps and drops tables.
 enum TableCommands {

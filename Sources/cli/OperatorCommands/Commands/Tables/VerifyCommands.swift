@@ -2,11 +2,8 @@
 
 import AdminAPI
 import ControllerCore
-import KVBase
-import OperatorClient
 import Quantities
 import RESP
-import ShardCore
 
 /// Verifies live tables, and salvages damaged collections.
 enum VerifyCommands {

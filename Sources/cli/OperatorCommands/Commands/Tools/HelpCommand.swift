@@ -1,7 +1,6 @@
 // `help`: the commands with their arguments and flags, for people and for programs.
 
 import AdminAPI
-import OperatorClient
 
 /// Prints the help, as text or as a JSON description of all commands.
 enum HelpCommand {

@@ -1,6 +1,5 @@
 // The FILE argument of `table export` and `keys export`.
 
-import Compression
 import FoundationEssentials
 
 /// Where an export goes. It can be validated before anything is read or written.

@@ -1,7 +1,6 @@
 // Measured rates of copies and verifications, and how long each phase of an operation takes at those rates.
 
 import KVBase
-import ShardCore
 
 struct CopyRates: Sendable {
     /// The time from a new replica's last progress report until it is a voter. It reports slices

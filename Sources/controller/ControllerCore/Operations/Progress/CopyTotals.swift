@@ -1,6 +1,5 @@
 // How much was copied between groups under this controller.
 
-import KVBase
 import ShardCore
 
 /// Totals of copied data. They are counted as reports arrive, because a short copy can begin and

@@ -1,7 +1,6 @@
 // What an unsafe quorum recovery reads of the cluster.
 
 import KVBase
-import ShardCore
 
 extension ClusterRecords: QuorumRecoveryCluster {
     /// Plans an unsafe quorum recovery of a group, or reports why it is refused.

@@ -1,5 +1,4 @@
 import KVBase
-import QuorumCore
 import ShardCore
 
 /// Starts an unsafe quorum recovery, and interrupts the operations that depend on the lost majority.

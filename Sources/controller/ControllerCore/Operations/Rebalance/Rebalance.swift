@@ -1,5 +1,4 @@
 import KVBase
-import ShardCore
 
 /// What a rebalance can read of the cluster.
 protocol RebalanceCluster: ClusterState {

@@ -1,4 +1,3 @@
-import BalanceCore
 import KVBase
 import ShardCore
 

@@ -1,5 +1,4 @@
 import KVBase
-import ShardCore
 
 /// The commands that a stored step has sent about many subjects at once, such as all shards of a table.
 /// The runner keeps their IDs here, so a machine only needs to name the subject.

@@ -1,5 +1,4 @@
 import KVBase
-import ShardCore
 
 /// A split, move or merge (docs/internals/migration.md). Its `ShardWork` asks for a split, a move and a
 /// merge, each optional and in this order. Each phase is a machine of its own, and the stored step says

@@ -1,5 +1,4 @@
 import KVBase
-import QuorumCore
 import ShardCore
 
 /// Starts restores and drills, and reserves the IDs, groups and name of their hidden tables.

@@ -2,7 +2,6 @@
 
 import BalanceCore
 import KVBase
-import ShardCore
 
 struct GoalSchedule: Sendable {
     private static let copyInterval = Nanoseconds.seconds(10)

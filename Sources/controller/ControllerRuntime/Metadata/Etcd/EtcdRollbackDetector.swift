@@ -3,7 +3,6 @@
 
 import EventLoop
 import KVBase
-import MetadataCore
 import ReplicatedLog
 import SystemdSupport
 

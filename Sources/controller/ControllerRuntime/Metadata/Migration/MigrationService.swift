@@ -1,6 +1,5 @@
 import AdminAPI
 import ControllerCore
-import Cryptography
 import EtcdMetadata
 import EventLoop
 import Glibc
@@ -8,7 +7,6 @@ import KVBase
 import MetadataCore
 import MetadataStore
 import SystemdSupport
-import WireProtocol
 
 /// Moves the metadata between the embedded backend and etcd. It handles the verbs, runs a migration on the active
 /// controller, and restarts any controller on the new backend once one has finished.

@@ -1,11 +1,8 @@
 // Connections between controllers. Like nodes, each sends on outgoing connections and receives on
 // incoming ones.
 
-import EventLoop
 import KVBase
-import MetadataCore
 import RPC
-import ReplicationCore
 import SystemdSupport
 import WireProtocol
 

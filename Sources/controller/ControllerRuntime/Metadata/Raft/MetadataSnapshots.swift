@@ -1,6 +1,5 @@
 // Metadata snapshots between controllers: for one that is too far behind for the log.
 
-import EventLoop
 import KVBase
 import ReplicationCore
 import WireProtocol

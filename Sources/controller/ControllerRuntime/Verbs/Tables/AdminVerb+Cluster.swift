@@ -1,7 +1,6 @@
 // The handlers of calls about nodes, tables, operations and settings.
 
 import AdminAPI
-import SecurityCore
 
 extension AdminVerb {
     static var cluster: [AdminVerb] {

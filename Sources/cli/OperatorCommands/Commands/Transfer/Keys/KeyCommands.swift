@@ -1,10 +1,7 @@
 // `keys export|import|restore`: Redis keys, by pattern.
 
-import AdminAPI
 import KVBase
-import OperatorClient
 import RecordFiles
-import ShardCore
 
 /// Exports, imports and restores Redis keys.
 enum KeyCommands {

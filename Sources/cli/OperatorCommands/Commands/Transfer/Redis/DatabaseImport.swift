@@ -1,7 +1,6 @@
 // The import of one database of a Redis server, in three passes over its keys.
 
 import AdminAPI
-import KVBase
 import Quantities
 import RecordFiles
 import ShardCore

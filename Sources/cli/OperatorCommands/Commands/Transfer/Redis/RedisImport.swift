@@ -1,7 +1,6 @@
 // `database import`: checks a running Redis server, copies its keys and verifies the copy.
 
 import AdminAPI
-import KVBase
 import Quantities
 import RecordFiles
 import ShardCore

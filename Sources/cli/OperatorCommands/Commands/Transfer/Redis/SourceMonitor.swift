@@ -1,6 +1,5 @@
 // Establishes that the source of an import is complete and current, and that it stays the same.
 
-import KVBase
 import RecordFiles
 
 struct SourceMonitor {

@@ -1,7 +1,6 @@
 // Checkpoints for resuming imports and exports.
 
 import FoundationEssentials
-import KVBase
 import RecordFiles
 
 /// The progress of an import.

@@ -1,7 +1,5 @@
 // Warnings that an export collects. They are part of its checkpoint, so they cover the whole file.
 
-import KVBase
-import OperatorClient
 import RecordFiles
 
 struct ExportWarnings: Codable {

@@ -1,7 +1,6 @@
 // `table import` and `table export` for the files of other programs, and `database import` for a Redis server.
 
 import KVBase
-import OperatorClient
 import RecordFiles
 
 /// Declares the import and export of tables, and the import from Redis.
