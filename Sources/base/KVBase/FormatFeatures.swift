@@ -94,4 +94,6 @@ extension FormatVersion {
     @inlinable public static var spareReturn: Self { .seventh }
     /// A shard's history records automatic splits and moves.
     @inlinable public static var shardHistory: Self { .seventh }
+    /// A decommission is an operation of the controller.
+    @inlinable public static var decommissions: Self { .seventh }
 }

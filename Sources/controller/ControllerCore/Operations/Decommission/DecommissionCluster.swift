@@ -30,7 +30,7 @@ extension Controller {
         of names: [String], _ request: RequestID, now: Instant,
         into effects: inout ControllerEffects
     ) throws(DatabaseError) {
-        try requireFormatVersion(.storedTimers, for: "decommission operations")
+        try requireFormatVersion(.decommissions, for: "decommission operations")
         var ids: [NodeID] = []
         for name in names { ids.append(try nodes.find(name).record.id) }
         var others: [NodeID] = []
