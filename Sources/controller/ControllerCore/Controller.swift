@@ -52,7 +52,7 @@ public struct Controller: Sendable {
             durable, lease: lease, newCluster: newCluster, ignoredSettings: ignored)
         registry = NodeRegistry(durable)
         maintenance = MaintenanceWindows(durable)
-        authority = SecurityAuthority(durable.security)
+        authority = SecurityAuthority(durable, own: newCluster.security)
         quotas = Quotas(durable.quotas)
         routers = RouterMembers(durable.routers)
         api = APIState(durable)

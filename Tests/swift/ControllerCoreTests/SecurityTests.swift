@@ -649,7 +649,17 @@ private let node2 = Identity(.node, "node-2")
         #expect(bench.controller.security.state.number == 3)
     }
 
-    /// Held below the level of certificates, it would pass for a cluster that was founded open.
+    @Test func aRequestDuringAnInitialUpgradeCannotLeaveTheClusterOpen() throws {
+        let bench = try ControllerBench(
+            store: .inInitialUpgrade(), newCluster: NewCluster(security: Self.founded))
+        bench.step(.clock(SecurityBench.clock))
+        #expect(bench.controller.effectiveSecurity.mode == .require)
+        for _ in 0..<2 * FormatVersion.allCases.count { bench.advanceUpgrade() }
+        bench.step(.securityRequest(RequestID(1), .removeUser("absent")))
+        #expect(bench.store.durable.security.state.mode == .require)
+    }
+
+    /// Held below the format version of certificates, it would pass for a cluster that was founded open.
     @Test func aHoldWaitsUntilAClosedClusterIsStoredAsOne() throws {
         let bench = try ControllerBench(store: .inInitialUpgrade())
         bench.step(.clock(SecurityBench.clock))

@@ -22,7 +22,7 @@ extension ClusterViews {
         let security = controller.security
         let state = security.state
         var findings: [Finding] = []
-        if controller.security.state.mode == .open {
+        if controller.effectiveSecurity.mode == .open {
             findings.append(
                 Finding(
                     .authenticationOff, .notice,

@@ -45,7 +45,20 @@ struct SecurityAuthority: Sendable {
     /// The durable state.
     private(set) var security: Security
 
-    init(_ security: Security) { self.security = security }
+    /// The state that the daemons of an initial upgrade use although it is not stored. It precedes every other
+    /// change, because a change to the empty state would leave the cluster open.
+    private var unstored: SecurityState?
+
+    /// The state that the daemons use.
+    var effectiveState: SecurityState {
+        security.state.number == 0 ? unstored ?? security.state : security.state
+    }
+
+    /// `own` is the state that this controller derived from its settings.
+    init(_ durable: DurableState, own: SecurityState) {
+        security = durable.security
+        if durable.formatUpgrade.isInitial, own.number > 0 { unstored = own }
+    }
 
     /// Adopts the state with which a cluster is created, and returns the changes for its first transaction.
     mutating func adoptInitial(_ state: SecurityState) -> [MetadataChange] {
@@ -106,7 +119,8 @@ struct SecurityAuthority: Sendable {
 
     private mutating func advance(_ cluster: ClusterRecords, _ outbox: inout Outbox) {
         guard outbox.isActive, storing.isEmpty, !waiting.isEmpty else { return }
-        let taken = exchange(&waiting, with: [])
+        var taken = exchange(&waiting, with: [])
+        if let unstored, security.state.number == 0 { taken.insert((nil, .found(unstored)), at: 0) }
         var next = security
         var responses: [Outcome] = []
         for (request, work) in taken {

@@ -107,7 +107,7 @@ struct SecurityVerbs {
         let controller = try context.controller()
         guard
             controller.formatVersion < .authentication || controller.security.state.number > 0
-                || controller.security.state.mode == .open
+                || controller.effectiveSecurity.mode == .open
         else {
             throw DatabaseError(
                 .unavailable, "the cluster is still initializing its CA: try again in a few seconds"
