@@ -149,10 +149,12 @@ final class ProgramExecutor {
         guard programSender.convertsHashes, evaluator.need != .required else { return true }
         // In the record, a field and its value take about 8 bytes more than their content.
         let byteCount = command.byteCount - command[1].count + 4 * (command.count - 2)
-        if byteCount > Limits.valueBytesMax, Limits.isValidTableName(command[1]) {
-            tableWaiter.awaitOwnTable(command)
-        } else if !isEmpty, queuedBytes > HashGrowth.burstBytesMax {
+        let needsTable = byteCount > Limits.valueBytesMax && Limits.isValidTableName(command[1])
+        // A queued command may change the key, so it must run before the table is requested.
+        if !isEmpty, needsTable || queuedBytes > HashGrowth.burstBytesMax {
             pipeline.postpone(command, .waitingForEarlier)
+        } else if needsTable {
+            tableWaiter.awaitOwnTable(command)
         } else {
             return tableWaiter.admitsGrowth(by: command)
         }

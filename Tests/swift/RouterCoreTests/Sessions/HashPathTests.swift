@@ -39,6 +39,18 @@ import Testing
         #expect(sent.host.tableRequests.count == 1)
     }
 
+    @Test func aWriteAboveOneMiBWaitsForEarlierPrograms() {
+        let host = TestHost(formatVersion: .seventh)
+        var tablesBeforePop: Int?
+        host.willApply = { [unowned host] in
+            if $0.code == .execute { tablesBeforePop = host.tableRequests.count }
+        }
+        let value = String(repeating: "v", count: 600_000)
+        host.connect().send(["LPOP h:1", "HSET h:1 a \(value) b \(value)"])
+        host.run()
+        #expect(tablesBeforePop == 0 && host.tableRequests.count == 1)
+    }
+
     @Test(arguments: [FormatVersion.fifth, .sixth, .seventh])
     func deletingOneKeyNeedsNoHashExecutor(version: FormatVersion) {
         let host = TestHost(formatVersion: version)
