@@ -23,7 +23,8 @@ import Testing
     private func advance(_ record: OperationRecord, after time: Nanoseconds = .zero)
         -> [OperationAction]
     {
-        Decommission().advance(OperationSnapshot(starting: record), in: cluster, now: now + time)
+        var machine = Decommission()
+        return machine.advance(OperationSnapshot(starting: record), in: cluster, now: now + time)
     }
 
     private func drain(of node: UInt32, parent: OperationID) -> OperationRecord {
@@ -81,15 +82,26 @@ import Testing
         #expect(advance(record).storedChange?.record.step == .done)
     }
 
+    /// Returns the change that one machine stores after it has tried for `time`.
+    private func changeAfterTrying(_ record: OperationRecord, for time: Nanoseconds)
+        -> OperationChange?
+    {
+        var machine = Decommission()
+        let snapshot = OperationSnapshot(starting: record)
+        #expect(machine.advance(snapshot, in: cluster, now: now).storedChange == nil)
+        return machine.advance(snapshot, in: cluster, now: now + time).storedChange
+    }
+
     @Test mutating func onlyALastingRefusalOfTheFirstDrainRollsBack() throws {
         var record = try start(3)
         cluster.stop(4, 5)
-        #expect(advance(record).storedChange == nil)
         #expect(advance(record).lastNote == "no node is left")
-        let change = try #require(advance(record, after: .seconds(31)).storedChange)
-        #expect(change.record.step == .failed && weights(change) == [[3, 10]])
+        #expect(changeAfterTrying(record, for: .seconds(29)) == nil)
+        let first = try #require(changeAfterTrying(record, for: .seconds(31)))
+        #expect(first.record.step == .failed && weights(first) == [[3, 10]])
         record.step = .moving
-        #expect(advance(record, after: .seconds(3_600)).storedChange == nil)
+        let later = try #require(changeAfterTrying(record, for: .seconds(31)))
+        #expect(later.record.step == .failed && later.weights.isEmpty)
     }
 
     @Test mutating func aBusyGroupIsNoRefusal() throws {
@@ -98,7 +110,28 @@ import Testing
             record,
             OperationRecord(
                 id: OperationID(8), kind: .replaceReplica, step: .catchingUp, group: GroupID(1)))
-        #expect(advance(record, after: .seconds(3_600)).storedChange == nil)
+        #expect(changeAfterTrying(record, for: .seconds(3_600)) == nil)
+    }
+
+    @Test(arguments: [true, false])
+    mutating func anOperatorsCancelledDrainCountsUnlessItEndedEarlier(isEarlier: Bool) throws {
+        var record = try start(3)
+        (record.step, record.startedAt) = (.moving, 1_000)
+        var own = drain(of: 3, parent: .none)
+        (own.step, own.isCancelled, own.endedAt) = (.cancelled, true, isEarlier ? 900 : 1_100)
+        run(record, own)
+        #expect(advance(record).storedChange?.record.isCancelled == !isEarlier)
+    }
+
+    @Test mutating func theOutcomeOutlastsItsParts() throws {
+        var record = try start(3)
+        record.step = .done
+        let parts = (8...UInt32(Operations.finishedMax) + 8).map { id in
+            OperationRecord(id: OperationID(id), kind: .drain, step: .done, parent: record.id)
+        }
+        cluster.operations = Operations([record] + parts, next: 1_000, now: now)
+        #expect(cluster.operations.removeOldest(cluster: 1, wallClock: 0).first == OperationID(8))
+        #expect(cluster.operations[record.id] != nil)
     }
 
     @Test mutating func aRollbackKeepsWhatAnOperatorChangedMeanwhile() throws {

@@ -268,6 +268,13 @@ struct Operations: RecordOwner, Sendable {
                 finished.append(status.record.id)
             }
         }
+        // An operation counts as no older than its newest part. Otherwise one with many parts would be forgotten as
+        // soon as it ends, before a client that polls it has seen the outcome.
+        var newest: [OperationID: OperationID] = [:]
+        for record in elements.reversed().map(\.record) where record.parent != .none {
+            newest[record.parent] = max(newest[record.parent] ?? .none, newest[record.id] ?? record.id)
+        }
+        finished.sort { (newest[$0] ?? $0, $1) < (newest[$1] ?? $1, $0) }
         let expired =
             finished.dropLast(Self.finishedMax - 1) + siteRestores.dropLast(Limits.tablesMax)
         // They are deleted in one transaction.

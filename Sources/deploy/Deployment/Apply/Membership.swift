@@ -151,7 +151,7 @@ struct Membership {
             return operation.finished
                 ? nil : "operation \(id) at \(operation.percent) %: \(operation.note)"
         }
-        // A decommission fails only if it is refused before its first drain.
+        // A decommission fails only if a drain stays refused.
         let kind: DeployError.Kind = step == "failed" ? .refused : .failed
         return (step, DeployError(kind, "operation \(id) \(step): \(outcome)"))
     }

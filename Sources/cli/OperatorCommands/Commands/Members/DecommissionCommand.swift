@@ -51,16 +51,15 @@ enum DecommissionCommand {
         try invocation.confirmation.require(
             "all replicas will be moved off \(names.joined(separator: ", "))", word: "decommission")
         if plan.durable == true {
+            if !invocation.has("no-wait") { try awaitOverlapping(names, cluster) }
             let started = try cluster.callOutlastingElection(API.Decommission(nodes: names)).started
             guard let started, !invocation.has("no-wait") else {
                 return OperationLauncher(invocation).report(started, succeeds: true)
             }
             let end = try OperationWatch(cluster, started.id).run()
-            // The operation fails only if it is refused before its first drain.
-            if end.step == "failed" {
-                throw Failure(.refused, end.outcome + "\nno drain was started")
-            }
-            guard end.step == "done" else {
+            // The operation fails only if a drain stays refused.
+            if end.knownStep == .failed { throw Failure(.refused, end.outcome) }
+            guard end.knownStep == .done else {
                 throw Failure(.failure, "operation \(started.id) \(end.step): \(end.outcome)")
             }
         } else {
@@ -68,6 +67,17 @@ enum DecommissionCommand {
         }
         try report(names, cluster, invocation.output)
         return .ok
+    }
+
+    /// Waits for running decommissions of only some of the nodes, which would refuse this one.
+    private static func awaitOverlapping(_ names: [String], _ cluster: Cluster) throws(Failure) {
+        for operation in try cluster.callOutlastingElection(API.ListOperations()).operations {
+            let leaving = Set(operation.nodes ?? [])
+            guard !operation.finished, !operation.paused, !leaving.isDisjoint(with: names),
+                !leaving.isSuperset(of: names)
+            else { continue }
+            _ = try OperationWatch(cluster, operation.id).run()
+        }
     }
 
     private static func lines(_ plan: DecommissionView, _ palette: Palette) -> [String] {

@@ -4,8 +4,8 @@ import ShardCore
 /// Empties nodes that are to leave the cluster, by starting a `NodeDrain` for one at a time as a *part* of itself.
 ///
 /// Its first transaction sets the weights of all the nodes to 0, so that none receives the replicas of another.
-/// In the stored step `forming` it waits until the first drain can start, and fails if that stays refused. In
-/// `moving` it waits out every obstacle, as a drain does, because a rollback would let the emptied nodes fill again.
+/// It fails if a drain stays refused. In the stored step `forming`, before the first drain, that restores the weights.
+/// In `moving` it does not, because the emptied nodes would fill again.
 struct Decommission: OperationMachine {
     /// What is to be done next. It follows from the cluster's state, so a new controller finds the same step.
     private enum Step {
@@ -16,6 +16,9 @@ struct Decommission: OperationMachine {
         case awaitArrival(DatabaseError)
         case complete
     }
+
+    /// When the current series of refusals of a drain began.
+    private var refusedSince: Instant?
 
     /// Returns the actions that begin the decommission of nodes that have passed the checks of `DecommissionPlan`.
     static func start(_ ids: [NodeID], in cluster: some DecommissionCluster) -> [OperationAction] {
@@ -32,7 +35,7 @@ struct Decommission: OperationMachine {
             + [.begin(NewOperation(change: change, description: description))]
     }
 
-    func advance(_ operation: OperationSnapshot, in cluster: some DecommissionCluster, now: Instant)
+    mutating func advance(_ operation: OperationSnapshot, in cluster: some DecommissionCluster, now: Instant)
         -> [OperationAction]
     {
         var record = operation.record
@@ -44,18 +47,23 @@ struct Decommission: OperationMachine {
             return Self.rollBack(record, as: .cancelled, cause, in: cluster)
         }
         // Starting the drain again would overrule the operator who cancelled it.
-        if let stopped = parts.first(where: \.isCancelled) {
+        let awaited = record.leaving.compactMap { node in
+            cluster.operations.elements.last { $0.empties(node.id) }?.record
+        }.filter { $0.endedAt > record.startedAt }
+        if let stopped = (parts + awaited).first(where: \.isCancelled) {
             (record.isCancelled, record.isPaused) = (true, false)
             record.outcome = "the operator stopped its drain, operation \(stopped.id)"
             return [.store(OperationChange(record: record))]
         }
+        let refusedSince = exchange(&self.refusedSince, with: nil)
         guard !record.isPaused else { return [.measure(.idle)] }
 
         switch Self.nextStep(of: record, draining: running?.old.node, in: cluster) {
         case .startDrain(let node):
+            self.refusedSince = refusedSince
             guard operation.isDue else { return [] }
             return [.wait(until: now + cluster.settings.commandTimeout)]
-                + Self.startDrain(of: node, operation, in: cluster, now: now)
+                + startDrain(of: node, record, in: cluster, now: now)
         case .awaitDrain(let node):
             guard record.step == .moving else { return [.proceed(record, to: .moving)] }
             let position = cluster.emptiedCount(of: record) + 1
@@ -88,11 +96,11 @@ struct Decommission: OperationMachine {
         return nodes.compactMap(cluster.arrival).first.map(Step.awaitArrival) ?? .complete
     }
 
-    private static func startDrain(
-        of node: NodeStatus, _ operation: OperationSnapshot, in cluster: some DecommissionCluster,
+    private mutating func startDrain(
+        of node: NodeStatus, _ record: OperationRecord, in cluster: some DecommissionCluster,
         now: Instant
     ) -> [OperationAction] {
-        let record = operation.record
+        let since = refusedSince.take() ?? now
         do throws(DatabaseError) {
             var drain = try NodeDrainPlanner(cluster: cluster, now: now).startDrain(
                 of: node.record.name)
@@ -105,9 +113,14 @@ struct Decommission: OperationMachine {
                 return [.measure(.idle), .note(error.message)]
             }
             // A refusal is not final at once, because a new controller has not heard from the nodes yet.
-            let isFinal = now - operation.progressedAt > cluster.settings.stallTimeout
-            guard record.step == .forming, isFinal else { return [.note(error.message)] }
-            return rollBack(record, as: .failed, error.message, in: cluster)
+            refusedSince = since
+            guard now - since > cluster.settings.stallTimeout else { return [.note(error.message)] }
+            if record.step == .forming {
+                let cause = error.message + "; no drain was started"
+                return Self.rollBack(record, as: .failed, cause, in: cluster)
+            }
+            let advice = "; the nodes keep weight 0, and running the command again continues"
+            return [.end(record, as: .failed, error.message + advice)]
         }
     }
 
