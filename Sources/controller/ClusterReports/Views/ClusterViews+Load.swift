@@ -10,25 +10,25 @@ extension ClusterViews {
     public func top(limit: Int) -> TopView {
         // One walk over the shards, however many groups there are.
         var totals = SortedRecords<GroupID, (bytes: UInt64, records: UInt64)>()
-        for group in controller.groups.elements { totals.set((0, 0), for: group.record.id) }
-        for shard in controller.shards.elements {
-            guard let report = controller.shards.reports[shard.id] else { continue }
+        for group in controller.records.groups.elements { totals.set((0, 0), for: group.record.id) }
+        for shard in controller.records.shards.elements {
+            guard let report = controller.records.shards.reports[shard.id] else { continue }
             totals.update(shard.group) {
                 $0.bytes += report.bytes
                 $0.records += report.records
             }
         }
-        let groups = controller.groups.elements.map(\.record.id)
+        let groups = controller.records.groups.elements.map(\.record.id)
             .map { (id: $0, cost: totalCost(load(of: $0)?.cost ?? .zero, in: $0)) }
             .sorted { ($1.cost, $0.id) < ($0.cost, $1.id) }
         // For look-up only.
         var tableCosts: [String: UInt64] = [:]
         var shards: [(load: ShardLoad, cost: UInt64)] = []
         for load in busyShards {
-            guard let shard = controller.shards[load.shard] else { continue }
+            guard let shard = controller.records.shards[load.shard] else { continue }
             let cost = totalCost(load.cost, in: shard.group)
             shards.append((load, cost))
-            tableCosts[controller.tables[shard.table]?.name ?? "", default: 0] += cost
+            tableCosts[controller.records.tables[shard.table]?.name ?? "", default: 0] += cost
         }
         shards.sort { ($1.cost, $0.load.shard) < ($0.cost, $1.load.shard) }
         let tables = loadsOfTables().elements.map { (line: $0, cost: tableCosts[$0.name] ?? 0) }
@@ -56,7 +56,7 @@ extension ClusterViews {
 
     /// Returns the cost summed over all replicas of the group.
     private func totalCost(_ cost: LoadCost, in group: GroupID) -> UInt64 {
-        let followers = max(0, (controller.groups[group]?.record.placements.count ?? 0) - 1)
+        let followers = max(0, (controller.records.groups[group]?.record.placements.count ?? 0) - 1)
         return UInt64(cost.leader) + UInt64(followers) * UInt64(cost.follower)
     }
 
@@ -64,8 +64,8 @@ extension ClusterViews {
     func loadsOfTables() -> SortedRecords<TableID, TopView.TableLine> {
         var loads = SortedRecords<TableID, TopView.TableLine>()
         for load in busyShards {
-            guard let shard = controller.shards[load.shard],
-                let table = controller.tables[shard.table]
+            guard let shard = controller.records.shards[load.shard],
+                let table = controller.records.tables[shard.table]
             else { continue }
             if loads[table.id] == nil {
                 loads.set(TopView.TableLine(name: table.name, reads: 0, writes: 0), for: table.id)
@@ -79,20 +79,20 @@ extension ClusterViews {
     }
 
     func load(of group: GroupID) -> GroupLoad? {
-        hasCurrentLoad(group) ? controller.loads.groups[group] : nil
+        hasCurrentLoad(group) ? controller.records.loads.groups[group] : nil
     }
 
     /// Returns whether a group's last load report is current. An unavailable group sends no new
     /// one.
     func hasCurrentLoad(_ group: GroupID) -> Bool {
-        controller.groups[group].map { controller.records.serves($0) } ?? false
+        controller.records.groups[group].map { controller.records.serves($0) } ?? false
     }
 
     private var busyShards: [ShardLoad] {
-        controller.loads.shards.elements.filter { load in
+        controller.records.loads.shards.elements.filter { load in
             // A slow script may run less than once a second.
             guard load.operations > 0 || load.cost != .zero,
-                let shard = controller.shards[load.shard]
+                let shard = controller.records.shards[load.shard]
             else { return false }
             return hasCurrentLoad(shard.group)
         }
@@ -101,18 +101,18 @@ extension ClusterViews {
     private func line(
         _ id: GroupID, _ total: (bytes: UInt64, records: UInt64)
     ) -> TopView.GroupLine {
-        let group = controller.groups[id]
+        let group = controller.records.groups[id]
         let load = load(of: id)
         let leader = group.flatMap { $0.hasLeader ? nodeName($0.leader.node) : nil }
         return TopView.GroupLine(
             id: id.rawValue, leader: Nullable(leader),
             leaderless: group?.record.isRaftGroup == false ? true : nil, reads: load?.reads,
-            writes: load?.writes, shards: controller.shards.count(in: id), bytes: total.bytes,
+            writes: load?.writes, shards: controller.records.shards.count(in: id), bytes: total.bytes,
             records: total.records)
     }
 
     private func line(_ load: ShardLoad) -> TopView.ShardLine? {
-        guard let shard = controller.shards[load.shard], let table = controller.tables[shard.table]
+        guard let shard = controller.records.shards[load.shard], let table = controller.records.tables[shard.table]
         else { return nil }
         let view = view(shard, table)
         return TopView.ShardLine(

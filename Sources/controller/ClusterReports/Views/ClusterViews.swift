@@ -50,7 +50,7 @@ public struct ClusterViews {
 
     public func groups() -> [GroupView] {
         let arriving = openOperations.map(\.record).filter { $0.new.replica != .none }
-        return controller.groups.elements.map { group in
+        return controller.records.groups.elements.map { group in
             let leaderIndex = group.record.placements.firstIndex { $0.node == group.leader.node }
             let head = leaderIndex.flatMap { group.reports[$0]?.lastIndex.rawValue } ?? 0
             let replicas = group.record.placements.enumerated().map { index, placement in
@@ -98,8 +98,8 @@ public struct ClusterViews {
         guard
             let record = arriving.last(where: {
                 $0.group == group.record.id
-                    && controller.groups.joiningReplicas[$0.new.replica] != nil
-            }), let report = controller.groups.joiningReplicas[record.new.replica]
+                    && controller.records.groups.joiningReplicas[$0.new.replica] != nil
+            }), let report = controller.records.groups.joiningReplicas[record.new.replica]
         else { return [] }
         let last = report.lastIndex.rawValue
         return [
@@ -124,7 +124,7 @@ public struct ClusterViews {
     }
 
     func orderedShards(of table: Table?) -> [Shard] {
-        let chosen = controller.shards.elements.filter { table == nil || $0.table == table?.id }
+        let chosen = controller.records.shards.elements.filter { table == nil || $0.table == table?.id }
         return chosen.sorted { left, right in
             left.table == right.table
                 ? compareBytes(left.range.start, right.range.start) < 0 : left.table < right.table
@@ -133,19 +133,19 @@ public struct ClusterViews {
 
     func views(of shards: some Sequence<Shard>) -> [ShardView] {
         shards.compactMap { shard in
-            controller.tables[shard.table].map { view(shard, $0) }
+            controller.records.tables[shard.table].map { view(shard, $0) }
         }
     }
 
     /// Returns the table of that name, or all tables if `name` is nil.
     public func tables(named name: String? = nil) -> [TableView] {
-        let tables = controller.tables.elements.filter { name == nil || $0.name == name }
+        let tables = controller.records.tables.elements.filter { name == nil || $0.name == name }
         let only = tables.count == 1 ? tables[0].id : nil
         // One walk over all shards, however many tables there are.
         var totals: [TableID: (shards: Int, bytes: UInt64, records: UInt64, groups: Set<GroupID>)] =
             [:]
-        for shard in controller.shards.elements where only == nil || shard.table == only {
-            let report = controller.shards.reports[shard.id]
+        for shard in controller.records.shards.elements where only == nil || shard.table == only {
+            let report = controller.records.shards.reports[shard.id]
             var total = totals[shard.table] ?? (0, 0, 0, [])
             total.shards += 1
             total.bytes += report?.bytes ?? 0
@@ -190,7 +190,7 @@ public struct ClusterViews {
     // MARK: Helpers
 
     public func view(_ shard: Shard, _ table: Table) -> ShardView {
-        let report = controller.shards.reports[shard.id]
+        let report = controller.records.shards.reports[shard.id]
         let load = load(of: shard)
         return ShardView(
             id: shard.id.rawValue, table: table.name,
@@ -204,8 +204,8 @@ public struct ClusterViews {
     /// Returns a shard's load, or nil if it is unknown. Leaders omit idle shards, which get zero.
     func load(of shard: Shard) -> ShardLoad? {
         guard hasCurrentLoad(shard.group) else { return nil }
-        if let load = controller.loads.shards[shard.id] { return load }
-        guard controller.loads.groups[shard.group] != nil else { return nil }
+        if let load = controller.records.loads.shards[shard.id] { return load }
+        guard controller.records.loads.groups[shard.group] != nil else { return nil }
         return ShardLoad(shard: shard.id, epoch: shard.epoch, reads: 0, writes: 0)
     }
 

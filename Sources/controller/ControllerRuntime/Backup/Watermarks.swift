@@ -43,8 +43,8 @@ final class Watermarks {
         let isAwaited =
             waited < Self.otherGroupsTimeout
             ? !silent.isEmpty
-            : controller.shards.elements.contains {
-                silent.contains($0.group) && controller.tables[$0.table]?.name == name
+            : controller.records.shards.elements.contains {
+                silent.contains($0.group) && controller.records.tables[$0.table]?.name == name
             }
         guard isAwaited, waited < Self.timeout else {
             return completion(positions.mapValues { LogPosition(index: $0.index, term: $0.term) })

@@ -47,12 +47,12 @@ struct OwnerMetrics: Sendable {
         var (kept, since, oldest) = (UInt64(0), now, UInt64.max)
         // For look-up only.
         var silent: [NodeID: Int] = [:]
-        for status in controller.owners.elements {
+        for status in controller.records.owners.elements {
             counts[state(of: status, controller)] += 1
             kept += status.hintCount
             since = min(since, status.hintsSince ?? now)
             oldest = min(oldest, status.oldestDelete ?? .max)
-            let group = controller.groups[status.group]
+            let group = controller.records.groups[status.group]
             for node in Set(status.silent.compactMap { group?.placement(of: $0)?.node }) {
                 silent[node, default: 0] += 1
             }
@@ -71,7 +71,7 @@ struct OwnerMetrics: Sendable {
 
     /// Returns an index into `states`.
     private func state(of status: OwnerStatus, _ controller: Controller) -> Int {
-        let group = controller.groups[status.group]
+        let group = controller.records.groups[status.group]
         let live = status.placement.readers.count { replica in
             group?.placement(of: replica).map { controller.nodes[$0.node]?.isLive == true } ?? false
         }
