@@ -285,7 +285,9 @@ public struct RestoreInquiry: Sendable {
 
 extension ClosedRange<Sequencer> {
     /// The latest point to request within this period, even if it is under a millisecond long.
-    public var latestRequestable: Sequencer { Swift.max(lowerBound, upperBound.lastWholeMillisecond) }
+    public var latestRequestable: Sequencer {
+        Swift.max(lowerBound, upperBound.lastWholeMillisecond)
+    }
 }
 
 extension Partitioning {

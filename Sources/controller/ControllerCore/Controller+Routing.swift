@@ -96,7 +96,8 @@ extension Controller {
         } catch {
             outbox.respond(request, .failure(error))
             outbox.decide(
-                "refused \(body.logDescription): \(error.message)", event: .plain(.refused), in: records)
+                "refused \(body.logDescription): \(error.message)", event: .plain(.refused),
+                in: records)
         }
     }
 

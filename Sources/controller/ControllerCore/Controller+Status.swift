@@ -46,7 +46,9 @@ extension Controller {
     public var security: Security { authority.security }
     public var effectiveSecurity: SecurityState { authority.effectiveState }
     public var securityMembers: [SecurityMember] { authority.members }
-    public func isCARotationOverdue(now: Instant) -> Bool { authority.isCARotationOverdue(now: now) }
+    public func isCARotationOverdue(now: Instant) -> Bool {
+        authority.isCARotationOverdue(now: now)
+    }
 
     public func rivals(now: Instant) -> [(identity: Identity, address: String)] {
         authority.rivals(now: now)

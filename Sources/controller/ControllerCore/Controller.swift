@@ -163,7 +163,8 @@ public struct Controller: Sendable {
         for group in records.groups.attention {
             GroupSupervisor.supervise(group, &records, &outbox)
         }
-        for procedure in records.tables.procedures.elements where procedure.phase.isSendingCommands {
+        for procedure in records.tables.procedures.elements where procedure.phase.isSendingCommands
+        {
             records.tables.wake(procedure.table.id)
         }
         OwnerNotifier.sendDueCommands(&records, &outbox)

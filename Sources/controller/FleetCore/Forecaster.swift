@@ -78,7 +78,8 @@ public struct Forecaster {
             copy,
             paces: FleetTimings(
                 election: Self.election,
-                replica: max(copy.replicaCopyRate ?? Self.defaultCopyRate, Self.copyRateMin.replica),
+                replica: max(
+                    copy.replicaCopyRate ?? Self.defaultCopyRate, Self.copyRateMin.replica),
                 shard: max(copy.shardCopyRate ?? Self.defaultCopyRate, Self.copyRateMin.shard)))
     }
 

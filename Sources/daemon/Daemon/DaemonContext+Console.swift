@@ -7,8 +7,7 @@ extension DaemonContext {
     /// Serves `page` instead of the console to those who may see `/debug`. Only the active
     /// controller can check a password, so with required authentication a browser gets no more than
     /// `/readyz` shows.
-    public func fallbackPage(_ request: AdminRequest, _ page: () -> PlainPage) -> AdminResponse
-    {
+    public func fallbackPage(_ request: AdminRequest, _ page: () -> PlainPage) -> AdminResponse {
         guard refusal(of: request, showing: "/debug") != nil else { return page().response }
         var page = PlainPage("The console cannot be reached from here")
         page.paragraph(

@@ -78,6 +78,7 @@ public struct LogEvent: Sendable {
         .started, .stopping, .stopped, .settingsRead, .settingsRejected, .logLevelChanged,
         .startFailed, .stageStalled, .messagesLeftOut, .slowRequest, .diskFailed,
         .replicaStopped, .snapshotSent, .snapshotInstalled, .nodeAdmitted, .admissionWaits,
-        .certificateRenewed, .controllerLost, .controllerActivated, .controllerDeactivated, .decision,
+        .certificateRenewed, .controllerLost, .controllerActivated, .controllerDeactivated,
+        .decision,
     ]
 }

@@ -412,7 +412,8 @@ extension NodeCommand {
         case .hold(let shard, _, _, let placement, _, _):
             128 + bytes(shard.range)
                 + 4 * (placement.sets.joined().count + placement.hintReplicas.count)
-        case .restoreQuorumShard(_, _, let records, let awaited): 128 + bytes(records.keys) + 4 * awaited.count
+        case .restoreQuorumShard(_, _, let records, let awaited):
+            128 + bytes(records.keys) + 4 * awaited.count
         case .snapshotSources(_, _, let sources): 64 + 4 * sources.count
         case .readFrom(_, let source): 64 + source.encodedBytes
         case .probeSource(let source, let object): 64 + source.encodedBytes + object.utf8.count

@@ -241,7 +241,8 @@ public struct Hello: Hashable, Sendable {
 
     public init(
         role: Role, cluster: UInt64, node: NodeID = .none, expects: NodeID = .none, name: String,
-        addresses: [String] = [], version: String = "", formatVersions: FormatVersionRange = .supported(),
+        addresses: [String] = [], version: String = "",
+        formatVersions: FormatVersionRange = .supported(),
         supportsTelemetry: Bool = false
     ) {
         precondition(addresses.count <= Self.addressesMax)

@@ -258,7 +258,9 @@ extension QuorumRequest.Content {
             self = .fill(
                 try reader.readEntries(), from: try reader.readBytes(),
                 to: try reader.readOptionalBytes())
-        case 16: self = .refill(try reader.readEntries(), after: try QuorumRestoreProgress(from: &reader))
+        case 16:
+            self = .refill(
+                try reader.readEntries(), after: try QuorumRestoreProgress(from: &reader))
         default:
             throw DatabaseError(.malformed, "protocol error: unknown quorum request type \(code)")
         }

@@ -214,7 +214,9 @@ extension QuorumReplica {
         sealed = flags & Self.openFlag != 0 ? floor : nil
         agreed = try reader.readSequencer()
         if flags & Self.cursorFlag != 0 { copyCursor = try reader.readOptionalBytes() }
-        if flags & Self.refillFlag != 0 { restoreProgress = try QuorumRestoreProgress(from: &reader) }
+        if flags & Self.refillFlag != 0 {
+            restoreProgress = try QuorumRestoreProgress(from: &reader)
+        }
         guard agreed <= floor else {
             throw DatabaseError(
                 .malformed,

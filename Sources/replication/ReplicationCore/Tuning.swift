@@ -63,7 +63,9 @@ public struct Tuning: Hashable, Sendable {
     public init() {}
 
     /// How long a follower that accepts a heartbeat promises not to vote for another leader.
-    public func promiseDuration(isBrief: Bool) -> Nanoseconds { isBrief ? briefLeaseDuration : leaseDuration }
+    public func promiseDuration(isBrief: Bool) -> Nanoseconds {
+        isBrief ? briefLeaseDuration : leaseDuration
+    }
 
     /// How long a leader relies on a follower's promise.
     func leaseLength(isBrief: Bool) -> Nanoseconds {

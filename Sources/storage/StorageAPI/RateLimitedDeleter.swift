@@ -21,7 +21,8 @@ public final class RateLimitedDeleter: Sendable {
     private let pending = Atomic<Int>(0)
     private let isClosing = Atomic<Bool>(false)
 
-    public init(_ pacer: WriteRateLimiter, threadName: String, descriptorsMax: Int) throws(DatabaseError)
+    public init(_ pacer: WriteRateLimiter, threadName: String, descriptorsMax: Int)
+        throws(DatabaseError)
     {
         self.pacer = pacer
         pendingMax = descriptorsMax

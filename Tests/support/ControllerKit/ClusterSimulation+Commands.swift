@@ -72,7 +72,8 @@ extension ClusterSimulation {
             shells[index].ranges[replica.id]?.remove(shard.id)
         case .hold(let shard, _, let replica, let placement, let policy, let isFirst):
             return hold(shard, replica, placement, policy, isFirst: isFirst, at: index)
-        case .restoreQuorumShard(let shard, let replica, _, _): return refill(shard, replica, at: index)
+        case .restoreQuorumShard(let shard, let replica, _, _):
+            return refill(shard, replica, at: index)
         case .write(let operation): return write(operation, at: index)
         case .removeReplica(_, let replica, _): shells[index].ranges[replica] = nil
         case .holdCopy(let group, let shard):

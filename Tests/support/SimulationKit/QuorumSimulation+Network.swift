@@ -240,7 +240,8 @@ extension QuorumSimulation {
             }
         } else if let lost = placement.hintReplicas.first(where: isLost) {
             let new = addMember(isFirst: false)
-            try change(placement.withHintReplicas(placement.hintReplicas.map { $0 == lost ? new : $0 }))
+            try change(
+                placement.withHintReplicas(placement.hintReplicas.map { $0 == lost ? new : $0 }))
         } else if let lost = placement.owners.first(where: isLost) {
             try replace(lost)
         } else if isFaulty, let odds = options.moveOdds, random.chance(1, in: odds) {

@@ -43,7 +43,9 @@ extension Simulation {
                 .heartbeatResponse(let term, true, let answered, _, _, _),
                 .event(.message(to, .heartbeat(_, _, let sentAt, _, _, let isBrief)))
             ) where answered == sentAt:
-                node.conduct.promise = (to, term, now + options.tuning.promiseDuration(isBrief: isBrief))
+                node.conduct.promise = (
+                    to, term, now + options.tuning.promiseDuration(isBrief: isBrief)
+                )
             case (.timeoutNow(let term), _): node.conduct.handedOver = term
             case (.voteRequest(let term, let last, false, let leaseReleased), _):
                 node.conduct.candidacies[term] = (last, leaseReleased)

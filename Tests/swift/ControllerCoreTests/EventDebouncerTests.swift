@@ -170,7 +170,8 @@ import Testing
     @Test func daemonsComeAndGo() {
         func router(_ name: String, _ version: String, isUp: Bool = true) -> FormatUpgrade.Daemon {
             FormatUpgrade.Daemon(
-                kind: .router, name: name, version: version, formatVersions: .supported(), isUp: isUp,
+                kind: .router, name: name, version: version, formatVersions: .supported(),
+                isUp: isUp,
                 marked: nil
             )
         }
@@ -222,7 +223,8 @@ import Testing
         var next = FindingChanges(bench.store.durable.decisions)
         finding.text = formatVersion == .sixth ? "reworded" : "x is down for 9 s"
         for seconds: UInt64 in [0, 20, 40] {
-            #expect(next.changesToLog(of: [finding], next: 9, now: .origin + .seconds(seconds)) == [])
+            #expect(
+                next.changesToLog(of: [finding], next: 9, now: .origin + .seconds(seconds)) == [])
             (finding.text, finding.links) = ("reworded again", Self.about("x"))
         }
     }

@@ -213,7 +213,8 @@ import Testing
     // MARK: Time
 
     private static let controller = FormatUpgrade.Daemon(
-        kind: .controller, name: "controller-1", version: "", formatVersions: .supported(), isUp: true,
+        kind: .controller, name: "controller-1", version: "", formatVersions: .supported(),
+        isUp: true,
         marked: 0)
 
     /// In a cluster with a router that is still to be upgraded.

@@ -386,7 +386,8 @@ import Testing
         var isCancelled: Bool { simulation.controller?.operations[copy]?.record.step == .cancelled }
         func postponeDeletions() {
             guard isDeletionLate, let now = simulation.controller?.now else { return }
-            simulation.controller?.records.pendingDeletions.retiredSweepAt = now + .milliseconds(200)
+            simulation.controller?.records.pendingDeletions.retiredSweepAt =
+                now + .milliseconds(200)
         }
         simulation.run(for: .seconds(15)) {
             postponeDeletions()

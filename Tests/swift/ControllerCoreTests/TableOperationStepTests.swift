@@ -85,7 +85,10 @@ import Testing
         _ = drill.advance(operation, in: cluster, now: now)
         let record = drill.advance(operation, in: cluster, now: now).metadataChange?.record
         #expect(record?.step == .copying && record?.restore?.table == TableID(10))
-        #expect(record?.restore?.restorePoints == [ShardRestorePoint(floor: floor, digest: 9, records: 2)])
+        #expect(
+            record?.restore?.restorePoints == [
+                ShardRestorePoint(floor: floor, digest: 9, records: 2)
+            ])
     }
 
     @Test(arguments: [false, true]) func aSwapNeedsBothEpochsInTime(confirmsBoth: Bool) throws {

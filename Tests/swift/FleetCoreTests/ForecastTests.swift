@@ -364,7 +364,8 @@ import Testing
         fleet.begin()
         fleet.pass(milliseconds: 20_000)
         copy = SampleCluster.copy(of: fleet)
-        let (fact, _) = try Forecaster.actualOutage(copy, losing: ["node-0"], since: SampleCluster.madeAt)
+        let (fact, _) = try Forecaster.actualOutage(
+            copy, losing: ["node-0"], since: SampleCluster.madeAt)
         #expect(fact.left == 0 && fact.wholeAfter == 0, "\(fact)")
         let course = try ask(copy) { $0.nodes = ["node-0"] }.course
         #expect(course.missedAt == nil && course.replaced == 0, "that was no part of the forecast")

@@ -14,9 +14,11 @@ struct LevelTests {
     }
 
     @Test func aLevelAboveTheOwnIsRefusedWithWhatToInstall() throws {
-        let own = FormatVersionMarker(formatVersion: FormatVersion.highest.rawValue, version: "0.2.0")
+        let own = FormatVersionMarker(
+            formatVersion: FormatVersion.highest.rawValue, version: "0.2.0")
         #expect(try own.known(in: "/data") == .highest)
-        let newer = FormatVersionMarker(formatVersion: FormatVersion.highest.rawValue + 1, version: "0.4.0")
+        let newer = FormatVersionMarker(
+            formatVersion: FormatVersion.highest.rawValue + 1, version: "0.4.0")
         let error = #expect(throws: DatabaseError.self) {
             try newer.known(in: "/data")
         }

@@ -116,7 +116,8 @@ import Testing
         // By which the first release knows that it cannot read it.
         #expect(head.encode().first == 2)
         #expect(try EtcdHead(head.encode()) == head)
-        head.mark = FormatVersionMarker(formatVersion: FormatVersion.highest.rawValue + 1, version: "0.9.0")
+        head.mark = FormatVersionMarker(
+            formatVersion: FormatVersion.highest.rawValue + 1, version: "0.9.0")
         let error = #expect(throws: DatabaseError.self) { _ = try EtcdHead(head.encode()) }
         #expect(error?.code == .invalidRequest && error?.message.contains("0.9.0") == true)
         let later = #expect(throws: DatabaseError.self) {

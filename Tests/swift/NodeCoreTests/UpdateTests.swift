@@ -245,8 +245,10 @@ import ValueCore
         func answers(_ record: Bytes) -> [Bytes] {
             record.withUnsafeBytes { bytes in
                 guard let stored = StoredRecord(bytes) else { return [] }
-                return [(OperationCode.get, false), (.get, true), (.readRecord, false), (.readRecord, true)].map
-                {
+                return [
+                    (OperationCode.get, false), (.get, true), (.readRecord, false),
+                    (.readRecord, true),
+                ].map {
                     Bytes(stored.response(to: $0.0, withoutValue: $0.1))
                 }
             }

@@ -103,7 +103,8 @@ private func raw(_ text: String) -> UnsafeRawBufferPointer {
             store.changes.recordsChanges = true
             try fixture.with(claim) { try store.apply($0, fixture.at(106), .noOne) }
         }
-        #expect(fixture.store.changes.recorded.map(\.sequencer) == [fixture.at(106), fixture.at(106)])
+        #expect(
+            fixture.store.changes.recorded.map(\.sequencer) == [fixture.at(106), fixture.at(106)])
         #expect(try record("a", in: 2, at: 107)?.1 == fixture.at(100))
 
         // The same when the changes are recovered from the engine after a restart.

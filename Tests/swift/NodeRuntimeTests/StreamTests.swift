@@ -78,7 +78,8 @@ private final class Owner {
             run: run, start: start, noted: 0..<changes.recorded.count,
             floors: changes.recordedFloors)
         let applied = AppliedChanges(
-            batches: changes.batch.removeRetained(), noted: changes.recorded, parts: [part], time: .origin)
+            batches: changes.batch.removeRetained(), noted: changes.recorded, parts: [part],
+            time: .origin)
         var list = ChangeList()
         applied.add(part, to: &list)
         waiting.append((run, list))

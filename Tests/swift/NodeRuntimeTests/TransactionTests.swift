@@ -205,7 +205,8 @@ import ValueCore
         }
         for (time, operation, code) in [
             (11, updating, .isTable), (12, fixture.bytes(.readRecord, "h", names.bytes), .isTable),
-            (13, fixture.bytes(.readRecord, "h", []), nil), (14, name(.value(ValueUpdate(.add(1)))), nil),
+            (13, fixture.bytes(.readRecord, "h", []), nil),
+            (14, name(.value(ValueUpdate(.add(1)))), nil),
             // TTL names no field.
             (15, fixture.bytes(.readRecord, "h", [0, 0, 0, 0], flags: .withoutValue), nil),
         ] as [(UInt64, Bytes, ErrorCode?)] {

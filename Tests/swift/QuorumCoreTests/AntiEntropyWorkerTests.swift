@@ -128,7 +128,8 @@ import Testing
             while now < end {
                 now = now + .milliseconds(100)
                 var effects: [AntiEntropyWorker.Effect] = []
-                worker.setUnreachable(placement.members.filter { hosts[$0]?.isConnected != true }, now: now)
+                worker.setUnreachable(
+                    placement.members.filter { hosts[$0]?.isConnected != true }, now: now)
                 worker.tick(newestDelete: newestDelete, now: now, into: &effects)
                 while !effects.isEmpty {
                     let batch = effects

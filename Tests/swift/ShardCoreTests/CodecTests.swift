@@ -168,7 +168,8 @@ import Testing
                     action: .checkHandover(ShardID(5), Epoch(3), from: GroupID(4), to: GroupID(6))),
                 NodeCommand(id: 20, action: .pauseSnapshot(GroupID(4), ReplicaID(9))),
                 NodeCommand(
-                    id: 21, action: .snapshotSources(GroupID(4), ReplicaID(9), sources: [NodeID(2)])),
+                    id: 21, action: .snapshotSources(GroupID(4), ReplicaID(9), sources: [NodeID(2)])
+                ),
                 NodeCommand(
                     id: 22,
                     action: .readFrom(

@@ -59,7 +59,8 @@ import Testing
     @Test func olderRoutersAreNamed() {
         let old = DaemonPage(name: "old", page: ["span_ms": 60_000])
         #expect(ResponseReport([old]) == nil)
-        #expect(ResponseReport([old, Self.router([1, 0, 0])])?.routersWithoutStatistics == ["old"])
+        #expect(
+            ResponseReport([old, Self.router([1, 0, 0])])?.routersWithoutStatistics == ["old"])
     }
 
     @Test func aSlowRequestIsOfTheNodeThatHadItLongest() throws {

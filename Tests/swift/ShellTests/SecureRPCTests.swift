@@ -95,7 +95,8 @@ private final class Talker: RPCConnectionDelegate {
         (
             .node, .router,
             [
-                .responses, .requestCosts, .writeOutcomes, .leaderNotice, .finished, .quorumResponses,
+                .responses, .requestCosts, .writeOutcomes, .leaderNotice, .finished,
+                .quorumResponses,
                 .hubEvent,
             ]
         ),
@@ -132,7 +133,8 @@ private final class Talker: RPCConnectionDelegate {
         (
             .controller, .controller,
             [
-                .introduction, .introduced, .peerMessages, .snapshotChunk, .snapshotAck, .controllerRole,
+                .introduction, .introduced, .peerMessages, .snapshotChunk, .snapshotAck,
+                .controllerRole,
                 .security, .admission, .admitted,
             ]
         ),

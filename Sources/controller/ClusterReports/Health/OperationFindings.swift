@@ -28,7 +28,8 @@ extension ClusterViews {
                 findings.add(
                     .operationPaused, .notice, about: [.operation(record.id)],
                     related: subjects(of: record),
-                    text: "operation \(record.id) (\(record.kind.displayName)) is paused in the step "
+                    text:
+                        "operation \(record.id) (\(record.kind.displayName)) is paused in the step "
                         + "\(record.step.displayName)",
                     advice: "kvctl ops resume \(record.id), or: kvctl ops cancel \(record.id)")
             } else if !operation.note.isEmpty,

@@ -76,7 +76,8 @@ extension ClusterViews {
             .operationStuck, .risk, about: [.operation(id)], related: subjects(of: record),
             text:
                 "operation \(id) (\(record.kind.displayName)) has made no progress for \(idle.count / 1_000_000_000) s"
-                + (status.note.isEmpty ? ", in the step \(record.step.displayName)" : ": \(status.note)"),
+                + (status.note.isEmpty
+                    ? ", in the step \(record.step.displayName)" : ": \(status.note)"),
             advice: "kvctl ops show \(id); remove the cause, or: kvctl ops cancel \(id)",
             since: wallClock - idle.count / 1_000_000)
     }

@@ -107,12 +107,14 @@ extension ClusterViews {
         return TopView.GroupLine(
             id: id.rawValue, leader: Nullable(leader),
             leaderless: group?.record.isRaftGroup == false ? true : nil, reads: load?.reads,
-            writes: load?.writes, shards: controller.records.shards.count(in: id), bytes: total.bytes,
+            writes: load?.writes, shards: controller.records.shards.count(in: id),
+            bytes: total.bytes,
             records: total.records)
     }
 
     private func line(_ load: ShardLoad) -> TopView.ShardLine? {
-        guard let shard = controller.records.shards[load.shard], let table = controller.records.tables[shard.table]
+        guard let shard = controller.records.shards[load.shard],
+            let table = controller.records.tables[shard.table]
         else { return nil }
         let view = view(shard, table)
         return TopView.ShardLine(

@@ -124,7 +124,9 @@ public struct ClusterViews {
     }
 
     func orderedShards(of table: Table?) -> [Shard] {
-        let chosen = controller.records.shards.elements.filter { table == nil || $0.table == table?.id }
+        let chosen = controller.records.shards.elements.filter {
+            table == nil || $0.table == table?.id
+        }
         return chosen.sorted { left, right in
             left.table == right.table
                 ? compareBytes(left.range.start, right.range.start) < 0 : left.table < right.table

@@ -77,7 +77,8 @@ extension DataVerificationView {
 
 extension ClusterViews {
     public func dataBackup(_ state: DataBackupState) -> DataBackupStatusView {
-        let groups = controller.dataBackup.elements.filter { !$0.isCoveredByOtherOwners }.map { backup in
+        let groups = controller.dataBackup.elements.filter { !$0.isCoveredByOtherOwners }.map {
+            backup in
             DataBackupStatusView.GroupLine(
                 group: backup.source.rawValue,
                 node: Nullable(backup.node == .none ? nil : nodeName(backup.node)),

@@ -35,7 +35,8 @@ extension ClusterViews {
         var rows = orderedShards(of: table)
         switch request.sort {
         case nil, "key": break
-        case "bytes": rows = rows.largestFirst { controller.records.shards.reports[$0.id]?.bytes ?? 0 }
+        case "bytes":
+            rows = rows.largestFirst { controller.records.shards.reports[$0.id]?.bytes ?? 0 }
         case "requests":
             rows = rows.largestFirst { load(of: $0)?.operations ?? 0 }
         default:
@@ -53,7 +54,8 @@ extension ClusterViews {
         }
         if let table {
             let ids = Set(
-                controller.records.shards.elements.lazy.filter { $0.table == table.id }.map(\.group))
+                controller.records.shards.elements.lazy.filter { $0.table == table.id }.map(\.group)
+            )
             rows.removeAll { !ids.contains(GroupID($0.id)) }
         }
         return rows

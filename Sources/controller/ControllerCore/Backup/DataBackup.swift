@@ -150,7 +150,8 @@ public struct DataBackup: RecordOwner, Sendable {
             guard backup.node == node else { return }
             backup.report = report
             backup.reportedAt = now
-            backup.hasLostChanges = report.pagesDue > 0 && (backup.hasLostChanges || report.gap != .none)
+            backup.hasLostChanges =
+                report.pagesDue > 0 && (backup.hasLostChanges || report.gap != .none)
             if report.gap != .none { backup.gap = report.gap }
             // A newly assigned node may know less than its predecessor.
             if (report.storedTerm, report.stored) > (backup.storedTerm, backup.stored) {

@@ -134,7 +134,8 @@ extension ClusterRecords {
     /// The oldest recovery point that a running restore or drill reads. The backup must keep what it needs.
     public var oldestRecoveryPointInUse: Sequencer? {
         operations.open.compactMap { $0.record.restore }.flatMap { work in
-            work.restorePoints.isEmpty ? [work.records.recoveryPoint] : work.restorePoints.map(\.floor)
+            work.restorePoints.isEmpty
+                ? [work.records.recoveryPoint] : work.restorePoints.map(\.floor)
         }.filter { $0 != .zero }.min()
     }
 

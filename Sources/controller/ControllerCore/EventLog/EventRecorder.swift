@@ -37,7 +37,8 @@ struct EventRecorder: Sendable {
         _ findings: [ObservedFinding], _ cluster: ClusterRecords, _ outbox: inout Outbox
     ) {
         guard outbox.isActive else { return }
-        let news = findingChanges.changesToLog(of: findings, next: outbox.log.next, now: cluster.now)
+        let news = findingChanges.changesToLog(
+            of: findings, next: outbox.log.next, now: cluster.now)
         record(news, as: .finding, cluster, &outbox)
     }
 

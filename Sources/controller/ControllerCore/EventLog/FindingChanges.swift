@@ -72,7 +72,8 @@ struct FindingChanges: Sendable {
     }
 
     /// Returns the changes to log, given all current findings, numbered consecutively from `next`.
-    mutating func changesToLog(of findings: [ObservedFinding], next: UInt64, now: Instant) -> [News] {
+    mutating func changesToLog(of findings: [ObservedFinding], next: UInt64, now: Instant) -> [News]
+    {
         // For look-up only.
         var indexes: [Identity: Int] = [:]
         var counts: [String: (open: Int, all: Int)] = [:]
@@ -126,7 +127,9 @@ struct FindingChanges: Sendable {
             known[index].throttle.recordEntry(now)
             let event = ClusterEvent.finding(code: one.code, message: one.text)
             news.append(
-                isPresent ? .found(event, one.links) : .resolved(event, one.links, loggedAs: one.loggedAs))
+                isPresent
+                    ? .found(event, one.links) : .resolved(event, one.links, loggedAs: one.loggedAs)
+            )
         }
         known.removeAll {
             !$0.isPresent && $0.loggedAs == 0 && (!$0.wasResolved || now - $0.since >= Self.memory)

@@ -134,7 +134,9 @@ extension ClusterView {
 
     /// Returns the groups whose replica on the node must be replaced, because the node has long
     /// been degraded or keeps failing.
-    func degradedReplicasToReplace(on node: NodeStatus, now: Instant) -> [(group: GroupID, reason: String)] {
+    func degradedReplicasToReplace(on node: NodeStatus, now: Instant) -> [(
+        group: GroupID, reason: String
+    )] {
         if node.probation.isReplacementDue, node.health != .down {
             let reason = "\(node.record.name) keeps failing: \(node.probation.summary)"
             return node.groups.map { ($0, reason) }

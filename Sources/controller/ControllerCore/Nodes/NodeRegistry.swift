@@ -152,7 +152,8 @@ struct NodeRegistry: Sendable {
     ) {
         let text = "refused node \(registration.name): \(objection.message)"
         guard objection.code != .unavailable,
-            cluster.nodes.recordRefusal(text, objection.message, for: registration.name, now: cluster.now)
+            cluster.nodes.recordRefusal(
+                text, objection.message, for: registration.name, now: cluster.now)
         else {
             return outbox.emit(.decided(text))
         }

@@ -287,7 +287,9 @@ public struct Nodes: RecordOwner, Sendable {
 
     /// Records a refusal, and returns whether it differs from the node's previous one, since refused nodes
     /// keep retrying. `text` is for the decision log, and `reason` is sent to the node.
-    mutating func recordRefusal(_ text: String, _ reason: String, for name: String, now: Instant) -> Bool {
+    mutating func recordRefusal(_ text: String, _ reason: String, for name: String, now: Instant)
+        -> Bool
+    {
         let isNews = refusals[name]?.text != text
         if isNews, refusals.count >= Self.refusalsMax { refusals.removeAll() }
         refusals[name] = (text, reason, now)

@@ -272,7 +272,8 @@ struct Operations: RecordOwner, Sendable {
         // soon as it ends, before a client that polls it has seen the outcome.
         var newest: [OperationID: OperationID] = [:]
         for record in elements.reversed().map(\.record) where record.parent != .none {
-            newest[record.parent] = max(newest[record.parent] ?? .none, newest[record.id] ?? record.id)
+            newest[record.parent] = max(
+                newest[record.parent] ?? .none, newest[record.id] ?? record.id)
         }
         finished.sort { (newest[$0] ?? $0, $1) < (newest[$1] ?? $1, $0) }
         let expired =

@@ -16,7 +16,9 @@ extension QuorumGroupState {
         owners.of(group.record.id).allSatisfy { status in
             guard let policy = table(of: status)?.quorum else { return true }
             let readers = status.placement.readers
-            let live = readers.count { group.placement(of: $0).map { !isLost($0, of: group) } == true }
+            let live = readers.count {
+                group.placement(of: $0).map { !isLost($0, of: group) } == true
+            }
             return live >= policy.among(readers.count).reads
         }
     }

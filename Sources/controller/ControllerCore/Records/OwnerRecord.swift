@@ -27,7 +27,8 @@ struct OwnerRecord: Hashable, Sendable {
     init(_ shard: ShardID, from reader: inout ByteReader) throws(DatabaseError) {
         self.shard = shard
         placement = try QuorumPlacement(from: &reader)
-        initialReplicas = try reader.readList(elementBytesMin: 4) { (reader) throws(DatabaseError) in
+        initialReplicas = try reader.readList(elementBytesMin: 4) {
+            (reader) throws(DatabaseError) in
             try reader.read()
         }
     }

@@ -43,7 +43,8 @@ public struct RestoreRehearsal {
             let record = cluster.operations.elements.last(where: {
                 $0.record.restore?.table == table
             })?.record, let work = record.restore, work.records == request.records,
-            work.restorePoints.map(\.floor) == request.recoveryPoints, work.skipsGaps == request.skipsGaps,
+            work.restorePoints.map(\.floor) == request.recoveryPoints,
+            work.skipsGaps == request.skipsGaps,
             record.step != .copying || work.location == request.location
         else { return nil }
         return record

@@ -55,7 +55,9 @@ protocol ClusterView {
     func isLagging(_ replica: ReplicaID) -> Bool
     func isUpToDate(_ replica: ReplicaID) -> Bool
     func isLost(extra placement: Placement) -> Bool
-    func degradedReplicasToReplace(on node: NodeStatus, now: Instant) -> [(group: GroupID, reason: String)]
+    func degradedReplicasToReplace(on node: NodeStatus, now: Instant) -> [(
+        group: GroupID, reason: String
+    )]
     func isHeldUp(_ status: OperationStatus) -> Bool
     func bytesToCopy(of id: GroupID) -> UInt64
     func capacity(of id: GroupID) -> GroupCapacity?

@@ -60,7 +60,8 @@ struct DamageFinder: Sendable {
                 }
             }
         }
-        for lag in cluster.lagging where !cluster.rules.lag.groupsWithOverloadedLeader.contains(lag.group) {
+        for lag in cluster.lagging
+        where !cluster.rules.lag.groupsWithOverloadedLeader.contains(lag.group) {
             guard let node = cluster.nodes[lag.node], node.isLive, !node.isInMaintenance else {
                 continue
             }

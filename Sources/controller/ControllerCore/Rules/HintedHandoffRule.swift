@@ -208,7 +208,8 @@ private struct FreeNodeSearch {
     private mutating func place(on node: NodeID, for group: GroupID, beside others: [NodeID])
         -> Placement?
     {
-        let wish = ReplicaPlacer.Constraints(group: group, preference: .share, beside: others, only: node)
+        let wish = ReplicaPlacer.Constraints(
+            group: group, preference: .share, beside: others, only: node)
         return placer.best(for: wish).place
     }
 }

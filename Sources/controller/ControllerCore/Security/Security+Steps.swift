@@ -25,7 +25,9 @@ extension Security {
         {
             return "has no certificate yet"
         }
-        if member.adoptedState < state.number { return "has not received the latest security state yet" }
+        if member.adoptedState < state.number {
+            return "has not received the latest security state yet"
+        }
         if !member.takesTLS { return "does not accept TLS yet" }
         return state.dialsSecurely && member.isPlain ? "does not connect over TLS yet" : nil
     }

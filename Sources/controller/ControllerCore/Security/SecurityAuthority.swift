@@ -131,7 +131,8 @@ struct SecurityAuthority: Sendable {
                 if let request { responses.append((request, .failure(error))) }
                 if case .asked(let asked) = work {
                     outbox.decide(
-                        "refused \(asked.logDescription): \(error.message)", event: .plain(.refused),
+                        "refused \(asked.logDescription): \(error.message)",
+                        event: .plain(.refused),
                         in: cluster)
                 }
             }

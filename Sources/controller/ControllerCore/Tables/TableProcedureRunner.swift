@@ -100,7 +100,8 @@ enum TableProcedureRunner {
     /// Sends the commands that are due and finishes the procedure when none is left.
     static func advance(_ id: TableID, _ cluster: inout ClusterRecords, _ outbox: inout Outbox) {
         let now = cluster.now
-        guard let procedure = cluster.tables.procedures[id], procedure.phase.isSendingCommands else {
+        guard let procedure = cluster.tables.procedures[id], procedure.phase.isSendingCommands
+        else {
             return
         }
         defer { if procedure.isDrop { endLingering(id, &cluster, &outbox) } }

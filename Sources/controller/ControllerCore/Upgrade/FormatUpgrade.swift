@@ -269,7 +269,8 @@ public struct FormatUpgrade: Hashable, Sendable {
         }
         var changes: [MetadataChange] = []
         if next.formatVersion != formatVersion {
-            let mark = FormatVersionMarker(formatVersion: next.formatVersion.rawValue, version: version)
+            let mark = FormatVersionMarker(
+                formatVersion: next.formatVersion.rawValue, version: version)
             changes.append(.put(key: StoreKey.formatVersion, value: mark.encode(), lease: .none))
         }
         if next.watch != watch {

@@ -54,7 +54,8 @@ final class AdminService {
         }
         // The active controller may run a later version, and know more verbs.
         guard verb?.endpoint.isServedByStandby == true || core.isActive else {
-            return caller.adminFailure(token, core.notActiveError, activeController: core.role.address)
+            return caller.adminFailure(
+                token, core.notActiveError, activeController: core.role.address)
         }
         guard let verb else {
             return caller.adminFailure(

@@ -238,7 +238,9 @@ final class AuditLog {
     func read(_ call: AdminCall, _ body: @escaping ([MetadataRecord], AuditHead) -> Void) {
         guard let store = core.backend.metadata else { return call.fail(core.notActiveError) }
         store.range(prefix: AuditEntry.storePrefix) { [unowned self] in
-            guard let head = core.controller?.auditHead else { return call.fail(core.notActiveError) }
+            guard let head = core.controller?.auditHead else {
+                return call.fail(core.notActiveError)
+            }
             guard case .success(let snapshot) = $0 else {
                 return call.fail(DatabaseError(.unavailable, "the metadata store does not answer"))
             }

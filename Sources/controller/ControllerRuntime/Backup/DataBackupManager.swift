@@ -233,7 +233,9 @@ final class DataBackupManager {
     private static func stored(as controller: Controller) -> [GroupID: LogIndex] {
         var stored: [GroupID: LogIndex] = [:]
         for backup in controller.dataBackup.elements
-        where controller.groups[backup.source]?.record.state == .active && !backup.isCoveredByOtherOwners {
+        where controller.groups[backup.source]?.record.state == .active
+            && !backup.isCoveredByOtherOwners
+        {
             stored[backup.group] = backup.stored
         }
         return stored

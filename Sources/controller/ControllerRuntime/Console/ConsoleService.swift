@@ -81,7 +81,8 @@ final class ConsoleService {
 
     private func receive(_ request: ConsoleRequest) {
         guard core.isActive, let controller = core.controller else {
-            return request.reply.send(.failure(core.notActiveError, activeController: core.role.address))
+            return request.reply.send(
+                .failure(core.notActiveError, activeController: core.role.address))
         }
         let cluster = controller.cluster
         guard request.request.path == ConsolePages.callPath else {

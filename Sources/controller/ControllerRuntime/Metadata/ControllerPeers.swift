@@ -48,7 +48,8 @@ final class ControllerPeers {
             node: core.backend.helloNode, name: core.name,
             // Nodes need the scheme to redirect browsers here.
             addresses: [adminAddress, adminScheme], version: BuildInfo.version,
-            formatVersions: .supported(from: core.backend.formatUpgrade.admitted), supportsTelemetry: true
+            formatVersions: .supported(from: core.backend.formatUpgrade.admitted),
+            supportsTelemetry: true
         )
     }
 

@@ -124,7 +124,8 @@ final class SecurityMonitor {
                 identity: identity, isUp: daemon.isUp,
                 taken: known.map(\.securityConfirmed).max() ?? 0,
                 takesTLS: daemon.kind == .router || verifiedNodes.contains(identity),
-                hasRootSecret: false, isPlain: known.contains { $0.connection.speaker == .anonymous })
+                hasRootSecret: false,
+                isPlain: known.contains { $0.connection.speaker == .anonymous })
             guard daemon.kind == .controller else {
                 // A daemon that has a certificate accepts TLS.
                 if !known.isEmpty, !member.isPlain { member.takesTLS = true }
@@ -154,7 +155,8 @@ final class SecurityMonitor {
     ) -> CertificateHolder? {
         let issuedAt = CertificateSerial.issuedAt(certificate.serial)
         let key = SHA256.digest(certificate.publicKey)
-        guard core.controller?.security.isUnrecorded(identity, key: key, issuedAt: issuedAt) == true,
+        guard
+            core.controller?.security.isUnrecorded(identity, key: key, issuedAt: issuedAt) == true,
             let authority = state.clustersAuthority(of: certificate)
         else { return nil }
         return CertificateHolder(

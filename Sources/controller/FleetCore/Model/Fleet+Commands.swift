@@ -75,7 +75,8 @@ extension Fleet {
                 throw DatabaseError(.refused, "groups \(source) and \(target) share no disk here")
             }
         // These concern records, quorum tables, backups and throttling, which are not modelled.
-        case .holdCopy, .setAside, .write, .renewPages, .hold, .restoreQuorumShard, .listShards, .pauseSnapshot,
+        case .holdCopy, .setAside, .write, .renewPages, .hold, .restoreQuorumShard, .listShards,
+            .pauseSnapshot,
             .snapshotSources, .readFrom, .probeSource, .checkSplit:
             break
         }

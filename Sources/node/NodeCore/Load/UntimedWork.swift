@@ -30,8 +30,9 @@ public struct UntimedWork: Sendable {
     public init() {}
 
     /// Returns the untimed CPU time and the weight of the requests since the previous reading, in nanoseconds.
-    public mutating func advance(_ reading: Reading, now: Instant) -> (cpuTime: UInt64, weight: UInt64)
-    {
+    public mutating func advance(_ reading: Reading, now: Instant) -> (
+        cpuTime: UInt64, weight: UInt64
+    ) {
         defer { last = (reading, now) }
         guard let (earlier, since) = last, now > since else { return (0, 0) }
         let (used, requests) = (

@@ -53,7 +53,9 @@ extension ClientOperation {
 
     /// The fields that it wants to read of an inline hash, nil for none.
     public func fieldNames() throws(DatabaseError) -> FieldNames? {
-        guard code == .readRecord, !value.isEmpty || !flags.contains(.withoutValue) else { return nil }
+        guard code == .readRecord, !value.isEmpty || !flags.contains(.withoutValue) else {
+            return nil
+        }
         return try FieldNames(value)
     }
 

@@ -73,7 +73,8 @@ final class ChangeCapture {
         guard !parts.isEmpty else { return }
         uploader.receive(
             AppliedChanges(
-                batches: changes.batch.removeRetained(), noted: noted, parts: parts, time: loop.now))
+                batches: changes.batch.removeRetained(), noted: noted, parts: parts, time: loop.now)
+        )
         (noted, parts) = ([], [])
     }
 

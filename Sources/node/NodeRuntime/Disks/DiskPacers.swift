@@ -14,7 +14,8 @@ struct DiskPacers {
     let logDeleter: RateLimitedDeleter
 
     init() throws(DatabaseError) {
-        logDeleter = try RateLimitedDeleter(compactions, threadName: "log-delete", descriptorsMax: 8)
+        logDeleter = try RateLimitedDeleter(
+            compactions, threadName: "log-delete", descriptorsMax: 8)
     }
 
     func follow(_ paces: WritePacing.Paces) {

@@ -84,7 +84,9 @@ final class DiskSupervisor {
         guard disk.failure == nil, disk.log.bytesSinceOldestNeeded > Self.stoppedLogBytesMax
         else { return }
         for replica in replicas.on(disk) where replica.isFailed {
-            guard disk.log.releaseAll(group: replica.group, committed: replica.raft.committedElsewhere)
+            guard
+                disk.log.releaseAll(
+                    group: replica.group, committed: replica.raft.committedElsewhere)
             else { continue }
             context.log.warning(
                 "discarding the log of a stopped replica to free disk space: other replicas have it",

@@ -61,7 +61,8 @@ final class ClusterMember: ControllerLinkDelegate {
     func receive(_ role: ControllerRole) {
         guard let formatVersions = role.formatVersions else { return }
         context.cluster.formatVersions.hear(
-            formatVersions.finalized, closing: formatVersions.finalization, term: formatVersions.term)
+            formatVersions.finalized, closing: formatVersions.finalization,
+            term: formatVersions.term)
         markDisks()
         services.controllers.copyLimit.receive(role.copyRate, term: formatVersions.term)
         services.diskSupervisor.applyCopyLimit()

@@ -38,8 +38,9 @@ struct NodeIdentity: Hashable {
         let damaged = DatabaseError(.damaged, "\(path) is damaged")
         func mark() throws(DatabaseError) -> FormatVersion {
             guard let level = UInt8(try value("level")) else { throw damaged }
-            return try FormatVersionMarker(formatVersion: level, version: try value("version")).known(
-                in: directory)
+            return try FormatVersionMarker(formatVersion: level, version: try value("version"))
+                .known(
+                    in: directory)
         }
         var formatVersions = DiskFormatVersions()
         switch Int(try value("format")) ?? 0 {

@@ -167,7 +167,8 @@ final class QuorumRestores {
     }
 
     private func send(
-        _ entries: [RecordPage.Entry], after progress: QuorumRestoreProgress, to owners: [ReplicaID],
+        _ entries: [RecordPage.Entry], after progress: QuorumRestoreProgress,
+        to owners: [ReplicaID],
         _ held: HeldRange
     ) {
         let placements = context.cluster.map.groups[held.shard.group]?.placements ?? []

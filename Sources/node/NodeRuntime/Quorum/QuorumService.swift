@@ -262,7 +262,9 @@ final class QuorumService {
         switch requester {
         case .router(let waiter):
             context.times.recordRange(receivedAt: waiter.received)
-            sessions.session(of: waiter)?.respond(as: .quorumResponses) { response.encode(into: &$0) }
+            sessions.session(of: waiter)?.respond(as: .quorumResponses) {
+                response.encode(into: &$0)
+            }
         case .node(let node):
             context.peers.send(.quorumResponses, to: node) { response.encode(into: &$0) }
         case .local:

@@ -112,7 +112,9 @@ final class OperationSender {
             return submit(.readRecord, flags, nil, route, name, .noBytes, destination)
         }
         // An inline hash has its own expiry time in its content, so request that content without any field.
-        Self.noFields.withUnsafeBytes { submit(.readRecord, flags, nil, route, name, $0, destination) }
+        Self.noFields.withUnsafeBytes {
+            submit(.readRecord, flags, nil, route, name, $0, destination)
+        }
     }
 }
 

@@ -5,7 +5,8 @@ import ShardCore
 enum DeletionSweeper {
     static func releaseFormerShards(_ cluster: inout ClusterRecords, _ outbox: inout Outbox) {
         let now = cluster.now
-        guard now >= cluster.pendingDeletions.formerSweepAt, !cluster.pendingDeletions.former.isEmpty
+        guard now >= cluster.pendingDeletions.formerSweepAt,
+            !cluster.pendingDeletions.former.isEmpty
         else { return }
         cluster.pendingDeletions.formerSweepAt = now + cluster.settings.commandRetryDelay * 4
         let inTheWay = cluster.operations.open.compactMap { status -> OperationID? in

@@ -35,7 +35,9 @@ struct Decommission: OperationMachine {
             + [.begin(NewOperation(change: change, description: description))]
     }
 
-    mutating func advance(_ operation: OperationSnapshot, in cluster: some DecommissionCluster, now: Instant)
+    mutating func advance(
+        _ operation: OperationSnapshot, in cluster: some DecommissionCluster, now: Instant
+    )
         -> [OperationAction]
     {
         var record = operation.record

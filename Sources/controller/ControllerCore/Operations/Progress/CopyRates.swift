@@ -111,6 +111,7 @@ struct CopyRates: Sendable {
     func seconds(toCopyReplicas plans: [Replacement], parallelMax: UInt64) -> UInt64? {
         let byDisk = Dictionary(plans.map { ($0.new, $0.bytes) }, uniquingKeysWith: +).values
         let longest = max(byDisk.max() ?? 0, byDisk.reduce(0, +) / parallelMax)
-        return longest == 0 ? 0 : snapshot.map { TimeEstimate.seconds($0.milliseconds(for: longest)) }
+        return longest == 0
+            ? 0 : snapshot.map { TimeEstimate.seconds($0.milliseconds(for: longest)) }
     }
 }

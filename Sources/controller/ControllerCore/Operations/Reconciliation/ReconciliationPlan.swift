@@ -227,7 +227,8 @@ struct ReconciliationPlan {
     /// keys in that group's log, or mistake their removal for the end of the table.
     private mutating func freeze(_ one: Held) {
         send(
-            .fence(one.shard.id, one.shard.epoch, to: one.inventory.sourceGroup ?? .none), to: one.group
+            .fence(one.shard.id, one.shard.epoch, to: one.inventory.sourceGroup ?? .none),
+            to: one.group
         )
     }
 
@@ -235,7 +236,8 @@ struct ReconciliationPlan {
 
     /// Ensures that the other group of a moving shard holds it fenced, at the previous epoch.
     private mutating func completePair(of one: Held) {
-        guard let partner = one.inventory.sourceGroup, cluster.tables.isActive(one.shard.table) else {
+        guard let partner = one.inventory.sourceGroup, cluster.tables.isActive(one.shard.table)
+        else {
             return
         }
         guard reported.contains(partner) else { return markNeeded(of: one.shard) }

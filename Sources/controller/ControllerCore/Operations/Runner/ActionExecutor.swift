@@ -48,7 +48,8 @@ enum ActionExecutor {
             case .store(let change): OperationStore.save(change, &cluster, &outbox)
             case .advance(let change):
                 let record = change.record
-                outbox.emit(.decided("operation \(record.id) continues: \(record.step.displayName)"))
+                outbox.emit(
+                    .decided("operation \(record.id) continues: \(record.step.displayName)"))
                 OperationStore.save(change, &cluster, &outbox)
             case .finish(let change, let step, let outcome, let event):
                 OperationStore.finish(change, as: step, outcome, event: event, &cluster, &outbox)

@@ -114,7 +114,9 @@ enum RestoreDrill {
         var change = OperationChange(record: record, usesIDs: true)
         change.record.step = .copying
         change.record.restore?.table = table.id
-        change.record.restore?.restorePoints = shards.compactMap { known.restorePoints[$0.id]?.proof }
+        change.record.restore?.restorePoints = shards.compactMap {
+            known.restorePoints[$0.id]?.proof
+        }
         return [.allocate(ids), .storeHiddenTable(table, shards.map(\.range), with: change)]
     }
 }

@@ -62,7 +62,8 @@ struct RestoreProgress: Sendable {
         let all = shards.elements.filter { $0.table == work.table }
         let parts = all.enumerated().filter { $0.element.state == .creating }.map {
             Part(
-                $0.element.id, .creating, proof: work.restorePoints.isEmpty ? nil : work.restorePoints[$0.offset])
+                $0.element.id, .creating,
+                proof: work.restorePoints.isEmpty ? nil : work.restorePoints[$0.offset])
         }
         self.init(parts, countsRecords: parts.count == all.count)
     }

@@ -111,7 +111,8 @@ struct ShardRestore {
             actions.append(.note(obstacle.message))
         }
         actions += progress.send(
-            .restoreQuorumShard(shard.id, reader.replica, from: records, awaited: replicas.live), for: shard,
+            .restoreQuorumShard(shard.id, reader.replica, from: records, awaited: replicas.live),
+            for: shard,
             to: reader.node, in: cluster, now: now)
         return .inProgress
     }

@@ -273,7 +273,8 @@ struct TableRestore: OperationMachine {
     private static func abandon(_ table: TableID, in cluster: some TableRestoreCluster)
         -> [OperationAction]
     {
-        cluster.tables.procedures[table]?.phase.isSendingCommands == true ? [.abandonTable(table)] : []
+        cluster.tables.procedures[table]?.phase.isSendingCommands == true
+            ? [.abandonTable(table)] : []
     }
 
     private static func abort(

@@ -300,7 +300,8 @@ final class MetadataRaftNode {
         var next = identity
         next.mark =
             formatVersion == .first
-            ? nil : FormatVersionMarker(formatVersion: formatVersion.rawValue, version: BuildInfo.version)
+            ? nil
+            : FormatVersionMarker(formatVersion: formatVersion.rawValue, version: BuildInfo.version)
         jobs.run("meta-mark") { [files, next] () throws(DatabaseError) in
             try files.write(next)
         } _: { [unowned self] result in
@@ -564,7 +565,8 @@ final class MetadataRaftNode {
                     + ", then kvctl controller add")
         }
         // The other members may send data in their format version.
-        let mark = FormatVersionMarker(formatVersion: formatVersions.lowest, version: BuildInfo.version)
+        let mark = FormatVersionMarker(
+            formatVersion: formatVersions.lowest, version: BuildInfo.version)
         let adopted = MetadataRaftIdentity(
             cluster: introduction.cluster, replica: target.replica, name: settings.name,
             mark: formatVersions.lowest > FormatVersion.first.rawValue ? mark : nil)
