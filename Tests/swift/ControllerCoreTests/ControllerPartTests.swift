@@ -1,4 +1,5 @@
 import KVBase
+import SecurityCore
 import ShardCore
 import Testing
 
@@ -14,7 +15,7 @@ import Testing
         var registry = NodeRegistry(DurableState())
         var liveness = LivenessMonitor()
         var grayFailures = GrayFailureDetector()
-        var authority = SecurityAuthority(DurableState().security)
+        var authority = SecurityAuthority(DurableState(), own: SecurityState())
 
         /// Admits nodes that have sent one heartbeat each.
         init(nodes: UInt32 = 3) throws {

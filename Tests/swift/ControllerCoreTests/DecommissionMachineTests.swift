@@ -126,7 +126,7 @@ import Testing
     @Test mutating func theOutcomeOutlastsItsParts() throws {
         var record = try start(3)
         record.step = .done
-        let parts = (8...UInt32(Operations.finishedMax) + 8).map { id in
+        let parts = (UInt32(8)...300).map { id in
             OperationRecord(id: OperationID(id), kind: .drain, step: .done, parent: record.id)
         }
         cluster.operations = Operations([record] + parts, next: 1_000, now: now)
