@@ -1,5 +1,6 @@
 // Room for a snapshot transfer on the target's disk, if necessary at the cost of the replica's old records.
 
+import KVBase
 import NodeCore
 import ReplicationCore
 import ShardCore
