@@ -1,3 +1,5 @@
+import KVBase
+
 // The records of shards and replicas that are gone, deleted a bounded piece at a time.
 
 /// Queues the stores that have records to delete, and works on the oldest first.
