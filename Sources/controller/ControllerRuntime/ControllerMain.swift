@@ -1,5 +1,6 @@
 // The `kvcontrollerd` program: settings in, one controller run until it is told to stop.
 
+import Configuration
 import Daemon
 import EtcdMetadata
 import Glibc

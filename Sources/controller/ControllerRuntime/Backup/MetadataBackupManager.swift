@@ -1,4 +1,5 @@
 import AdminAPI
+import Configuration
 import ControllerCore
 import EventLoop
 import KVBase
