@@ -3,8 +3,8 @@
 import KVBase
 
 extension Archive {
-    /// Changes of a table that were written after `since`, but whose sequencers lie in the future,
-    /// up to `last`.
+    /// A table's backed-up changes whose sequencers lie in the future. They were written after `since`, and the highest
+    /// sequencer is `last`.
     public struct Ahead: Hashable, Sendable {
         public var since: Sequencer
         public var last: Sequencer

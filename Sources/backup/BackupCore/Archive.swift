@@ -34,7 +34,7 @@ public struct Archive: Hashable, Sendable, ByteCodable {
     public var sets: [ChangeSet] = []
     public var tables: [TableEntry] = []
     public var kept: [PinnedRecoveryPoint] = []
-    /// The name of the newest catalogue that this archive includes. It is not stored.
+    /// The name of the newest catalogue object (a stored `Archive`) that this value includes. It is not encoded.
     public var catalogue = ""
     /// The names of known objects that are missing or damaged.
     public var unusable: Set<String> = []
@@ -61,7 +61,7 @@ public struct Archive: Hashable, Sendable, ByteCodable {
         unusable.isEmpty ? [] : unusable.subtracting(names).sorted()
     }
 
-    /// Removes objects that were deleted as obsolete.
+    /// Removes the descriptions of the objects `names`, after retention has deleted them from the store.
     public mutating func forget(_ names: Set<String>) {
         guard !names.isEmpty else { return }
         pages.removeAll { names.contains($0.name) }

@@ -15,7 +15,7 @@ extension Archive {
         (pages.map(\.header.floor) + sets.flatMap(\.runs).flatMap(\.events).map(\.sequencer)).min()
     }
 
-    /// The sizes of all pages and change parts, with each object counted once.
+    /// The stored size in bytes of each object that holds records or changes, by object name.
     private var objects: [String: UInt64] {
         var objects: [String: UInt64] = [:]
         for page in pages { objects[page.name] = page.bytes }
@@ -50,13 +50,13 @@ extension Coverage {
         public var range: KeyRange
         /// The newest restorable time, or zero if there is none.
         public var known: Sequencer
-        /// Whether the missing changes are lost: later ones are stored, or nothing is known of the
-        /// keys. Otherwise they may still arrive.
+        /// Whether the changes after `known` are lost for good: the backup has a gap there, or no copy of the keys at
+        /// all. If false, they may still be uploaded.
         public var isCut: Bool
     }
 
-    /// Returns the ranges of a table whose backed-up changes stop before `recoveryPoint` or at a
-    /// hole, in key order.
+    /// Returns the key ranges of a table whose backed-up changes stop before `recoveryPoint`, or stop for good at any
+    /// time (`End.isCut`), in key order.
     public func ends(
         of table: TableID, in range: KeyRange = .all, before recoveryPoint: Sequencer
     ) -> [End] {

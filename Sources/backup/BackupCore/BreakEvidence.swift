@@ -1,5 +1,3 @@
-// Distinguishes a break in a chain of changes from its end.
-
 import KVBase
 import QuorumCore
 import ReplicationCore
@@ -40,7 +38,7 @@ struct BreakEvidence {
     private let pages: [GroupID: [StoredPage]]
     private let unusablePages: [TableID: [StoredPage]]
     private let parts: [TableID: [ChangePart]]
-    /// Shard activations, by the group that gave up the keys.
+    /// The events in which a group took over a moved shard, indexed by the group that gave the shard up.
     private var activations: [GroupID: [RangeEvent]] = [:]
     private let lastMarks: [GroupID: Sequencer]
 
@@ -61,8 +59,8 @@ struct BreakEvidence {
         }
     }
 
-    /// If the chain is broken at `stop`, returns the gap with its most precise cause; nil if the
-    /// chain just ends.
+    /// Decides whether changes were lost at `stop`, where a range's backed-up changes end. If so, returns the gap with
+    /// its most precise cause. Returns nil if nothing shows that there were later changes.
     func breakAt(_ stop: CoverageGap) -> CoverageGap? {
         let stop = attributed(stop)
         let known = stop.known ?? .zero
@@ -85,8 +83,8 @@ struct BreakEvidence {
         return found
     }
 
-    /// Returns `stop` with unusable objects as its reason, if any of them may hold the missing
-    /// changes.
+    /// Returns the gap `stop`, with its reason changed to `.unusable` if missing or damaged objects may hold the
+    /// changes that it lacks.
     func attributed(_ stop: CoverageGap, until recoveryPoint: Sequencer = .highest) -> CoverageGap {
         guard !stop.isDrop else { return stop }
         let known = stop.known ?? .zero
@@ -115,8 +113,8 @@ struct BreakEvidence {
         (parts[table] ?? []).filter { $0.last > recoveryPoint }
     }
 
-    /// Returns a time after which no more of a table's changes are missing; nil if none is known.
-    /// `later` holds the table's changes since the first break.
+    /// Returns the time at which the last of a table's gaps (`breaks`) ends, or nil if that is unknown. `later` holds
+    /// the table's backed-up changes since the first gap began.
     func resumption(after breaks: [CoverageGap], _ later: [ChangePart]) -> Sequencer? {
         let lost = later.filter { !coverage.archive.isUsable($0.name) }
         let names = Set(lost.map(\.name))

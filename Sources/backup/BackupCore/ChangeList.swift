@@ -73,8 +73,8 @@ public struct ChangeList: Sendable {
         }
     }
 
-    /// Visits each version once, sorted by table, key and sequencer as in stored parts. If one log
-    /// step changed a key several times, only the last change counts.
+    /// Calls `body` for the changes in order of table, key and sequencer. Of several changes with the same key and
+    /// sequencer, only the last one that was appended is passed.
     public func forEachVersion<Failure: Error>(
         _ body: (Change) throws(Failure) -> Void
     ) throws(Failure) {

@@ -1,9 +1,7 @@
-// The description of changes that a node uploaded together, or that a compaction merged.
-
 import KVBase
 
-/// All record changes of some ranges of group logs (`runs`), divided into parts. A key outside the
-/// ranges of its table's parts did not change.
+/// Describes the record changes that a node uploaded together, or that a compaction merged: all changes in some ranges
+/// of Raft logs (`runs`). A key outside the ranges of its table's `parts` did not change.
 ///
 /// A set exists only once its description is stored. Parts without one are ignored.
 public struct ChangeSet: Hashable, Sendable, ByteCodable {
@@ -12,8 +10,8 @@ public struct ChangeSet: Hashable, Sendable, ByteCodable {
     /// The compaction level: 0 for a set that a node uploaded, and one more with each compaction.
     public var level: UInt8
     public var runs: [GroupRun]
-    /// The parts, sorted by table and range. A compacted set keeps the names of parts that had
-    /// become unreadable, and says nothing about their keys.
+    /// Where the changes are stored, sorted by table and key range. A compacted set also lists the input parts that
+    /// were unreadable, so that their changes are known to be missing.
     public var parts: [ChangePart]
     public var replaced: [String]
 
@@ -38,7 +36,7 @@ public struct ChangePart: Hashable, Sendable, ByteCodable {
     /// The placeholder for the name of an object that retention has deleted.
     static let gone = ""
 
-    /// The object that holds the changes. A node's object contains those of all tables.
+    /// The name of the object with the changes. The parts that a node uploads together share one object.
     public var name: String
     public var table: TableID
     /// The smallest range that contains all keys of the part.

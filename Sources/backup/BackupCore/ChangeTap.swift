@@ -12,13 +12,13 @@ import ShardCore
 /// nothing until new pages have been copied.
 public struct ChangeTap: Sendable {
     public struct Bounds: Sendable {
-        /// The memory limits for one group and for all together. Any excess is spooled to disk.
+        /// The most bytes of changes in memory for one group, and (`nodeBytes`) for all. The rest is spooled to disk.
         public var groupBytes = 64 << 20
         public var nodeBytes: Int
         /// The limit on spooled bytes that wait for upload. 0 turns spooling off.
         public var spoolBytes: UInt64
-        /// The uncompressed size limit of an object. Only a single larger piece of changes may
-        /// exceed it.
+        /// The uncompressed size limit of a backup object. An object exceeds it only if it consists of a single
+        /// `HeldChanges.Piece` that is larger.
         public var objectBytes = 16 << 20
         /// With this many bytes pending, an upload starts without waiting for the interval.
         public var eagerBytes = 4 << 20
@@ -74,7 +74,7 @@ public struct ChangeTap: Sendable {
 
     public let bounds: Bounds
     private var groups = SortedRecords<GroupID, HeldChanges>()
-    /// All assignments of this node, including groups that have applied nothing here yet.
+    /// The groups that the controller told this node to upload, including those that have applied nothing here yet.
     private var assignments: [GroupID: UploadAssignment] = [:]
     private var spool: [UInt64: SpooledObject] = [:]
     private var longerInterval: Nanoseconds?
@@ -106,8 +106,8 @@ public struct ChangeTap: Sendable {
         groups.set(held, for: group)
     }
 
-    /// Like `begin`, for a running replica whose cluster has just reached the first format version
-    /// with backups.
+    /// Starts buffering a running replica's changes after `position`, when its cluster has just reached the first
+    /// format version with backups. No other node can then have earlier changes.
     public mutating func beginFirstCapture(_ group: GroupID, at position: LogPosition) {
         begin(group, at: position)
         groups.update(group) { $0.isFirstCapture = true }
@@ -127,12 +127,12 @@ public struct ChangeTap: Sendable {
         }
     }
 
-    /// Forgets all replicas except those of these groups.
+    /// Calls `forget` for every group that is not in `known`.
     public mutating func forget(allBut known: Set<GroupID>) {
         for group in groups.elements.map(\.group) where !known.contains(group) { forget(group) }
     }
 
-    /// Sets all of the node's assignments, and the upload interval if it is not `Bounds.interval`.
+    /// Replaces the list of groups that this node must upload. A non-nil `interval` overrides `Bounds.interval`.
     public mutating func follow(_ all: [UploadAssignment], interval: Nanoseconds? = nil) {
         longerInterval = interval
         assignments = [:]
@@ -145,8 +145,8 @@ public struct ChangeTap: Sendable {
 
     // MARK: Coming
 
-    /// Buffers the changes of a `run` that a replica applied. `write` adds them, and is not called
-    /// if they are already buffered or uploaded.
+    /// Buffers the changes of `run`, a range of log entries that a replica applied. `write` appends them to the buffer,
+    /// and is not called if they are already buffered or uploaded.
     public mutating func hold(
         _ run: GroupRun, at now: Instant, _ write: (inout ChangeList) -> Void
     ) {
@@ -206,7 +206,7 @@ public struct ChangeTap: Sendable {
             || held.missingChangesSince.map { now - $0 >= takeoverDelay } == true
     }
 
-    /// Builds an upload from memory, for the groups that have nothing older on disk.
+    /// Builds an upload from memory for the `due` groups with nothing spooled. Nil if it is too early to send one.
     private mutating func newest(of due: [HeldChanges], at now: Instant) -> Upload? {
         let ready = due.filter { $0.pieces[0].spooled == nil }
         let bytes = ready.reduce(0) { $0 + $1.byteCount }
@@ -230,8 +230,8 @@ public struct ChangeTap: Sendable {
         }
     }
 
-    /// Builds an object from the first pieces of the `chosen` groups that are in memory, up to its
-    /// size limit.
+    /// Builds an upload from the oldest in-memory changes of the `chosen` groups, up to `Bounds.objectBytes`. Later
+    /// changes are not added to the pieces that it takes.
     private mutating func load(_ chosen: [GroupID]) -> Upload {
         var shipment = Upload()
         var bytes = 0
@@ -277,10 +277,9 @@ public struct ChangeTap: Sendable {
 
     // MARK: Disk
 
-    /// Returns what to spool now to keep memory and log within their bounds; call it until it
-    /// returns nil. `stored` must be durable first, since the spool continues from there.
-    /// `isEnding` means that the process is exiting. Changes before a group's index in `urgent` are
-    /// due whatever their age.
+    /// Returns the next changes to write to local disk, to bound memory and the Raft log; call it until it returns nil.
+    /// The uploaded positions (`stored`) must be durable first, since the spool continues from them. With `isEnding`
+    /// (the process is exiting) all changes are due, as are those before a group's log index in `urgent`.
     public mutating func nextToSpool(
         at now: Instant, isEnding: Bool = false, urgent: [GroupID: LogIndex] = [:]
     ) -> Upload? {
@@ -325,7 +324,7 @@ public struct ChangeTap: Sendable {
             chosen.filter { ($0.assignment == nil) == (first.assignment == nil) }.map(\.group))
     }
 
-    /// Records that the shipment is on disk as object `number`, which exceeds all earlier numbers.
+    /// Records that `shipment` was spooled to disk as object `number`, which must exceed all earlier numbers.
     public mutating func didSpool(_ shipment: Upload, as number: UInt64, bytes: UInt64) {
         spool[number] = SpooledObject(
             number: number, bytes: bytes, runs: shipment.parts.map(\.run))
@@ -334,7 +333,7 @@ public struct ChangeTap: Sendable {
         }
     }
 
-    /// Records that a spooled object is unreadable, which makes the changes after it useless.
+    /// Records that a spooled object is unreadable. Later changes of its groups then follow a gap.
     public mutating func didLose(_ object: UInt64) {
         guard spool.removeValue(forKey: object) != nil else { return }
         for group in groups.elements.map(\.group) { groups.update(group) { $0.lose(object) } }
@@ -343,8 +342,8 @@ public struct ChangeTap: Sendable {
     /// Pauses spooling for a while after the disk refused a write.
     public mutating func couldNotSpool(at now: Instant) { spoolNotBefore = now + Self.spoolRetry }
 
-    /// Returns the spooled objects that are no longer needed. Delete them only once `stored` is
-    /// durable, or a restart would find a hole.
+    /// Forgets the spooled objects that are no longer needed, and returns their numbers. Delete their files only once
+    /// the uploaded positions (`stored`) are durable, or a restart would find a gap.
     public mutating func removeObsoleteObjects() -> [UInt64] {
         guard !spool.isEmpty else { return [] }
         let needed = Set(groups.elements.flatMap { $0.pieces.compactMap(\.spooled) })
@@ -353,8 +352,8 @@ public struct ChangeTap: Sendable {
         return obsolete
     }
 
-    /// Whether `stored` must be made durable now, because it has closed a gap in front of some group's changes. If all
-    /// nodes forgot that in a crash, the controller could not tell which of them has the missing changes.
+    /// Returns true once after an upload has closed the gap before a group's buffered changes. `stored` must then be
+    /// made durable: if all nodes lost it in a crash, the controller could not tell which has the missing changes.
     public mutating func consumeClosedGap() -> Bool {
         let joined = groups.elements.filter(\.becameContiguous).map(\.group)
         for group in joined { groups.update(group) { $0.becameContiguous = false } }

@@ -39,8 +39,8 @@ public struct IncompleteCollection: Hashable, Sendable {
 /// collection, and by a root per collection that was created, replaced, renamed or deleted after
 /// the gap began.
 public struct CollectionRollback: Sendable {
-    /// The root record of a collection in the later state, whose key had another value or none
-    /// before the gap.
+    /// The root record of a collection that exists after the gap in the backup, under a key that had another value or
+    /// none before the gap.
     private struct NewRoot {
         var key: Bytes
         var sequencer: Sequencer
@@ -59,19 +59,19 @@ public struct CollectionRollback: Sendable {
     /// The ranges of routed keys whose changes may be missing.
     private let gaps: [KeyRange]
 
-    /// The page owner IDs of collections that have the same key before and after the gap.
+    /// The collections that have the same key before and after the gap, by the ID in the keys of their page records.
     private var unmoved: Set<UInt64> = []
-    /// The collections whose root and pages lie outside the gaps, so that their later state is
-    /// correct.
+    /// The page owner IDs of the collections whose records all lie outside `gaps`. No change of theirs is missing, so
+    /// their newest version is restored.
     private var unaffected: Set<UInt64> = []
     private var newRoots: [UInt64: [NewRoot]] = [:]
-    /// By page owner ID, the roots from before the gap whose key later has another value or none.
+    /// By collection (page owner ID), its root record from before the gap, if its key was later changed or deleted.
     private var formerRoots: [UInt64: RecordChange] = [:]
-    /// The collections whose first page exists in the later state. That page is written when a
-    /// collection gets pages.
+    /// The page owner IDs of the collections whose page 0, which holds their key, exists once all readable changes are
+    /// applied. That page is written when a collection first gets pages.
     private var laterKeyPages: Set<UInt64> = []
 
-    /// Collections whose pages come from the earlier state.
+    /// The page owner IDs of the collections that are restored as they were before the gap.
     private var rolledBack: Set<UInt64> = []
     private var choices: [Bytes: Choice] = [:]
     /// By page owner ID, the routed key that must be written into a collection's first page, which
@@ -172,7 +172,7 @@ public struct CollectionRollback: Sendable {
             IncompleteCollection(key: Bytes(routedKey.dropFirst(prefixCount)), state: state))
     }
 
-    /// Whether a gap covers the key or any pages of its virtual range.
+    /// Whether changes may be missing for the key, or for any collection page with the same routing prefix.
     private func isAffected(_ routedKey: Bytes) -> Bool {
         let prefix = Bytes(routedKey.prefix(prefixCount))
         let pages = KeyRange(

@@ -19,17 +19,16 @@ public struct Coverage {
 
     public let archive: Archive
     let logs: LogIndexes
-    /// The bases of each table, sorted by their start keys.
+    /// Each table's known states from which a restore can start, sorted by their start keys.
     private let bases: [TableID: [Base]]
-    /// The keys at which the history of a table's ranges may diverge.
+    /// For each table, the sorted keys that divide it into intervals whose keys have the same backup history.
     private let cuts: [TableID: [Bytes]]
     let ownerships: Ownerships
     let drops: [TableID: [RangeEvent]]
     let flushes: [TableID: [RangeEvent]]
     private(set) var skipsGaps: Bool
 
-    /// With `skipsGaps`, plans use whatever is readable, instead of stopping at the first missing
-    /// change.
+    /// With `skipsGaps`, restore plans use whatever is readable, instead of stopping at the first missing change.
     public init(_ archive: Archive, skipsGaps: Bool = false) {
         self.archive = archive
         self.skipsGaps = skipsGaps
@@ -88,15 +87,15 @@ public struct Coverage {
         }
     }
 
-    /// The same backup, with plans that stop at gaps.
+    /// A copy of this value with `skipsGaps` off, so that its restore plans stop at the first missing change.
     var strict: Coverage {
         var strict = self
         strict.skipsGaps = false
         return strict
     }
 
-    /// Plans the restore of a range of routed keys to `recoveryPoint`. Nil selects the newest state of
-    /// each part, up to the end of its chain or a break; `RestoreAssessment` tells which.
+    /// Plans the restore of a range of routed keys to `recoveryPoint`. With nil, each subrange gets its newest
+    /// reachable state; `RestoreAssessment` tells whether later changes were lost.
     public func plan(
         _ table: TableID, _ range: KeyRange = .all, at recoveryPoint: Sequencer?
     ) throws(CoverageGap) -> RestorePlan {
@@ -136,9 +135,9 @@ public struct Coverage {
         )
     }
 
-    /// Returns the unbroken period in which all of a table can be restored, or nil. Nothing after
-    /// `recoveryPoint` is considered. With `awaitsLog`, a new page that the stored log has not reached is
-    /// left out, instead of starting a period.
+    /// Returns the latest unbroken period, up to `recoveryPoint`, to which all of `range` can be restored, or nil. With
+    /// `awaitsLog`, a page (full copy of a key range) that is newer than the uploaded log is ignored, instead of
+    /// starting a new period.
     public func span(
         of table: TableID, in range: KeyRange = .all, until recoveryPoint: Sequencer = .highest,
         awaitsLog: Bool = false
@@ -229,7 +228,7 @@ public struct Coverage {
         }.map(\.sequencer).max()
     }
 
-    /// Returns each interval of keys with a common history, and its possible bases, newest first.
+    /// Divides `range` into intervals whose keys share one history. Each has its possible start states, newest first.
     func basesByInterval(
         of table: TableID, in range: KeyRange = .all
     ) -> [(interval: KeyRange, bases: [Base])] {

@@ -1,5 +1,3 @@
-// Why a recovery point cannot be restored.
-
 import KVBase
 import ShardCore
 
@@ -20,8 +18,8 @@ public struct CoverageGap: Error, Hashable, Sendable {
         /// After a quorum recovery, the group's records differ from what its backed-up log leads
         /// to.
         case revived(GroupID)
-        /// All replicas were down, so the backup has no state within that period, only the one at
-        /// `until`.
+        /// The group's replicas were all down around the requested time, and the backup has no states of that period.
+        /// The next state that it has is at `until`.
         case span(GroupID, until: Sequencer)
         /// The changes of that period were deleted by retention.
         case expired

@@ -8,8 +8,8 @@ import KVBase
 import ShardCore
 
 extension Coverage {
-    /// Plans the restore of a table at `recoveryPoint`, or for nil at the latest one. Unlike a plan
-    /// for a table ID, it never restores only part of a program's writes or of a collection.
+    /// Plans the restore of a table at `recoveryPoint`, or for nil at the latest one. Unlike `plan(_:_:at:)`, it
+    /// adjusts a database's recovery points so that no collection or multi-key write is restored in part.
     public func plan(
         restoring table: Table, _ range: KeyRange = .all, at recoveryPoint: Sequencer?
     ) throws(CoverageGap) -> RestorePlan {
@@ -29,8 +29,8 @@ extension Coverage {
         return try plan(table.id, range, at: points)
     }
 
-    /// For a database, the earliest known boundary between programs that is not before `sequencer`. All entries of
-    /// one turn of the leader share a timestamp, so that is normally the end of the sequencer's timestamp.
+    /// Returns the recovery points for a restore to `sequencer`. In a database's table they move forward, so that no
+    /// multi-key write is divided: normally to the end of the timestamp, which all entries of a leader's turn share.
     public func points(of table: Table, containing sequencer: Sequencer) -> RecoveryPoints {
         let end = Sequencer(endOf: sequencer.time)
         guard table.database != nil, sequencer < end else { return RecoveryPoints(sequencer) }
@@ -52,7 +52,7 @@ extension Coverage {
         return points
     }
 
-    /// The key ranges that no program or collection crosses.
+    /// Returns the key ranges that must each be restored to one point, because writes and collections may span them.
     private func atomicRanges(of table: Table, in latest: RestorePlan) -> [KeyRange] {
         let whole = KeyRange(
             start: latest.pieces.first?.range.start ?? [], end: latest.pieces.last?.range.end)

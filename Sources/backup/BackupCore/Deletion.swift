@@ -1,5 +1,3 @@
-// Flushes and drops as recovery points.
-
 import KVBase
 import ReplicationCore
 import ShardCore
@@ -10,7 +8,7 @@ public struct Deletion: Hashable, Sendable {
         case flush
         case drop
 
-        /// The name of the recovery point before the latest such deletion.
+        /// `before-flush` or `before-drop`: the name that selects the state before the latest deletion of this kind.
         public var pointName: String { "before-\(rawValue)" }
     }
 
@@ -28,7 +26,7 @@ public struct Deletion: Hashable, Sendable {
     /// The sequencer with which the first shard logged the deletion.
     public var sequencer: Sequencer { events[events.count - 1].sequencer }
 
-    /// The name that selects the state before this deletion wherever a recovery point is accepted.
+    /// The name of the recovery point just before this deletion, such as `before-drop:SEQUENCER`.
     public var pointName: String { "\(kind.pointName):\(sequencer)" }
 
     /// The recovery point of each shard just before its own part of the deletion.
@@ -45,8 +43,8 @@ public struct Deletion: Hashable, Sendable {
         uncovered = KeyRange.all.without(event.range)
     }
 
-    /// Joins the events of a table's shards, and returns the latest deletion first. It works backwards, so that an
-    /// earlier flush which failed halfway takes no shard from a later one.
+    /// Groups the per-shard flush or drop `events` into deletions of the whole table, latest first. It works backwards
+    /// in time, so that an earlier flush which failed halfway is not given an event of a later one.
     fileprivate static func group(_ events: [RangeEvent], as kind: Kind, of table: Table)
         -> [Deletion]
     {
@@ -91,10 +89,10 @@ public struct DeletionQuery: Hashable, Sendable {
     public var kind: Deletion.Kind
     /// The upper bound of the search; later deletions are ignored.
     public var until: Sequencer
-    /// How far each group's log was committed after the request. The backup must reach these positions or `until`, or
-    /// the wanted deletion may still be on its way there. Times cannot tell, because sequencers may be ahead of every clock.
+    /// Each group's commit position, read after the request arrived. The backup must reach these or `until`, or the
+    /// deletion may not be uploaded yet. Times cannot show that, because sequencers may be ahead of every clock.
     public var committed: [GroupID: LogPosition]
-    /// The table that has the name in the live cluster. The backup may not know it yet.
+    /// The table that has the requested name in the running cluster. The backup may not know it yet.
     public var liveTable: TableID?
 
     public init(

@@ -1,5 +1,4 @@
-// The encoding of the descriptions in backup objects. `DataBackup` adds the magic number and
-// version.
+// The encoding of the descriptions in backup objects. `DataBackup` adds the magic number and version.
 
 import KVBase
 import ReplicationCore

@@ -3,11 +3,11 @@
 import KVBase
 
 extension Archive {
-    /// Returns the sets to compact into one, oldest first, or none if nothing is due.
+    /// Returns the change sets that the next compaction merges into one, oldest first, or none if nothing is due.
     ///
-    /// Sets of one level make one of the next, so a change is rewritten once per level, and levels
-    /// are few: 64 times 64 sets cover an hour of a node. All versions are kept. Sets newer than
-    /// `horizon` are left alone, since restores are likely to want them.
+    /// Sets of one level make one of the next, so a change is rewritten once per level, and levels are few: a level-2
+    /// set covers an hour of a node's uploads. All versions are kept. Sets newer than `horizon` are left alone, since
+    /// restores are likely to want them.
     public func foldable(before horizon: Sequencer) -> [ChangeSet] {
         folds(before: horizon).first ?? []
     }

@@ -1,18 +1,16 @@
-// Detects where a quorum recovery discarded entries that the backup still has.
-
 import KVBase
 import ReplicationCore
 
-/// Finds where a group's stored log forks into two with different entries at the same indexes.
-/// Changes record only their sequencer, not their log, so a state of the later log can begin only
-/// above everything stored of the earlier one.
+/// Finds where a quorum recovery made a group's backed-up log fork into two branches with different entries at the same
+/// indexes. Changes record only their sequencer, not their branch, so a restore along the later branch must start above
+/// every sequencer of the abandoned one.
 struct Forks {
     /// The known log entries of one term.
     private struct Stretch {
         var term: Term
         var first: LogIndex
         var last: LogIndex
-        /// The highest watermark of the runs that end in this term.
+        /// The highest sequencer bound (`GroupRun.mark`) of the backed-up log ranges that end in this term.
         var mark = Sequencer.zero
         /// The term of the preceding entry, if a run contains both.
         var previous: Term?
@@ -23,8 +21,8 @@ struct Forks {
         }
     }
 
-    /// For each fork, the first term of the later log and the highest watermark of the abandoned
-    /// ones, in order of terms.
+    /// For each fork, in order of terms: the first term of the surviving branch, and the highest sequencer that the
+    /// abandoned branches reached.
     private var forks: [(stretch: Stretch, lostWatermark: Sequencer)] = []
 
     /// All `runs` must belong to one group.
@@ -60,8 +58,8 @@ struct Forks {
         }
     }
 
-    /// Returns the lowest watermark that a state needs in order to continue with entries of this
-    /// term.
+    /// Returns the highest sequencer of the branches abandoned up to `term`. A restore that applies entries of `term`
+    /// must start from a state that is at least this new.
     func lostWatermark(before term: Term) -> Sequencer {
         forks.reduce(.zero) { $1.stretch.term <= term ? max($0, $1.lostWatermark) : $0 }
     }
@@ -71,7 +69,7 @@ struct Forks {
         forks.contains { $0.stretch.excludes(position) }
     }
 
-    /// Returns the parts of a run that precede each fork in it, as an earlier log may share them.
+    /// Returns the prefix of `run` before each fork in it, since the abandoned branch may share those entries.
     func beginnings(of run: GroupRun) -> [GroupRun] {
         guard !run.isSpan else { return [] }
         return forks.map(\.stretch).filter {

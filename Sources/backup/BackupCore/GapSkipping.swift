@@ -6,10 +6,10 @@ import ShardCore
 /// The gaps in the backup of one shard and its last state before them, as `CollectionRollback`
 /// needs them.
 public struct ShardBreak: Sendable {
-    /// The ranges of routed keys whose changes may be missing. Empty if all chains simply end at
-    /// one point.
+    /// The ranges of routed keys whose changes may be missing. Empty if the backed-up changes of all keys just end at
+    /// the same point.
     public let gaps: [KeyRange]
-    /// The last state of the whole shard before the gaps; nil if there is none.
+    /// The plan that restores the whole shard to its last state before the gaps; nil if there is none.
     public let earlier: RestorePlan?
 }
 
@@ -41,8 +41,8 @@ extension Coverage {
         }
     }
 
-    /// Applies every readable change to the newest readable pages. A key whose last change is missing
-    /// gets an older version, so the result may be a state that never existed.
+    /// Plans a restore across `gaps`, which applies every readable change to the newest readable copies of the keys. A
+    /// key whose last change is missing gets an older version, so the result may be a state that never existed.
     func planSkipping(
         _ gaps: [CoverageGap], of table: TableID, _ range: KeyRange, at recoveryPoint: Sequencer
     ) -> RestorePlan? {

@@ -20,9 +20,9 @@ public struct GroupRun: Hashable, Sendable, ByteCodable {
     /// (`CommandBatch.last`), so that all later ones have a higher one. It is not the group's
     /// floor, which an activation raises above entries that are still in flight.
     public var mark: Sequencer
-    /// Whether only the state at `through` is known, not those before it. Such a run has no events.
+    /// Whether the run can restore only the state at `through`, and none within it. Such a run has no events.
     public var isSpan: Bool
-    /// The range events, in log order.
+    /// The creations, moves, flushes and drops of key ranges among the run's entries, in log order.
     public var events: [RangeEvent]
 
     public init(
@@ -69,7 +69,7 @@ public struct GroupRun: Hashable, Sendable, ByteCodable {
         return whole
     }
 
-    /// Joins runs as far as no recovery point is lost. The result is sorted by group and index.
+    /// Merges contiguous or overlapping runs of a group, except spans (`isSpan`). Sorts them by group and log index.
     public static func joined(_ runs: [GroupRun]) -> [GroupRun] {
         let sorted = runs.sorted {
             ($0.group, $0.before.index, $1.through) < ($1.group, $1.before.index, $0.through)
@@ -92,10 +92,10 @@ public struct RangeEvent: Hashable, Sendable, ByteCodable {
     public enum Kind: Hashable, Sendable {
         /// The table was created: the group owns the keys from here on, and they have no records.
         case created(Partitioning)
-        /// The keys no longer change in this group. `to` continues with sequencers above `floor`.
+        /// The keys stop changing here and move to the group `to`, which gives them sequencers above `floor`.
         case fenced(to: GroupID, floor: Sequencer)
-        /// The group continues above `floor` with the keys that `from` fenced at that floor. If it
-        /// takes back keys that it fenced itself, `from` is `.none` and the floor is meaningless.
+        /// The group took over the keys from the group `from`, whose writes to them ended at `floor`. If a move was
+        /// rolled back and the group resumes its own keys, `from` is `.none` and `floor` is meaningless.
         case activated(from: GroupID, floor: Sequencer)
         /// The table was dropped. Deleting a former copy of moved keys is not an event.
         case dropped

@@ -1,5 +1,3 @@
-// The changes of one group that a node holds until they are uploaded.
-
 import KVBase
 import ReplicationCore
 import ShardCore
@@ -28,18 +26,18 @@ struct HeldChanges: Sendable {
     /// The log position up to which some node is known to have uploaded the group's changes; zero
     /// if none is known.
     private(set) var stored = LogPosition()
-    /// The highest watermark among the uploaded runs that were applied here.
+    /// The highest sequencer bound (`GroupRun.mark`) of the entries that were applied here and are uploaded.
     private(set) var mark = Sequencer.zero
-    /// The last log index at which the uploaded changes have a gap.
+    /// The log index at which the latest gap ends that an upload by this node left in the backup, or `.none`.
     private var lastGap = LogIndex.none
-    /// The number of the upload assignment, if this node has it.
+    /// The number of the controller's order to upload this group; nil if this node is not its uploader.
     private(set) var assignment: UInt64?
     /// Whether the replica was removed. The group is forgotten once the rest is uploaded.
     var isGone = false
     /// Whether `base` is where the cluster's format version first allowed backups, so that no other
     /// node has earlier changes.
     var isFirstCapture = false
-    /// Since when `lacksChanges` has been true, or nil.
+    /// When this node, as the group's uploader, was first found to lack earlier changes; nil if it lacks none.
     private(set) var missingChangesSince: Instant?
     /// Whether an upload by any node has made `isContiguous` true, and its position is not durable
     /// here yet.
@@ -53,10 +51,9 @@ struct HeldChanges: Sendable {
     /// piece would lose recovery points. A group that began here is complete from its first entry.
     var isContiguous: Bool { base.index <= stored.index }
 
-    /// Whether this node must upload but lacks some changes. Another node may have them, and would
-    /// drop them once later ones are uploaded. This also applies if no upload is known: a new
-    /// replica learns of uploads from the controller, and a new controller only from an assigned
-    /// node.
+    /// Whether this node is the group's uploader but has a gap before its buffered changes. Another node may have the
+    /// missing ones, and would drop them once later ones are uploaded. It is also true if no upload is known: a new
+    /// replica learns of uploads from the controller, and a new controller only from an uploader.
     var lacksChanges: Bool {
         assignment != nil && !isContiguous && !(isFirstCapture && stored == LogPosition())
     }
@@ -65,8 +62,8 @@ struct HeldChanges: Sendable {
         missingChangesSince = lacksChanges ? missingChangesSince ?? now : nil
     }
 
-    /// The log index up to which changes are neither uploaded nor buffered. If no upload is known,
-    /// that covers everything before the buffered changes, since the backup was off or never ran.
+    /// The log index at which the latest gap in the group's backup ends, or `.none`. If no upload is known, everything
+    /// before the buffered changes counts as a gap, since the backup was off or never ran.
     var gap: LogIndex { isContiguous ? lastGap : base.index }
 
     /// The size of the changes that are in memory.
@@ -119,7 +116,7 @@ struct HeldChanges: Sendable {
 
     // MARK: Duty
 
-    /// Sets the upload assignment. Nil means that this node does not have it.
+    /// Makes this node the group's uploader and adopts the uploaded position in `assignment`. Nil ends that role.
     mutating func follow(_ assignment: UploadAssignment?) {
         self.assignment = assignment?.number
         guard let assignment else { return }
@@ -155,7 +152,7 @@ struct HeldChanges: Sendable {
         if let run, pieces.first?.run == run { removeFirst() }
     }
 
-    /// Handles the loss of a spooled object, which cuts later changes off from the uploaded ones.
+    /// Drops the pieces up to the last one in the unreadable spooled `object`, which leaves a gap before the rest.
     mutating func lose(_ object: UInt64) {
         guard let last = pieces.lastIndex(where: { $0.spooled == object }) else { return }
         for _ in 0...last { removeFirst() }

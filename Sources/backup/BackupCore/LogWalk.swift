@@ -9,13 +9,13 @@ struct WalkStart: Hashable {
     var position: LogPosition
     /// The sequencer up to which the starting state includes all changes.
     var floor: Sequencer
-    /// The index in `Archive.sets` of the set that describes the start, or nil for a page.
+    /// The index in `Archive.sets` of the set with the table's creation event; nil if the start is a backup page.
     var set: Int?
 }
 
 /// The result of following a key's changes through the stored logs.
 struct Walk {
-    /// All changes of the key up to this sequencer are in `sets`, or in the starting state.
+    /// How far the walk got: all changes of the key up to this sequencer are in `sets` or in the starting state.
     var known: Sequencer
     /// The group that owned the key at `known`. It is not reliable if the walk used a `WalkCache`.
     var owner: GroupID
@@ -23,7 +23,7 @@ struct Walk {
     var sets: [Int] = []
     /// What stopped the walk, or nil if it reached the recovery point.
     var obstacle: CoverageGap.Reason?
-    /// The first known time after the obstacle, if there is one.
+    /// The next restorable time after `obstacle`, if the walk found one.
     var next: Sequencer?
     /// The last flush of the key that the walk passed. It is not reliable if the walk used a
     /// `WalkCache`.
@@ -38,11 +38,11 @@ struct WalkCache {
         var position: LogPosition
     }
 
-    /// The result from each visited position, without its sets.
+    /// For each visited log position, the result of the walk that passed it, with `Walk.sets` left empty.
     fileprivate var ends: [Position: Walk] = [:]
 }
 
-/// Indexes the stored runs of all groups by position, and activations by their floor.
+/// Indexes the backed-up log ranges of all groups and the shard moves between them, to follow a key's changes.
 struct LogIndexes {
     private struct Stored {
         var set: Int
@@ -65,16 +65,16 @@ struct LogIndexes {
         var event: RangeEvent
     }
 
-    /// The unusable objects whose contents are unknown.
+    /// The names of the backup objects that cannot be read and that no catalogue describes.
     private let unknownObjects: [String]
-    /// The unusable parts, by index of their set and by table. Most sets have none.
+    /// The changes whose objects are missing or damaged, by index in `Archive.sets` and then by table.
     private var lost: [Int: [TableID: [ChangePart]]] = [:]
     /// The runs of each group, sorted by `before`.
     private var runs: [GroupID: [Stored]] = [:]
     private var forks: [GroupID: Forks] = [:]
-    /// The activations by floor. No two fences of a key have the same floor.
+    /// The events in which a group took over moved keys, by the move's floor sequencer, which is unique for a key.
     private var activations: [Sequencer: [Activation]] = [:]
-    /// By group, the watermark of the run that follows its last missing entries.
+    /// By group, the sequencer bound (`GroupRun.mark`) of the first run after the last gap in its backed-up log.
     private var holeEnds: [GroupID: Sequencer] = [:]
 
     init(_ archive: Archive) {
@@ -126,8 +126,8 @@ struct LogIndexes {
         start.floor >= forks[start.group]?.lostWatermark(before: start.position.term) ?? .zero
     }
 
-    /// Returns an unusable object of the set that the key needs. Changes up to `known`, and after
-    /// the recovery point, are not needed.
+    /// Returns the name of a missing or damaged object of change set number `set` that may have changes of `key` after
+    /// `known` and up to `recoveryPoint`, or nil.
     private func missing(
         _ key: Bytes, of table: TableID, in set: Int, behind known: Sequencer,
         until recoveryPoint: Sequencer
@@ -192,8 +192,8 @@ struct LogIndexes {
         return .obstacle(.ends(group, position.index), next: nil)
     }
 
-    /// Like the other `walk`, but stops where it meets an earlier walk in `cache`, and omits the
-    /// sets that that one returned.
+    /// Follows the changes of `key` from `start` to `recoveryPoint`. At a log position that an earlier walk in `cache`
+    /// passed, it adopts that walk's result, and `Walk.sets` omits the sets from there on.
     func walk(
         _ key: Bytes, of table: TableID, from start: WalkStart, until recoveryPoint: Sequencer,
         along cache: inout WalkCache

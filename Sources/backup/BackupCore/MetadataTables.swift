@@ -31,8 +31,8 @@ public struct MetadataTables: Hashable, Sendable {
 }
 
 extension Archive {
-    /// Corrects the result of `tables(at: recoveryPoint)` with the metadata. The archive is then
-    /// valid only for that point, and must not be stored.
+    /// Corrects the table list for `recoveryPoint` with the tables, renames and drops in `metadata`. The archive is
+    /// then valid only for that point, and must not be stored.
     public mutating func adopt(_ metadata: MetadataTables, at recoveryPoint: Sequencer?) {
         let end = recoveryPoint ?? .highest
         let changes = tables.flatMap { [$0.since, $0.until ?? .zero] } + [oldest ?? .zero]

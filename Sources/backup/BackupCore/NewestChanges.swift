@@ -5,7 +5,7 @@ import KVBase
 /// Collects the newest change of each key, from changes in any order. If they exceed the memory
 /// limit, the upper half of the keys is dropped from `range` and needs another pass.
 public struct NewestChanges {
-    /// The keys for which no change has been dropped.
+    /// The keys that this pass covers. Its end moves down whenever the memory limit is exceeded.
     public private(set) var range: KeyRange
     private let table: TableID
     private let pieces: [RestorePlan.Piece]
@@ -14,7 +14,7 @@ public struct NewestChanges {
     private var changes: [Bytes: RecordChange] = [:]
     private var bytes = 0
 
-    /// The pass begins at `start`, or at the first key if that is nil.
+    /// Collects changes for the keys of `plan` from `start` on (nil for all), in about `bytesMax` of memory.
     public init(for plan: RestorePlan, from start: Bytes? = nil, bytesMax: Int) {
         table = plan.table
         pieces = plan.pieces
@@ -38,7 +38,7 @@ public struct NewestChanges {
         changes.values.sorted { compareBytes($0.key, $1.key) < 0 }
     }
 
-    /// Whether the change is newer than the key's page, and not newer than the recovery point.
+    /// Whether the restore applies the change: it is newer than the key's base copy, and not after the recovery point.
     private func counts(_ change: RecordChange) -> Bool {
         guard let index = pieces.lastIndex(startingUpTo: change.key),
             pieces[index].range.contains(change.key)

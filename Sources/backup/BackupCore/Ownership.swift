@@ -20,8 +20,8 @@ public struct Ownership: Hashable, Sendable {
         placement.owners.contains(replica) && placement.joiningOwner != replica
     }
 
-    /// Whether these owners form a read quorum. The former owners do not suffice once reads include
-    /// the joining one, since the next placement writes without them and they may not know it.
+    /// Whether `completeOwners` form a read quorum. Once reads include a joining owner, the former owners alone do not
+    /// suffice: the next placement accepts writes without them, and they may not know that.
     func canBeRead(from completeOwners: [ReplicaID]) -> Bool {
         let readers = placement.readers
         return readers.count(where: completeOwners.contains) >= policy.among(readers.count).reads
@@ -51,13 +51,13 @@ extension RangeEvent {
 /// The history of each quorum shard's owners, as the backups of its replicas record it.
 struct Ownerships {
     struct Known {
-        /// The ownership applies from this time at the latest.
+        /// When the replica recorded the ownership, which may have begun earlier.
         var since: Sequencer
         var ownership: Ownership
     }
 
-    /// The recorded ownerships by the key of a virtual range's floor and then by stream, oldest
-    /// first.
+    /// The recorded ownerships, oldest first, by virtual range (identified by `StreamKey.ofFloor`) and then by the
+    /// table ID under which a replica is backed up.
     private var known: [Bytes: [TableID: [Known]]] = [:]
 
     init(_ archive: Archive) {
@@ -78,7 +78,7 @@ struct Ownerships {
         }
     }
 
-    /// Returns the streams that have data of the virtual range with this stream key, in order.
+    /// Returns the replica backups (streams) of the virtual range that contains `key`, with the owners they recorded.
     func streams(of key: Bytes) -> [(stream: TableID, known: [Known])] {
         (known[StreamKey.ofFloor(key)] ?? [:]).map { (stream: $0.key, known: $0.value) }
             .sorted { $0.stream < $1.stream }

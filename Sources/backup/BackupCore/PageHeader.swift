@@ -4,8 +4,8 @@ import KVBase
 import ReplicationCore
 import ShardCore
 
-/// The description of a page, which is a full copy of a key range. Pages are taken only of `owned`
-/// shards, since a shard being copied lacks records.
+/// The description of a page, which is a full copy of a key range. Pages are taken only of shards in the `owned` state,
+/// since a shard that is still being moved in lacks records.
 public struct PageHeader: Hashable, Sendable, ByteCodable {
     public var table: TableID
     public var partitioning: Partitioning

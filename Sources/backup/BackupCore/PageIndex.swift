@@ -11,7 +11,7 @@ public struct PageIndex: Sendable {
     /// small shard would otherwise be copied after every write.
     public static let changedBytesMin: UInt64 = 4 << 20
 
-    /// The keys that one page covers, less those that newer pages cover.
+    /// A key range whose newest copy is in one backup page. `changed` counts the bytes of changes since that copy.
     private struct Piece {
         var range: KeyRange
         /// The size of the page's object.
@@ -66,7 +66,7 @@ public struct PageIndex: Sendable {
         }
     }
 
-    /// Counts an uploaded change of `bytes` against the key's page.
+    /// Adds `bytes` to the volume of changes since the backup page that covers `key` was copied.
     public mutating func count(_ key: UnsafeRawBufferPointer, of table: TableID, bytes: UInt64) {
         guard let index = position(of: key, in: table) else { return }
         let changed = pieces[table]?[index].changed ?? 0
@@ -102,7 +102,7 @@ public struct PageIndex: Sendable {
         }
     }
 
-    /// Returns the first contiguous part of the range that must be copied.
+    /// Returns the first subrange to copy: keys without a page, or whose changes exceed both its size and the minimum.
     public func due(
         in range: KeyRange, of table: TableID, changedBytesMin: UInt64 = PageIndex.changedBytesMin
     ) -> KeyRange? {

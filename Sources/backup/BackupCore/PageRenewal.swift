@@ -1,12 +1,10 @@
-// Bounds how long deleted and overwritten records stay in a backup.
-
 import KVBase
 
-/// Finds key ranges to copy again although they changed little.
+/// Finds key ranges to copy again although they changed little, so that old versions of records leave the backup.
 ///
-/// Retention keeps two chains per range, so an old version stays until two later pages have passed
-/// the horizon. A range is therefore copied once per retention period, until its two newest pages
-/// both hold current records only. Ranges that never change are never copied.
+/// Retention keeps two full copies (pages) per range, so an old version stays until two later pages are older than the
+/// retention period. A range is therefore copied once per period, until its two newest pages both hold current records
+/// only. Ranges that never change are never copied.
 public struct PageRenewal {
     private let coverage: Coverage
     private let horizon: Sequencer

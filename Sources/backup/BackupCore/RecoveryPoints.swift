@@ -38,7 +38,7 @@ public struct RecoveryPoints: Hashable, Sendable {
 }
 
 extension Coverage {
-    /// Plans the restore of a range of routed keys, each to its own recovery point.
+    /// Plans the restore of a range of routed keys, in which each subrange returns to its own point in `points`.
     public func plan(
         _ table: TableID, _ range: KeyRange = .all, at points: RecoveryPoints
     ) throws(CoverageGap) -> RestorePlan {

@@ -15,8 +15,8 @@ public enum RestoreScope: Hashable, Sendable {
 
 public struct TableAssessment: Sendable {
     public let table: Table
-    /// The point up to which a restore that stops at breaks has every write. Nil if it would lack
-    /// whole key ranges.
+    /// The point up to which a restore has every write, if it does not skip gaps. Nil if it would lack whole key
+    /// ranges.
     public fileprivate(set) var recoveryPoint: Sequencer?
     /// The latest point, not after the requested one, to which all of the table can be restored.
     public fileprivate(set) var latestRestorable: Sequencer?
@@ -29,8 +29,8 @@ public struct TableAssessment: Sendable {
 
     public var isComplete: Bool { gaps.isEmpty }
 
-    /// The missing or damaged objects that cause the gaps. One that vanished before a catalog
-    /// listed it has no known name.
+    /// The names of the missing or damaged objects that cause the gaps. An object that vanished before a catalog listed
+    /// it is not included, because its name is unknown.
     public var objects: [String] { Set(gaps.flatMap(\.objects)).sorted() }
 
     public var problem: String? {
@@ -155,7 +155,7 @@ private struct TableAssessor {
         return result
     }
 
-    /// Whether the table is new, and lacks nothing but its first pages or its creation.
+    /// Whether the table is incomplete only because it is new, and its first copy or creation is not uploaded yet.
     func awaitsFirstBackup(_ result: TableAssessment) -> Bool {
         let since = namedAt[result.table.id] ?? .highest
         return !result.isComplete
@@ -237,7 +237,7 @@ private struct TableAssessor {
 }
 
 extension Archive {
-    /// Tables known only by their changes: their name and their creation or pages are all missing.
+    /// Returns the tables of which the backup has changes, but no name, creation event or full copy.
     fileprivate func vanishedTables(besides present: [Table], at recoveryPoint: Sequencer)
         -> [TableID]
     {

@@ -4,20 +4,19 @@ import KVBase
 import ShardCore
 
 public struct RestorePlan: Hashable, Sendable {
-    /// A key range that is restored from one page and later changes.
+    /// A key range that is restored from one page (a full copy of the keys) and the changes after it.
     public struct Piece: Hashable, Sendable {
         public var range: KeyRange
         /// The page to start from; nil if the range began without records.
         public var page: StoredPage?
         /// Changes up to this sequencer are already in the page, and are skipped.
         public var floor: Sequencer
-        /// The recovery point of this piece.
         public var recoveryPoint: Sequencer
         /// The group that owned the keys at the recovery point, or last before a gap that is
         /// skipped; `.none` if that is unknown.
         public var owner: GroupID
 
-        /// Returns the piece without the page and the changes that precede `flush`.
+        /// Returns the piece changed to start empty at `flush`, when all its records were deleted. Nil changes nothing.
         func starting(at flush: Sequencer?) -> Piece {
             guard let flush else { return self }
             return Piece(
@@ -30,7 +29,7 @@ public struct RestorePlan: Hashable, Sendable {
     public var partitioning: Partitioning
     /// Adjacent pieces, in key order.
     public var pieces: [Piece]
-    /// The parts that have changes for some piece. They may also contain other keys.
+    /// The stored changes that the restore applies to the pieces. They may also contain other keys.
     public var changes: [ChangePart]
 
     var objects: Set<String> { Set(pieces.compactMap(\.page?.name) + changes.map(\.name)) }

@@ -20,8 +20,8 @@ public struct RetentionClocks: Hashable, Sendable {
         self.newestObject = newestObject
     }
 
-    /// The time that retention uses, which is the lowest of the clocks. Nil if they differ by over
-    /// a minute, which stops all deletion.
+    /// The time that retention uses: the lowest of the controller's, store's and median node's clocks and
+    /// `newestObject`. Nil if those three clocks differ by over a minute, which stops all deletion.
     public var now: UInt64? {
         let sorted = nodes.sorted()
         let clocks = [controller, store, sorted.isEmpty ? nil : sorted[sorted.count / 2]]
@@ -47,9 +47,9 @@ private struct RetainedChain {
 }
 
 extension Coverage {
-    /// Returns the objects that neither a pinned recovery point nor any from `horizon` on needs.
-    /// Each range keeps two chains to the horizon, or everything if it has fewer. Unusable objects
-    /// are kept too, since a missing encryption key may return.
+    /// Returns the names of the objects to delete: those that no pinned recovery point and no point from `horizon` on
+    /// needs. Each key range keeps two full copies that lead to `horizon`, or everything if it has fewer. Unusable
+    /// objects are kept too, since a missing encryption key may return.
     public func surplus(before horizon: Sequencer) -> [String] {
         var needs = Needs()
         var supersededRanges: [KeyRange: Bool] = [:]
@@ -95,10 +95,10 @@ extension Coverage {
 
     private struct Needs {
         var pages: Set<String> = []
-        /// The indices in `Archive.sets` that retained chains use. Watermarks alone cannot identify
-        /// them, because the groups' clocks differ.
+        /// The indices in `Archive.sets` of the change sets that restores from retained copies pass through. Sequencers
+        /// alone cannot identify them, because the groups' clocks differ.
         var sets: Set<Int> = []
-        /// The retained chains of each table, by adjacent intervals in key order.
+        /// For each table and key interval, in key order, the periods whose changes must be kept.
         var chains: [TableID: [(range: KeyRange, chains: [RetainedChain])]] = [:]
 
         /// Returns the intervals that overlap the part's keys.
@@ -115,8 +115,8 @@ extension Coverage {
         }
     }
 
-    /// Keeps the bases after the recovery point, and earlier ones until two lead to it. `bases` is
-    /// for the keys from `key` on, newest first.
+    /// Adds to `needs` and `chains` what restores of the interval at `key` need: its start states (`bases`, newest
+    /// first) until two of them lead to `recoveryPoint`, and their changes up to `end` (nil for all).
     private func retain(
         _ key: Bytes, of table: TableID, _ bases: [Base], at recoveryPoint: Sequencer,
         until end: Sequencer?,
@@ -143,12 +143,12 @@ extension Coverage {
         chains.append(RetainedChain(floor: lowest, until: end.map { Sequencer(endOf: $0.time) }))
     }
 
-    /// The number of independent chains retained per range: one more than needed, in case an object
-    /// is damaged.
+    /// How many full copies of a key range, each with its later changes, retention keeps: one more than needed, in case
+    /// an object is damaged.
     static let chainsMin = 2
 
-    /// Returns the change objects that no retained chain needs. No change after the horizon is
-    /// deleted, since its table's first page may still arrive.
+    /// Returns the names of the change objects that `needs` does not require. Changes after `horizon`, the start of the
+    /// retention period, are always kept, since their table's first full copy may still arrive.
     private func surplusSets(_ needs: Needs, before horizon: Sequencer) -> [String] {
         let floors = needs.chains.values.joined().flatMap(\.chains).map(\.floor)
         let lowest = min(floors.min() ?? .highest, horizon)

@@ -1,8 +1,6 @@
-// Merges the records of pages with the changes made since.
-
 import KVBase
 
-/// Merges changes with the records of pages, in key order.
+/// Merges the records of backup pages (full copies of key ranges) with later changes, in key order.
 public struct StateMerge {
     private let changes: [RecordChange]
     private var next = 0
@@ -10,7 +8,7 @@ public struct StateMerge {
     /// `changes` has the newest change of each key, in key order; see `NewestChanges`.
     public init(_ changes: [RecordChange]) { self.changes = changes }
 
-    /// Emits the changes up to the key of a page's next record. Returns whether that record is unchanged, and so follows them.
+    /// Emits the changed records up to `key`, the page's next key. Returns true if the page's record is unchanged.
     public mutating func advance(to key: UnsafeRawBufferPointer, _ emit: (RecordChange) -> Void)
         -> Bool
     {

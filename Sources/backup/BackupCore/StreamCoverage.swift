@@ -8,13 +8,13 @@ import ShardCore
 /// The stored copies of a virtual range's replicas at one recovery point.
 public struct StoredCopies: Sendable {
     public struct Copy: Sendable {
-        /// The plan for the whole virtual range in the replica's stream.
+        /// The plan that restores the whole virtual range from this replica's backup.
         public var plan: RestorePlan
         /// The ownership as the replica knew it at that time.
         var ownership: Ownership
-        /// Whether the copy is the replica's state at the recovery point. Otherwise it is the last
-        /// state before the replica became unavailable. That may have a write that no other has;
-        /// later deletes are covered by the others' floors or tombstones.
+        /// Whether the copy is the replica's state at the recovery point. Otherwise it is an earlier state, from before
+        /// the replica became unavailable. That is still read, since it may have a write that no other copy has; the
+        /// other copies' tombstones and anti-entropy floors show which of its records were deleted later.
         public var isAtRecoveryPoint: Bool
 
         var replica: ReplicaID { ReplicaID(stream: plan.table) }
@@ -24,10 +24,10 @@ public struct StoredCopies: Sendable {
     public private(set) var copies: [Copy]
     /// The newest ownership that any of the copied replicas knew, or nil.
     public let ownership: Ownership?
-    /// Whether some member's data appears not to have been uploaded yet.
+    /// Whether later uploads may add copies: some replica has no backup yet, or one that ends too early.
     public let mayGrow: Bool
 
-    /// `ending` lists the replicas whose streams end at an earlier time.
+    /// Keeps those of `all` that are in the newest placement. `ending` lists the replicas whose backups end too early.
     init(_ all: [Copy], ending: [ReplicaID]) {
         ownership = all.map(\.ownership).max { $0.placement.epoch < $1.placement.epoch }
         let members = ownership?.placement.members ?? []
@@ -57,7 +57,7 @@ public struct StoredCopies: Sendable {
         return takers.count { !there.contains($0) } < policy.among(placement.sets[0].count).writes
     }
 
-    /// Marks streams as doubtful: they are still read, but not relied on.
+    /// Stops counting the copies whose stream ID satisfies `isDoubtful` toward a quorum. They are still read.
     public mutating func distrust(_ isDoubtful: (TableID) -> Bool) {
         for index in copies.indices where isDoubtful(copies[index].plan.table) {
             copies[index].isAtRecoveryPoint = false
@@ -84,7 +84,7 @@ extension Coverage {
         return newest(keys, before: limit ?? .highest)
     }
 
-    /// Like `span(of:in:)`, for the whole of a Raft or quorum table.
+    /// Returns the latest unbroken period to which all of a Raft or quorum table can be restored, or nil.
     public func span(of table: Table) -> ClosedRange<Sequencer>? {
         guard table.quorum != nil else { return span(of: table.id, awaitsLog: true) }
         let ranges = table.partitioning.virtualRanges.map { StreamKey.range(table.id, $0) }
@@ -144,7 +144,7 @@ extension Coverage {
         return nil
     }
 
-    /// Returns the start of the period up to `end` that successive replicas cover without a break.
+    /// Returns the start of the unbroken period up to `end` in which a read quorum of replicas is restorable, or nil.
     private func oldest(_ keys: KeyRange, leadingTo end: Sequencer) -> Sequencer? {
         var oldest: Sequencer?
         for _ in 0..<Self.triesMax {
@@ -175,8 +175,8 @@ extension Coverage {
 
     // MARK: Retention
 
-    /// Returns the streams without data since the horizon. A Raft group's log always continues, but
-    /// nothing marks the end of a lost or replaced replica's stream.
+    /// Returns the IDs of the quorum replicas' backups (streams) that have no data since `horizon`. They are found by
+    /// age, because nothing marks the end of a lost or replaced replica's stream.
     func streams(endedBefore horizon: Sequencer) -> Set<TableID> {
         var newest: [GroupID: Sequencer] = [:]
         for run in archive.sets.lazy.flatMap(\.runs) where run.group.isStream {
@@ -189,8 +189,8 @@ extension Coverage {
         return Set(newest.filter { $0.value < horizon }.map { TableID(stream: $0.key) })
     }
 
-    /// Whether other streams cover all recovery points from the horizon on, so that an ended stream
-    /// is not needed from this key on. `cache` keeps the costly result by virtual range.
+    /// Whether the virtual range that contains the stream key `key` is restorable at or after `horizon`, so that a
+    /// replica's backup that ended earlier is not needed. `cache` keeps the costly result by virtual range.
     func isSuperseded(
         _ key: Bytes, _ partitioning: Partitioning, at horizon: Sequencer,
         _ cache: inout [KeyRange: Bool]

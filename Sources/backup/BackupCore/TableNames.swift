@@ -5,7 +5,7 @@ import QuorumCore
 import ShardCore
 
 extension Table {
-    /// When a swap gave the table its name.
+    /// When the table got its name by swapping names with another table; nil if it never did.
     var swapTime: Sequencer? {
         renamedAt == 0 ? nil : Sequencer(endOf: renamedAt * 1_000_000 + 999_999)
     }
@@ -40,7 +40,7 @@ extension Archive {
         return isNew
     }
 
-    /// Dates each table's first name back to its creation, since the name may be recorded later.
+    /// Moves the start of each table's first entry in `tables` back to its creation, as names are recorded later.
     public mutating func recordCreations() {
         var creations = creations
         for index in tables.indices {
@@ -76,8 +76,8 @@ extension Archive {
         return creations
     }
 
-    /// Returns the tables of `present` that neither the catalogue names nor a log created. A
-    /// restore or drill was still filling them.
+    /// Returns the tables of `present` that a restore or drill was still filling. They have neither an entry in the
+    /// catalogue nor a creation event in a backed-up log.
     public func unfinished(among present: [Table]) -> Set<TableID> {
         guard !catalogue.isEmpty else { return [] }
         return Set(present.map(\.id)).subtracting(tables.map(\.table.id)).subtracting(
@@ -116,7 +116,7 @@ extension Archive {
             } + unnamedInStreams(besides: known, at: recoveryPoint ?? .highest)
     }
 
-    /// Returns the unnamed quorum tables in which some replica has not dropped its shards.
+    /// Returns the quorum tables not in `known` that some replica still had at `recoveryPoint`, as `recovered-ID`.
     private func unnamedInStreams(besides known: Set<TableID>, at recoveryPoint: Sequencer)
         -> [Table]
     {

@@ -1,5 +1,3 @@
-// Keys with which the objects of a backup are encrypted.
-
 import Cryptography
 import KVBase
 import ObjectStore

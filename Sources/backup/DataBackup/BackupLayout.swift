@@ -1,14 +1,12 @@
-// Where the data and metadata backups are within one backup destination.
-
 import KVBase
 import ObjectStore
 
-/// The locations below `backup.destination`, as `ObjectStoreLocation` reads them.
+/// The locations of the data and metadata backups: `data` and `metadata` below `backup.destination`.
 public struct BackupLayout: Hashable, Sendable {
     public let data: String
     public let metadata: String
 
-    /// `destination`: a directory or an `s3://` URL, whose options both locations keep.
+    /// `destination` is a directory or an `s3://` URL. A URL's query options are appended to both locations.
     public init(_ destination: String) {
         let query = destination.hasPrefix("s3://") ? destination.firstIndex(of: "?") : nil
         let path = destination[..<(query ?? destination.endIndex)]

@@ -1,9 +1,7 @@
-// Merges the changes of several sets in order of table, key and sequencer.
-
 import BackupCore
 import KVBase
 
-/// Iterates over the changes of consecutive parts.
+/// Iterates over the changes in a sorted list of `ChangePart`s, opening one backup object at a time.
 struct PartCursor {
     private let opener: PartOpener
     private var names: ArraySlice<String>
@@ -16,7 +14,7 @@ struct PartCursor {
         names = parts.map(\.name)[...]
     }
 
-    /// Returns the fewest cursors that cover all parts. A compacted set may also name old ones.
+    /// Distributes `parts` over the fewest sorted cursors. A compacted set's parts overlap if it lists older ones.
     static func all(
         _ opener: PartOpener, _ parts: [ChangePart]
     ) -> [PartCursor] {
@@ -58,7 +56,7 @@ extension ChangePart {
     }
 }
 
-/// A heap of cursors, the one with the lowest change first.
+/// Merges sorted cursors into one sequence of changes, in order of table, key and sequencer.
 struct ChangeMerge {
     private struct Source {
         var cursor: PartCursor

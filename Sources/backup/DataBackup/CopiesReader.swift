@@ -1,14 +1,12 @@
-// The records of a quorum table, put together from the streams of its replicas.
-
 import BackupCore
 import KVBase
 import NodeCore
 import QuorumCore
 import ShardCore
 
-/// Merges the replicas' streams into the records of one virtual range, in key order.
+/// Reads one virtual range of a quorum table in key order, by merging the backups (streams) of its replicas.
 public struct CopiesReader {
-    /// The memory limit for changes, over all streams.
+    /// The most bytes of changes that are held in memory, shared equally among the replicas' readers.
     private static let changesBytesMax = 64 << 20
     /// The bytes of records that are requested from one stream at a time.
     private static let fetchBytes = 1 << 20
@@ -37,7 +35,7 @@ public struct CopiesReader {
     private let conflicts: Conflicts
     private var copies: [Copy]
 
-    /// `start`: the first routed key that is wanted.
+    /// Reads the records in the copies `stored`, from the routed key `start` on.
     public init(
         _ archive: DataArchive, _ stored: StoredCopies, of table: TableID, from start: Bytes
     ) {
@@ -62,8 +60,8 @@ public struct CopiesReader {
         }
     }
 
-    /// Returns the stream keys to read from the routed key `start` on. A resumed restore skips
-    /// records, but needs the floor that precedes them.
+    /// Returns the key ranges to read in a replica's backup for the records from the routed key `start` on. They
+    /// include the replica's anti-entropy floor, which is stored before the records that a resumed restore skips.
     private static func streamRanges(of table: TableID, from start: Bytes) -> [KeyRange] {
         let floor = StreamKey.ofFloor(table, start)
         let stored = StreamKey.range(table, KeyRange(start: start, end: nil)).start

@@ -51,7 +51,7 @@ extension DataArchive {
         return archive
     }
 
-    /// Returns the pages of some tables, without examining changes.
+    /// Returns the descriptions of the pages (full copies of key ranges) of `tables`, without reading change objects.
     public func pages(of tables: Set<TableID>) throws(DatabaseError) -> [StoredPage] {
         let (listed, archived) = try inventory()
         var (archive, _) = try newestCatalogue(in: listed)
@@ -69,9 +69,9 @@ extension DataArchive {
         return archive.pages.filter { tables.contains($0.header.table) && names.contains($0.name) }
     }
 
-    /// Stores a catalogue, so that the next load is quick. Refuses if another was stored since
-    /// `archive` was loaded, or if the newest is unreadable, because table names and pinned
-    /// recovery points exist nowhere else.
+    /// Stores `archive` as a catalogue object, so that the next load is quick. Throws if another process stored one
+    /// since `archive` was loaded, or if the newest was unreadable then but may be intact, because table names and
+    /// pinned recovery points exist nowhere else.
     public func store(catalogue archive: Archive) throws(DatabaseError) {
         let former = try listing(.catalogue)
         if let last = former.last?.name, last > archive.catalogue,
@@ -108,7 +108,7 @@ extension DataArchive {
         names.compactMap { ObjectID($0) }.sorted { ($0.time, $0.random) < ($1.time, $1.random) }
     }
 
-    /// Returns the newest readable catalogue, if there is one.
+    /// Returns the newest readable catalogue, or an empty archive, and the names of newer ones that cannot be read.
     private func newestCatalogue(
         in listed: [ObjectID]
     ) throws(DatabaseError) -> (Archive, damaged: Set<String>) {

@@ -114,8 +114,8 @@ extension DataArchive {
         return surplus.count - gone.count
     }
 
-    /// Deletes the objects `names`, and adds each to `gone`, even if it was in progress when
-    /// another failed. Otherwise the catalogue would report it as missing.
+    /// Deletes the objects `names`, and adds each deleted one to `gone`, also when it throws for another. Otherwise the
+    /// catalogue would report the deleted ones as missing.
     private func delete(_ names: [String], of archive: Archive, noting gone: inout Set<String>)
         throws(DatabaseError)
     {
@@ -154,7 +154,7 @@ extension DataArchive {
         if let failure { throw failure }
     }
 
-    /// Returns the parts that unfinished compactions left behind.
+    /// Returns the names of the objects that unfinished compactions wrote over a day ago and that nothing refers to.
     private func strays(_ archive: Archive) throws(DatabaseError) -> [String] {
         let listed = try listing()
         let known = archive.names

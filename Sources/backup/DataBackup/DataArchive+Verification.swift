@@ -18,15 +18,14 @@ public struct DataVerification: Sendable {
 }
 
 extension DataArchive {
-    /// How often the backup is listed before a break is believed. A listing is not atomic, so one
-    /// of a backup that is being written can show a false break.
+    /// The most times that the backup is listed before it is reported as incomplete. A listing is not atomic, so one of
+    /// a backup that is being written can show a false gap.
     private static let listingsMax = 3
 
-    /// Assesses a restore by reading every object that it needs, and alternatives to those that are
-    /// unusable.
+    /// Assesses a restore by reading every object that it needs, and alternatives to those that are unusable.
     ///
-    /// `select` may add tables that are known from elsewhere. `progress` gets counts of objects,
-    /// and cancels by throwing.
+    /// `select` returns what to restore, and may first add tables that are known from elsewhere to the archive.
+    /// `progress` gets counts of objects, and cancels by throwing.
     public func assess(
         at recoveryPoint: Sequencer?,
         select: (inout Archive) -> RestoreScope = { _ in .cluster(hasMetadata: false) },
@@ -37,7 +36,7 @@ extension DataArchive {
         return try assess(at: recoveryPoint, &checks, select, progress)
     }
 
-    /// Like `assess` for the newest state, but reads all objects.
+    /// Reads and checks every object of the backup, and assesses a restore of the newest state.
     public func verify(
         select: (inout Archive) -> RestoreScope = { _ in .runningCluster },
         _ progress: (_ done: Int, _ total: Int) throws(DatabaseError) -> Void

@@ -85,7 +85,7 @@ public final class DataArchive: Sendable {
 
     // MARK: Writing
 
-    /// Encodes the changes of some runs as an object, and returns it with its description.
+    /// Encodes ranges of log entries and their changes as one backup object. Returns its name, bytes and description.
     public func encodeChanges(
         _ runs: [(run: GroupRun, changes: ChangeList)]
     ) throws(DatabaseError) -> (name: String, bytes: Bytes, set: ChangeSet) {
@@ -116,8 +116,8 @@ public final class DataArchive: Sendable {
         }
     }
 
-    /// Reads the description and size of a change object, without its changes. `store` is where the
-    /// object waits if it is not uploaded yet.
+    /// Reads the description and size of a change object, without its changes. `store` holds the object: the backup
+    /// destination, or the local spool if it is not uploaded yet.
     public func changeSet(
         _ name: String, in store: any ObjectStore
     ) throws(DatabaseError) -> (set: ChangeSet, bytes: UInt64) {

@@ -1,10 +1,8 @@
-// Reads a shard of a database across gaps, without dividing a collection.
-
 import BackupCore
 import KVBase
 
-/// Reads a shard across gaps in the backup. Calls block. Every reader of a shard yields the same
-/// records, wherever it starts.
+/// Reads a shard of a database across gaps in the backup, keeping each collection intact. Calls block. Every reader of
+/// a shard yields the same records, wherever it starts.
 public struct GapSkippingReader {
     private static let recordsPerPoll = 4_096
 

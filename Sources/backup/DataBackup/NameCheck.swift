@@ -1,11 +1,10 @@
-// Compares the names of a backup's tables with what its `_keys` table says about them.
-
 import BackupCore
 import KVBase
 import ShardCore
 import ValueCore
 
-/// Checks table names against `_keys`, since the two can have different recovery points.
+/// Checks the catalog's table names against the backup of `_keys`, database 0's table, in which each table claims its
+/// name as a Redis key. The two can disagree, because they can have different recovery points.
 public struct NameCheck {
     public enum Verdict: Equatable {
         case consistent
@@ -22,8 +21,8 @@ public struct NameCheck {
     private let names: Set<String>
     private let named: Set<TableID>
     private var claims: [TableID: String] = [:]
-    /// The table names that `_keys` has as a string or an inline hash, so that no table can have
-    /// them.
+    /// The table names that `_keys` holds as ordinary, unexpired Redis keys. No table can be restored under these
+    /// names.
     private var values: Set<String> = []
 
     /// Reads `_keys` by the plan `keyspace`. `now` is in milliseconds since 1970. `poll` cancels by

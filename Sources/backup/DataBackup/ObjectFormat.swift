@@ -15,7 +15,7 @@ import Compression
 import Cryptography
 import KVBase
 
-/// The owner and encryption parameters of backup objects.
+/// The ID of the cluster that backup objects belong to, and the keys that encrypt them.
 struct ObjectEncryption: Sendable {
     var cluster: UInt64
     var keys: ArchiveKeys
@@ -68,8 +68,8 @@ extension Trailer {
         return writer.take()
     }
 
-    /// Decodes the trailer from `tail`, the end of the object, which must include it if the object
-    /// is long enough.
+    /// Decodes the trailer from `tail`, the last bytes of the object `name`. Throws if it is damaged, too new, or
+    /// belongs to an object with another name.
     init(_ tail: Bytes, named name: String) throws(DatabaseError) {
         func damaged(_ what: String) -> DatabaseError { StoredObject.damaged(name, what) }
         guard tail.count >= 16 else {

@@ -1,10 +1,8 @@
-// The names of backup objects, which are never reused.
-
 import KVBase
 import Threads
 
-/// An object's name, `CLUSTER-KIND-TIME-RANDOM`. Numbers have 16 hexadecimal digits, so a listing
-/// groups related objects in time order.
+/// A backup object's name, `CLUSTER-KIND-TIME-RANDOM`, which is never reused. Numbers have 16 hexadecimal digits, so a
+/// listing groups related objects in time order.
 public struct ObjectID: Hashable, Sendable {
     public enum Kind: UInt8, CaseIterable, Sendable {
         /// Changes as a node uploads them, with their description.

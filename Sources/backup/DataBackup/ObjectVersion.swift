@@ -9,7 +9,7 @@ import ShardCore
 /// newer instead of misreading it.
 enum ObjectVersion: UInt64, Comparable {
     case tables = 0x3130_4154_4144_4B52  // "RKDATA01"
-    /// Adds the streams of quorum tables.
+    /// Adds the per-replica backups (streams) of quorum tables.
     case streams = 0x3230_4154_4144_4B52  // "RKDATA02"
     /// Adds flushes and partitioning by hash slot.
     case databases = 0x3330_4154_4144_4B52  // "RKDATA03"

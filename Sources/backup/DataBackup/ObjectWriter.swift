@@ -11,7 +11,7 @@ struct ObjectWriter {
     private static let blockBytes = 256 << 10
 
     let id: ObjectID
-    /// One part for each table that has rows here, in order.
+    /// For each table with rows in this object, their key range, sequencers and size, in order of table ID.
     private(set) var parts: [ChangePart] = []
     private(set) var rows: UInt64 = 0
     private var trailer: Trailer
@@ -23,7 +23,7 @@ struct ObjectWriter {
     private var blockRows: UInt32 = 0
     private var lastKey: Bytes = []
 
-    /// `level` is the compression level.
+    /// `level` is the zstd compression level.
     init(
         _ id: ObjectID, _ encryption: ObjectEncryption, version: ObjectVersion,
         level: Int32 = Zstd.levelDefault
@@ -79,7 +79,7 @@ struct ObjectWriter {
         try change.withUnsafeChange { (change) throws(DatabaseError) in try add(change) }
     }
 
-    /// Ends the rows, which completes their parts.
+    /// Writes the last block and completes `parts`. Call it after the last row and before `finish`.
     mutating func endRows() throws(DatabaseError) { try endPart() }
 
     /// Returns the encoded object. Precondition: `endRows` was called after the last row.

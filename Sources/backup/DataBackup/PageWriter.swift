@@ -10,8 +10,8 @@ public struct PageWriter {
     private var header: PageHeader
     private var digest = RecordDigest()
 
-    /// The range in `header` gives the first key; `finish` fills in its end, `records` and
-    /// `digest`. `now` is in milliseconds since 1970.
+    /// Begins a backup page at the start of `header.range`; `finish` fills in the range's end, `records` and `digest`.
+    /// `now` is in milliseconds since 1970.
     public init(_ header: PageHeader, for archive: DataArchive, now: UInt64) {
         self.header = header
         object = ObjectWriter(

@@ -7,8 +7,7 @@ import ObjectStore
 final class PartOpener {
     /// The number of bytes fetched by one request, and so held for each open object.
     static let fetchBytes = 1 << 20
-    /// The most objects that are opened before the merge needs them: one for each set of a
-    /// compaction.
+    /// The most objects that are opened before a compaction's merge needs them: as many as it can have input sets.
     private static let aheadMax = 64
 
     let archive: DataArchive

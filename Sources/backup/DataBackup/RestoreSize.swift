@@ -1,13 +1,11 @@
-// The uncompressed size of a restore.
-
 import BackupCore
 import KVBase
 import NodeCore
 import ObjectStore
 import ShardCore
 
-/// Estimates a restore's size. The catalog has only compressed sizes, so the block indexes of a
-/// sample of objects are read.
+/// Estimates a restore's uncompressed size. The catalog has only compressed sizes, so the block indexes of a sample of
+/// objects are read.
 public struct RestoreSize {
     /// One table's rows in one object.
     private struct Extent {
@@ -77,8 +75,8 @@ public struct RestoreSize {
         extents[index].ranges.append(range)
     }
 
-    /// A sample of extents at equal distances in the sequence of all rows, each with the number of
-    /// such extents that it represents.
+    /// The extents to read, chosen at equal distances in the sequence of all rows. The sum of their sizes, each
+    /// multiplied by its `weight`, estimates the total size.
     private var sample: [(extent: Extent, weight: Double)] {
         guard extents.count > Self.samplesMax else { return extents.map { ($0, 1) } }
         let step = extents.reduce(0.0) { $0 + Double($1.rows) } / Double(Self.samplesMax)

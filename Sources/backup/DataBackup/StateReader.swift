@@ -7,7 +7,7 @@ import ObjectStore
 /// Reads a restored state by merging pages with later changes. Changes are loaded in passes of as
 /// many keys as fit in memory, while only a few blocks of pages are held.
 public struct StateReader {
-    /// The memory limit for changes.
+    /// The most bytes of changes that one pass holds in memory.
     private static let changesBytesMax = 64 << 20
     /// The number of bytes fetched by one call to the store.
     private static let fetchBytes = 4 << 20
@@ -18,7 +18,7 @@ public struct StateReader {
     private var merge = StateMerge([])
     /// The key range of the current pass; nil before the first.
     private var pass: KeyRange?
-    /// The index of the plan's next piece, and the rows of the previous one.
+    /// The index in `plan.pieces` of the next piece to open. `rows` reads the page of the piece before it.
     private var piece = 0
     private var rows: RowCursor?
     private var isDone = false
@@ -44,7 +44,7 @@ public struct StateReader {
         return records
     }
 
-    /// Like `next`, without a copy of each record.
+    /// Passes about `bytesMax` of records to `emit` without copying them, or none at the end.
     public mutating func read(_ bytesMax: Int, into emit: (ChangeList.Change) -> Void)
         throws(DatabaseError)
     {

@@ -16,10 +16,10 @@ struct StoredObject: Sendable {
     private let magic: UInt64
     private let cipher: BlockCipher
     private let source: Source
-    /// The bytes of the first read, which contain a small object entirely.
+    /// The last bytes of the object, which are fetched when it is opened. They contain a small object entirely.
     private let tail: Bytes
 
-    /// The size of the first read, which covers the whole description of most objects.
+    /// How many bytes are fetched from the end of an object to open it. That covers the description of most objects.
     static let tailBytes = 64 << 10
 
     init(

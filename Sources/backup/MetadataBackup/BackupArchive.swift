@@ -12,7 +12,7 @@ public struct BackupState: Hashable, Sendable {
     public var at: UInt64
     /// The records in key order, without leases.
     public var records: [MetadataRecord]
-    /// The unusable objects on the shortest path to this state, which was built from others.
+    /// The damaged objects that were met while this state was read. Other objects were used instead.
     public var findings: [BackupFinding] = []
     /// Why this may not be the state at the requested time, or nil if it certainly is.
     public var doubt: String?
@@ -82,8 +82,8 @@ public struct BackupArchive: Sendable {
         try state(progress) { (_) throws(DatabaseError) in revision }
     }
 
-    /// Returns the newest state at or before `time`, in milliseconds since 1970. Times after `now`
-    /// are taken to come from a clock that was ahead.
+    /// Returns the newest state at or before `time`, in milliseconds since 1970. If the next revision is dated well
+    /// after `now`, a clock was ahead, and the state's `doubt` says so.
     public func state(
         asOf time: UInt64, now: UInt64 = .max,
         progress: (_ done: Int, _ total: Int) -> Void = { _, _ in }
@@ -183,7 +183,7 @@ public struct BackupArchive: Sendable {
         }
     }
 
-    /// `reading` is set to the object that is being read.
+    /// Applies `path`, a snapshot and its logs, up to `revision`. After an error, `reading` is the object at fault.
     private func state(
         along path: [BackupName], to revision: Revision,
         _ progress: (_ done: Int, _ total: Int) -> Void, _ reading: inout BackupName?

@@ -64,7 +64,7 @@ public struct BackupCatalog: Hashable, Sendable {
         return spans
     }
 
-    /// Returns the revisions outside `spans` that have or had objects, but cannot be restored.
+    /// Returns the ranges of revisions that cannot be restored: before, between and after the restorable `spans`.
     func holes(between spans: [ClosedRange<Revision>]) -> [ClosedRange<Revision>] {
         var holes: [ClosedRange<Revision>] = []
         guard let last = objects.last else { return holes }
@@ -112,12 +112,11 @@ public struct BackupCatalog: Hashable, Sendable {
         return (last.to, logs)
     }
 
-    /// Returns what can be deleted while every state of the last `span` milliseconds stays
-    /// restorable. The newest snapshot of at least that age stays, with all that follows. `idle` is
-    /// how long the newest object has been the newest.
+    /// Returns the objects that can be deleted while every state of the last `span` milliseconds stays restorable. The
+    /// newest snapshot of at least that age stays, with all that follows. `idle` is the age of the newest object.
     ///
-    /// Ages are summed from object to object, so the current clock does not matter. Each step
-    /// counts for at most `stepMax`, in case a clock jumped.
+    /// Older objects' ages add the time between consecutive objects, so the current clock does not matter. Each such
+    /// step counts for at most `stepMax` milliseconds, in case a clock jumped.
     public func surplus(
         keeping span: UInt64, idle: UInt64 = 0, stepMax: UInt64 = .max
     ) -> [BackupName] {

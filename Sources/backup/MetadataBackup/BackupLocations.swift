@@ -1,19 +1,17 @@
-// Finds out which backups a directory or S3 prefix holds.
-
 import DataBackup
 import Glibc
 import KVBase
 import ObjectStore
 
-/// The locations of the metadata and data backups at a destination. `backup.destination` holds
-/// both, and `backup.to` or `data-backup.to` one.
+/// The locations of the metadata and data backups at a destination, or nil for one that is not there. The setting
+/// `backup.destination` stores both, `backup.to` only the metadata, and `data-backup.to` only the data.
 public struct BackupLocations: Hashable, Sendable {
     public var metadata: String?
     public var data: String?
 
-    /// Finds the backups at `location` by listing objects. A location without any backup counts as
-    /// an empty metadata backup, and one that has lost half of a `BackupLayout` still has both, so
-    /// that reading them reports the loss.
+    /// Finds the backups at `location` by listing objects. A location without any backup counts as an empty metadata
+    /// backup. If only one of the `data` and `metadata` folders has objects, both are still returned, so that reading
+    /// them reports the loss.
     public init(at location: String, credentials: String?) throws(DatabaseError) {
         // Each new store may run a credential_process.
         var stores: [String: any ObjectStore] = [:]

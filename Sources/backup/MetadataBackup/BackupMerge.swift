@@ -13,16 +13,16 @@ struct BackupMerge: Sendable {
 
     /// The runs of logs to merge. Each is sorted, has no gap, and lies between two snapshots.
     private var runs: [[BackupName]]
-    /// The logs of the first run whose events are in `events`, and those that another log fully
-    /// contains.
+    /// The log objects that were read into `events` for the next merged log. `covered` lists those that were skipped
+    /// because one of the inputs contains all their revisions.
     private var inputs: [BackupName] = []
     private var covered: [BackupName] = []
     private var events: [BackupEvent] = []
     private var bytes = 0
     private var deletions: [BackupName]
 
-    /// For `runs`, see `BackupCatalog.mergeable`. The sorted `surplus` is deleted first, newest
-    /// first.
+    /// `runs` are the sequences of logs to merge (see `BackupCatalog.mergeable`). `surplus`, the expired objects in
+    /// ascending order, is deleted before that, newest first.
     init(_ runs: [[BackupName]], deleting surplus: [BackupName]) {
         self.runs = runs
         deletions = surplus

@@ -58,7 +58,7 @@ public struct BackupName: Hashable, Comparable, Sendable {
         }
     }
 
-    /// The start of messages about this object.
+    /// `backup object NAME`, with which error messages about this object begin.
     var subject: String { "backup object \(text)" }
 
     /// Parses an object's name; nil for any other text.
@@ -118,7 +118,7 @@ public struct BackupObject: Hashable, Sendable {
     public var name: BackupName
     public var cluster: UInt64
     public var contents: Contents
-    /// For a snapshot, the first revision that no log held when it was stored. Nil without a gap.
+    /// For a snapshot that ends a gap in the backup, the first revision of that gap; otherwise nil.
     public var gapFrom: Revision?
 
     public init(name: BackupName, cluster: UInt64, contents: Contents) {

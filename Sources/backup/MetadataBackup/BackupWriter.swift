@@ -41,11 +41,11 @@ public struct BackupWriter: Sendable {
     public var settings: BackupSettings
     private let cluster: UInt64
     public private(set) var status = Status()
-    /// The consecutive revisions before `next` that wait to be stored. They follow
-    /// `status.revision` or, after a gap, wait for a snapshot that they can follow.
+    /// The consecutive revisions that wait to be stored as a log. They follow `status.revision`. After a gap, they are
+    /// held back until a snapshot has closed it.
     private var events: [BackupEvent] = []
     private var changeCount = 0
-    /// The revision after the last one stored, waiting or lost.
+    /// The revision of the next expected event. All earlier ones are stored, buffered or lost.
     private var next: Revision = .none
     private var logsSinceSnapshot = 0
     private var hasGap = false
@@ -124,7 +124,7 @@ public struct BackupWriter: Sendable {
     /// Whether some metadata changes are not in the backup yet.
     public var isBehind: Bool { !isReady || hasGap || hasEvents }
 
-    /// Whether a snapshot is due at the wall-clock time `now`. None is if nothing has changed.
+    /// Whether a snapshot is due: after a gap, after `logsMax` logs, or periodically if the metadata has changed.
     public func wantsSnapshot(now: UInt64) -> Bool {
         isReady
             && (hasGap || logsSinceSnapshot >= settings.logsMax

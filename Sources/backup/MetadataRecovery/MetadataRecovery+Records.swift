@@ -83,7 +83,7 @@ extension MetadataRecovery {
                 + "kvctl config set \(name) TIME")
     }
 
-    /// The highest format version in the older state or on any node, because the older state may predate an upgrade.
+    /// The highest format version in the saved metadata or on any node, since the former may predate an upgrade.
     private var formatVersion: FormatVersion {
         inventories.compactMap { FormatVersion(rawValue: $0.formatVersion) }.reduce(
             base.formatUpgrade.formatVersion
@@ -92,8 +92,8 @@ extension MetadataRecovery {
         }
     }
 
-    /// Whether a record of the older state is carried over: what only operators and rules know,
-    /// except for an upgrade that was in progress.
+    /// Whether a record of the saved metadata is copied unchanged. That applies to what nodes cannot report, such as
+    /// settings, quotas and the audit log, but not to an upgrade that was in progress.
     private func isKept(_ record: MetadataRecord) -> Bool {
         let key = record.key
         if [FormatUpgrade.sinceKey, FormatUpgrade.closingKey].contains(key) { return false }
@@ -119,14 +119,14 @@ extension MetadataRecovery {
         return Term(max(base.term.rawValue, seen.max() ?? 0) + Self.termJump)
     }
 
-    /// Returns an id above `seen`, and above any that was issued after an earlier restore and left
-    /// no trace, like that of a dropped table. The term reveals the number of restores.
+    /// Returns an ID at least `step` above `seen`, and above any that was issued after an earlier restore and left no
+    /// trace, like a dropped table's. Each restore adds `termJump` to the controller term, which so counts them.
     private func jump(_ step: UInt32, from seen: UInt32) -> UInt32 {
         let restores = min(nextTerm().rawValue / Self.termJump - 1, Self.restoresMax)
         return max(seen, UInt32(restores) * step) + step
     }
 
-    /// Keeps 32-bit ids far from overflow, however many restores the term implies.
+    /// The most earlier restores that `jump` allows for, which keeps 32-bit IDs far from overflow.
     private static let restoresMax: UInt64 = 500
 
     private func nextIDs() -> IDAllocators {
@@ -160,7 +160,7 @@ extension MetadataRecovery {
         return jump(Self.shardJump, from: max(ids.shard, last + 1))
     }
 
-    /// Ensures that no term which may have been issued is issued again.
+    /// Stores a nomination for the group above its highest known term, so that no term is issued twice.
     private func putNomination(
         of record: GroupRecord, into transaction: inout MetadataTransaction
     ) {
@@ -177,7 +177,7 @@ extension MetadataRecovery {
         "restored from \(origin) and from the reports of \(plural(inventories.count, "node")): \(plural(findings.count, "finding"))"
     }
 
-    /// Appends the restore itself to the audit log of the older state.
+    /// Appends entries for the restore itself to the audit log of the saved metadata.
     private func putAudit(into transaction: inout MetadataTransaction) {
         var head = auditHead
         let number = head.next

@@ -6,8 +6,8 @@ import SecurityCore
 import ShardCore
 
 extension RecoveredMetadata {
-    /// Falls back to plaintext if the controller has no root secret. It could not authenticate
-    /// itself, so no operator could connect to change the setting.
+    /// Lowers the authentication mode from `require` to `accept`. Call it if the controller has no CA root secret: it
+    /// could not authenticate itself, so no operator could connect to change the mode.
     public mutating func takePlainText() {
         guard var state = security, state.mode == .require,
             let index = records.firstIndex(where: { $0.key == StoreKey.security })
@@ -21,11 +21,11 @@ extension RecoveredMetadata {
 }
 
 extension MetadataRecovery {
-    /// Added to the newest known state number, because daemons reject a lower one.
+    /// Added to the version number of the recovered security state, because daemons reject one lower than their own.
     static let securityJump: UInt64 = 1_000_000
 
-    /// Adopts the security state that most nodes report, if it is newer than the older state.
-    /// Passwords come from the older state, because nodes do not know them.
+    /// Adopts the users and revocations that most nodes report, if they are newer than those in the saved metadata.
+    /// Passwords come from the saved metadata, because nodes do not know them.
     mutating func findSecurity() {
         if !base.apiTokens.isEmpty {
             observe(

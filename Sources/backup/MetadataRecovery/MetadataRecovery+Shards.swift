@@ -35,7 +35,7 @@ extension MetadataRecovery {
         for table in tables.elements {
             settle(table, owned[table.id] ?? [], stored[table.id] ?? [])
         }
-        // Two tables of one name: the older one steps back.
+        // Of two tables with one name, the older one is renamed.
         for table in tables.elements where table.state != .dropping {
             guard
                 tables.elements.contains(where: {
@@ -63,7 +63,8 @@ extension MetadataRecovery {
         tables.update(table.id) { $0.state = .dropping }
     }
 
-    /// Names a table that has records, but that neither the older state nor the newest map knows.
+    /// Adds the table of the claimed shard, which neither the saved metadata nor the newest map has. Its description
+    /// comes from an older map on some node, or else it is named `recovered-ID`.
     private mutating func nameTable(_ claim: Claim) {
         let id = claim.inventory.shard.table
         for inventory in inventories.sorted(by: { $0.mapRevision > $1.mapRevision }) {
@@ -85,7 +86,7 @@ extension MetadataRecovery {
                 state: .active), for: id)
     }
 
-    /// Gives the table the shards that its groups have, and fills what is missing.
+    /// Recovers the table's shards from its groups' `claims`, and covers missing keys from its `stored` shards.
     private mutating func settle(_ table: Table, _ claims: [Claim], _ stored: [Shard]) {
         let own = withoutOverlaps(claims, of: table)
         if table.state == .dropping {
@@ -149,7 +150,8 @@ extension MetadataRecovery {
         }
     }
 
-    /// Covers keys that no group holds with placeholder shards, where they were if possible. Requests for them fail.
+    /// Covers `hole`, keys that no group holds, with placeholder shards, reusing the `stored` ones if possible.
+    /// Requests for these keys fail.
     private mutating func fill(_ hole: KeyRange, _ table: Table, _ stored: [Shard]) {
         let start = KeyText.bound(hole.start, of: table.partitioning)
         let end = hole.end.map { KeyText.bound($0, of: table.partitioning) }
@@ -198,7 +200,7 @@ extension MetadataRecovery {
                 claims.add(claim, to: inventory.shard.id)
             }
         }
-        // If the group's own report is missing or may be old, the older state's claim counts too.
+        // If the group's own report is missing or may be old, the saved metadata's claim counts too.
         for shard in base.shards where known[shard.group]?.isConfirmed == false {
             guard let table = olderTables[shard.table], table.state == .active else { continue }
             let claim = Claim(
@@ -239,7 +241,7 @@ extension MetadataRecovery {
             < (right.isConfirmed ? 1 : 0, right.inventory.shard.epoch)
     }
 
-    /// Returns claims that do not overlap, in key order.
+    /// Returns the claims in key order. Of two that overlap it keeps one, and reports the conflict as a finding.
     private mutating func withoutOverlaps(_ claims: [Claim], of table: Table) -> [Claim] {
         var kept: [Claim] = []
         let serving = claims.filter(\.inventory.isServing)
@@ -286,7 +288,8 @@ extension MetadataRecovery {
         ended.append(record.id)
     }
 
-    /// Ends the older state's running operations, but resumes moves that the groups are still in.
+    /// Ends the operations that were running in the saved metadata, except swaps and decommissions that have steps
+    /// left. Creates operations to resume the shard moves that the groups report.
     mutating func settleOperations() {
         for var record in base.operations {
             if !record.isFinished, let swap = record.swap,
@@ -371,8 +374,8 @@ extension MetadataRecovery {
         }
     }
 
-    /// Records the group's data for a departed shard as a former copy. Returns false if the later
-    /// owners of its keys are unknown.
+    /// Records the data that a group still has of a shard that moved away as a `FormerShard`, for later deletion.
+    /// Returns false unless the shard is fenced there and other groups own its keys at a later epoch.
     @discardableResult
     private mutating func recordFormerCopy(_ claim: Claim) -> Bool {
         let held = claim.inventory.shard

@@ -1,9 +1,8 @@
-// Rebuilds the metadata from what the nodes hold and, where there is one, from an older state of the
-// metadata: for controllers that were all lost (docs/internals/reasons.md).
+// Rebuilds the metadata from what the nodes hold and, if there is a backup, from the saved metadata, after all
+// controllers were lost (docs/internals/reasons.md).
 //
-// A group's applied log decides its members and shards. The older state supplies what no group
-// knows: names, settings and intended placements. Ids, epochs and terms continue above everything
-// that can have been issued.
+// A group's applied log decides its members and shards. The saved metadata supplies what no group knows: names,
+// settings and intended placements. Ids, epochs and terms continue above everything that can have been issued.
 
 import ControllerCore
 import KVBase
@@ -13,16 +12,15 @@ import ShardCore
 /// The rebuilt metadata, and the findings made while rebuilding it.
 public struct RecoveredMetadata: Sendable {
     public struct Finding: Hashable, Sendable, Encodable {
-        /// `refused` forbids the restore. `incomplete` means that something is missing, which only
-        /// an operator can accept. `changed` is an expected difference from the older state.
-        /// `silent` is a node that does not respond. `damaged` is a part of the backup that was not
-        /// needed.
+        /// `refused` forbids the restore. `incomplete` means that something is missing, which only an operator can
+        /// accept. `changed` is an expected difference from the saved metadata. `silent` is a node that does not
+        /// respond. `damaged` is a part of the backup that was not needed. `unsure` is a warning that blocks nothing.
         public var kind: String
         public var text: String
     }
 
     public var cluster: UInt64
-    /// The revision of every record, which is above all revisions of the older state.
+    /// The revision of every rebuilt record, which is above all revisions of the saved metadata.
     public var revision: Revision
     /// The rebuilt records, in order of key.
     public var records: [MetadataRecord]
@@ -81,8 +79,8 @@ public struct MetadataRecovery {
         var id: GroupID
         /// The replica whose state counts: the leader, or else the one that has applied the most.
         var authority: ReplicaInventory?
-        /// Whether a serving leader reported the state. A replica that has just started knows its
-        /// log, but not how much of it is committed.
+        /// Whether `authority` is a serving leader, so that its state is current. Another replica may be behind, and
+        /// one that has just started does not know how much of its log is committed.
         var isConfirmed = false
         var highestTerm = Term.none
     }
@@ -107,12 +105,12 @@ public struct MetadataRecovery {
     let clock: UInt64
     let origin: String
     let request: Request
-    /// Where the older state's audit log ends.
+    /// The end of the audit log in the saved metadata, to which the restore appends its own entries.
     let auditHead: AuditHead
     var findings: [RecoveredMetadata.Finding] = []
-    /// The inventory of the node that kept the newest map.
+    /// The report of the node that has stored the cluster map with the highest revision.
     var newestMap: NodeInventory?
-    /// Whether that map is at least as new as the older state.
+    /// Whether `newestMap` is from the same controller term as the saved metadata, or from a later one.
     var isMapNewer = false
 
     var nodes = SortedRecords<NodeID, Node>()
@@ -121,25 +119,24 @@ public struct MetadataRecovery {
     var tables = SortedRecords<TableID, Table>()
     var shards = SortedRecords<ShardID, Shard>()
     var operations: [OperationRecord] = []
-    /// Settings to store in addition to those of the older state.
+    /// Settings to store in addition to those of the saved metadata.
     var settings: [(name: String, text: String)] = []
     /// The operations that the restore ends.
     var ended: [OperationID] = []
-    /// The nodes that those operations held.
+    /// The nodes whose drain or replacement the restore ends, so that they may get replicas again.
     var released: [NodeID] = []
     var former: [FormerShard] = []
     var retired = SortedRecords<ReplicaID, RetiredReplica>()
     /// The recovered security state, or nil if security was never enabled.
     var security: SecurityState?
-    /// The holders whose certificates were revoked after the older state.
+    /// The users and daemons whose certificates were revoked after the metadata was saved.
     var revoked: [CertificateHolder] = []
     var ids: IDAllocators
     var nextOperation: UInt32
 
-    /// Rebuilds the metadata. `older` is the records of a backup, or empty, and `revision` is above all of
-    /// them. `inventories` has one inventory per node. `origin` says where the older state came from.
-    ///
-    /// Throws if the older state is unreadable, or if the cluster cannot be identified.
+    /// Rebuilds the metadata. `older` is the records of a backup, or empty, and `revision` is above all of them.
+    /// `inventories` has one report per node. `origin` names the source of `older` in messages. `clock` is in
+    /// milliseconds since 1970. Throws if `older` is unreadable, or if the cluster cannot be identified.
     public static func recover(
         older: [MetadataRecord], revision: Revision, inventories: [NodeInventory], clock: UInt64,
         origin: String, request: Request
@@ -244,8 +241,8 @@ public struct MetadataRecovery {
         }
     }
 
-    /// Returns the groups of quorum tables, which are not recovered. Nodes do not report who owns
-    /// their shards, and the older state may name replicas that were replaced since.
+    /// Returns the groups of quorum tables, which are not recovered. Nodes do not report who owns their shards, and the
+    /// saved metadata may name replicas that were replaced since.
     private mutating func excludeQuorumGroups() -> Set<GroupID> {
         let tables = base.tables + (newestMap?.tables ?? [])
         let names = Set(tables.filter { $0.quorum != nil }.map(\.name)).sorted()
@@ -271,7 +268,7 @@ public struct MetadataRecovery {
         return group
     }
 
-    /// Places the group's replicas according to its own membership.
+    /// Recovers the group's record from the voters that its most up-to-date replica, `authority`, reports.
     private mutating func place(_ group: KnownGroup, _ authority: ReplicaInventory) {
         let stored = base.groups.first { $0.group.id == group.id }?.group
         let mapped = newestMap?.groups.first { $0.id == group.id }
@@ -305,11 +302,11 @@ public struct MetadataRecovery {
                 "group \(group.id): no leader responded among its replicas "
                     + "\(Self.list(record.placements)); its recovered state may be stale")
         }
-        // Created for good: an empty replica under an old id must never come into being.
+        // All replicas count as created, so that no empty replica is ever started under an old ID.
         set(record, createdMask: UInt8((1 << record.placements.count) - 1))
     }
 
-    /// Keeps a group from the older state, although no node reported a replica of it.
+    /// Keeps the saved record of a group that no node reported, or removes the group if all its nodes responded.
     private mutating func keep(_ id: GroupID) {
         let mapped = newestMap?.groups.first { $0.id == id }
         let stored = base.groups.first { $0.group.id == id }

@@ -1,20 +1,18 @@
-// Runs the `credential_process` of an AWS profile: a command that prints keys as JSON.
-
 import ChildProcess
 import Glibc
 import HTTPClient
 import KVBase
 import Threads
 
-/// Runs a `credential_process`. Its arguments and output may be secret, so messages name only the
-/// program.
+/// Runs the `credential_process` of an AWS profile: a command that prints keys as JSON. Its arguments and output may be
+/// secret, so messages name only the program.
 struct CredentialProcess: Hashable {
     private static let outputBytesMax = 64 << 10
 
     let words: [String]
 
-    /// Quotes and backslashes group words as in a shell, but nothing is expanded. Nil if the command
-    /// is empty or a quote is not closed.
+    /// Splits `command` into words. Quotes and backslashes work as in a shell, but nothing is expanded. Nil if the
+    /// command is empty or a quote is not closed.
     init?(_ command: String) {
         var words: [String] = []
         var word: String?

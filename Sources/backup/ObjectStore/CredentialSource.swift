@@ -43,8 +43,8 @@ enum CredentialSource: Hashable {
         getenv(name).map { String(cString: $0) }.flatMap { $0.isEmpty ? nil : $0 }
     }
 
-    /// Reads a file that was given for the backup. It needs no sections. If no profile is requested,
-    /// its only section may have any name.
+    /// Reads the credentials of `profile` (nil for `default`) from an AWS-style file. The file needs no section header.
+    /// If no profile is requested and the file has one section, that may have any name.
     static func read(_ file: String, profile: String?) throws(DatabaseError) -> CredentialSource {
         let profiles = try profiles(in: file)
         let isUnambiguous = profiles.count <= 1 && (profile == nil || profiles[""] != nil)

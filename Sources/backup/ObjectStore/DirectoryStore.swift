@@ -80,7 +80,7 @@ public final class DirectoryStore: ObjectStore {
         return bytes
     }
 
-    /// Reads a whole file.
+    /// Reads a whole file. `progress` gets the number of bytes read so far.
     public static func read(
         file: String, _ progress: (Int) -> Void = { _ in }
     ) throws(DatabaseError) -> Bytes {

@@ -3,7 +3,7 @@
 import CJansson
 import KVBase
 
-/// The top-level fields of a document. An array has none.
+/// Reads the top-level fields of a JSON document. An array has none.
 final class JSONFields {
     private let root: UnsafeMutablePointer<json_t>
 

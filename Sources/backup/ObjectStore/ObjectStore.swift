@@ -41,7 +41,7 @@ public protocol ObjectStore: AnyObject, Sendable {
     /// Stores an object durably, replacing any of that name. `progress` gets the bytes sent, if
     /// known.
     func put(_ name: String, _ bytes: Bytes, progress: (Int) -> Void) throws(DatabaseError)
-    /// Like `put`, for a caller that reads the object back, so that the store need not do that too.
+    /// Stores an object like `put`, but never reads it back to confirm the upload, because the caller does that.
     func putUnconfirmed(_ name: String, _ bytes: Bytes, progress: (Int) -> Void)
         throws(DatabaseError)
     /// Reads an object. `progress` gets the number of bytes received.
@@ -51,7 +51,7 @@ public protocol ObjectStore: AnyObject, Sendable {
     func list() throws(DatabaseError) -> [String]
     /// Every name that begins with `prefix` and comes after `name`, in order.
     func list(prefix: String, after name: String) throws(DatabaseError) -> [String]
-    /// Like `list`, and finds archived objects, which may take a request for each of them.
+    /// Lists the names with `prefix`, and finds those in an offline storage class, which may take a request for each.
     func inventory(prefix: String) throws(DatabaseError) -> ObjectInventory
     /// Deletes an object. A missing one is no error.
     func delete(_ name: String) throws(DatabaseError)

@@ -9,7 +9,7 @@ public final class RequestPool: Sendable {
     /// Runs every request on the caller's thread.
     public static let serial = RequestPool(width: 1)
 
-    /// The most concurrent requests of one call. All calls together get twice as many threads.
+    /// The most concurrent requests of one `forEach` call. All calls together use at most twice as many threads.
     public let width: Int
     private let threads = Mutex(0)
 

@@ -12,17 +12,17 @@ final class S3Client: Sendable {
 
     /// The size limit of a response, which exceeds any object that this product stores.
     private static let objectBytesMax = 4 << 30
-    /// The first pause before a retry. It doubles, with jitter so that nodes do not retry together.
+    /// The pause before the first retry. It then doubles, and has jitter so that nodes do not retry together.
     private static let pauseMin = Nanoseconds.milliseconds(100)
     /// The time after the first attempt within which retries may start.
     private static let retryTime = Nanoseconds.seconds(15)
-    /// The retry limit for an endpoint that has never responded, and so is probably wrong.
+    /// How long retries may start if the endpoint has never responded, and so is probably misconfigured.
     private static let firstRetryTime = Nanoseconds.seconds(4)
-    /// The seconds without progress after which a request counts as stalled. It is soon sent again,
-    /// on another connection, and then waits long enough for a slow server. The first limit is
-    /// above the connect timeout, which gets no such second attempt.
+    /// The seconds without progress after which an attempt is given up. After one such stall, the request is sent again
+    /// on another connection with the `second` limit, which suffices for a slow server. `first` exceeds the connect
+    /// timeout, so that a failed connection does not count as a stall.
     private static let stallSeconds = (first: 6, second: 60)
-    /// An upload gets extra time at this rate: socket buffers and the server's write hide its progress.
+    /// An upload's stall timeout grows by a second per this many bytes: buffers and the server's write hide progress.
     private static let bytesPerSecondMin = 256 << 10
 
     private let settings: S3Store.Settings

@@ -8,8 +8,8 @@ import Synchronization
 final class S3Credentials: Sendable {
     /// Seconds before expiry at which keys are renewed, or half their lifetime if that is less.
     private static let renewalLead = 300
-    /// The least seconds between runs of the credential process. A bucket may reject thousands of
-    /// requests in a row.
+    /// The least seconds between runs of the credential process, since each of thousands of rejected requests asks for
+    /// new keys.
     private static let runInterval = 5
 
     /// Keys with the times at which they are renewed and expire, in seconds since 1970.
@@ -57,7 +57,7 @@ final class S3Credentials: Sendable {
         return (try? replacing(held.keys, abort: abort)) ?? held.keys
     }
 
-    /// Reads the source again, unless another thread has already replaced `old`.
+    /// Fetches and returns new keys, unless another thread has already replaced the keys `old`.
     func replacing(_ old: S3Keys?, abort: HTTPAbort) throws(DatabaseError) -> S3Keys {
         try lastRun.withLock { (run) throws(DatabaseError) in
             if let held = lease.withLock({ $0 }), held.keys != old { return held.keys }

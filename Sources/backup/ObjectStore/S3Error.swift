@@ -62,8 +62,8 @@ struct S3Error: Error {
         }
     }
 
-    /// Converts the error, with `what` as the failed action. Only a missing object counts as a
-    /// fault of the stored data.
+    /// Converts the error to a `DatabaseError` whose message starts with `what`, the failed action. Only a missing
+    /// object becomes `.storageFailed`.
     func failure(_ what: String) -> DatabaseError {
         let code: ErrorCode =
             switch remedy {

@@ -5,8 +5,7 @@ import KVBase
 struct S3Listing {
     struct Entry {
         var key = ""
-        /// Whether the object is in an offline storage class. It stays so while a restored copy is
-        /// readable.
+        /// Whether the object is in an offline storage class. This stays true while a restored copy is readable.
         var hasArchiveClass = false
     }
 

@@ -17,7 +17,7 @@ public final class S3Store: ObjectStore {
     public var description: String { "\(settings.endpoint)/\(settings.bucket)/\(settings.prefix)" }
     public var clock: UInt64? { client.clock }
 
-    /// `keys` is called again when the server rejects its keys.
+    /// `keys` supplies the access keys. It is called at once, and again whenever the server rejects them.
     public convenience init(
         _ settings: Settings, keys: @escaping @Sendable () throws(DatabaseError) -> S3Keys
     ) throws(DatabaseError) {

@@ -64,8 +64,8 @@ extension RestoreInquiry {
         return request
     }
 
-    /// Whether the replica's sequencers are ahead of the clock, so that a recovery point given as a
-    /// time would miss its writes.
+    /// Whether the quorum replica that is backed up as `stream` has sequencers ahead of the clock, so that a restore to
+    /// a time would miss some of its writes.
     private func isAhead(_ stream: TableID, _ coverage: Coverage) -> Bool {
         guard let recoveryPoint, let clock else { return false }
         return coverage.archive.ahead(of: clock, stream, .all, at: recoveryPoint) != nil

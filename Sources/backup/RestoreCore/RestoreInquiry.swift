@@ -1,5 +1,3 @@
-// Plans what a restore of a table would read and create, before anything is changed.
-
 import BackupCore
 import ControllerCore
 import KVBase
@@ -11,14 +9,14 @@ public struct RestoreInquiry: Sendable {
     public typealias SizeEstimator = @Sendable ([RestorePlan]) -> UInt64?
 
     public var table: String
-    /// The recovery point. Nil selects the newest one that each group has stored.
+    /// The point to restore to. Nil selects the newest one that the backup has for each key range.
     public var recoveryPoint: Sequencer?
     /// If set, selects the state just before a flush or drop, instead of `recoveryPoint`.
     public var deletion: DeletionQuery?
     var name: String
     /// The range of user keys to restore.
     public var keys: KeyRange
-    /// The cluster that stored the records.
+    /// The ID of the cluster that wrote the backup.
     var cluster: UInt64
     /// The approximate number of groups that would host the table.
     var groups: Int
@@ -43,7 +41,7 @@ public struct RestoreInquiry: Sendable {
     }
 
     private static let shardsPerGroup = 4
-    /// The smallest shard, in stored bytes. Smaller shards restore no faster.
+    /// The least backup bytes per shard when a restored table is split by size. Smaller shards restore no faster.
     private static let shardBytesMin: UInt64 = 16 << 20
 
     /// Plans the restore. Throws `.refused`, with the cause and the nearest recovery points, if
@@ -128,9 +126,9 @@ public struct RestoreInquiry: Sendable {
         return request
     }
 
-    /// Chooses split keys between pages, so that shards share few of them, and where the newest
-    /// recovery point changes. If that makes too many shards, neighbours with similar points share
-    /// the older one.
+    /// Chooses the split keys of the restored table. They lie at the bounds of backup pages, so that few pages are read
+    /// by two shards, and wherever the newest recovery point changes. If that makes too many shards, neighbouring
+    /// ranges with similar recovery points share a shard, which is restored to the older point.
     private func cuts(of plan: RestorePlan) -> [Bytes] {
         guard plan.partitioning == .range else { return [] }
         if DatabaseID(tableName: name)?.hasTables == false, keys == .all { return [] }
@@ -145,8 +143,8 @@ public struct RestoreInquiry: Sendable {
         }
     }
 
-    /// The most by which recovery points in a shard may differ, in nanoseconds. Beyond it, the
-    /// table is refused rather than restored without its newest records.
+    /// The most by which the newest recovery points of the key ranges in one restored shard may differ, in nanoseconds.
+    /// Beyond it, the table is refused rather than restored without its newest records.
     private static let spreadMax: UInt64 = 60_000_000_000
 
     /// Chooses split keys such that the newest recovery points in one shard differ by at most
@@ -181,7 +179,7 @@ public struct RestoreInquiry: Sendable {
         return cuts
     }
 
-    /// Returns the newest recovery point of each shard.
+    /// For each shard in `ranges`, returns the newest point that all of its keys reach in `plan`.
     private func shardRecoveryPoints(of plan: RestorePlan, _ ranges: [KeyRange]) -> [Sequencer] {
         ranges.map { range in
             plan.pieces(in: range).map(\.recoveryPoint).min() ?? plan.recoveryPoints.lowerBound
@@ -190,8 +188,8 @@ public struct RestoreInquiry: Sendable {
 
     // MARK: All tables
 
-    /// Plans all tables of a lost cluster in order of ID, and lists what they lack. An incomplete
-    /// table is planned up to its break, unless the source skips gaps.
+    /// Plans the restores of all tables of a lost cluster in order of ID, and lists what they lack. A table with a gap
+    /// in its backup is restored as it was before the gap, unless `source.skipsGaps` is set.
     static func all(
         from source: RestoreSource, _ assessment: RestoreAssessment, at recoveryPoint: Sequencer?,
         groups: Int, estimateSize: SizeEstimator? = nil
@@ -284,7 +282,7 @@ public struct RestoreInquiry: Sendable {
 }
 
 extension ClosedRange<Sequencer> {
-    /// The latest point to request within this period, even if it is under a millisecond long.
+    /// The latest recovery point of this period at the end of a whole millisecond, or its start if there is none.
     public var latestRequestable: Sequencer {
         Swift.max(lowerBound, upperBound.lastWholeMillisecond)
     }

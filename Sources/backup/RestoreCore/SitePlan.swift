@@ -9,10 +9,10 @@ import ShardCore
 public struct SitePlan: Sendable {
     public let source: RestoreSource
     public let newest: Sequencer
-    /// An intact object, with which nodes test their access.
+    /// The name of an intact backup object, which nodes read to test their access to the backup.
     public let sample: String?
-    /// Whether metadata supplied by the caller changed the tables' names, which permissions depend
-    /// on.
+    /// Whether table names were changed by metadata that the caller supplied, rather than all taken from the data
+    /// backup. That matters because permissions depend on names.
     public let usesCallersNames: Bool
     public private(set) var requests: [RestoreRequest]
     public private(set) var problems: [(table: String, problem: String)]
@@ -80,10 +80,10 @@ public struct SitePlan: Sendable {
                 at: keys.recoveryPoints.isEmpty ? keys.records.recoveryPoint : nil)
     }
 
-    /// Leaves out a table whose creation had not finished.
+    /// Removes a table from the plan, because its creation had not finished.
     public mutating func omit(_ table: TableID) { requests.removeAll { $0.source.id == table } }
 
-    /// Names a table whose name is known only from `_keys`.
+    /// Names a planned table whose name was found only in the backup of `_keys`. It gets default options.
     public mutating func name(_ table: TableID, _ name: String) {
         guard let index = requests.firstIndex(where: { $0.source.id == table }) else { return }
         (requests[index].name, requests[index].source.name) = (name, name)

@@ -19,7 +19,7 @@ public func crc32c(_ bytes: UnsafeRawBufferPointer, seed: UInt32 = 0) -> UInt32 
     return ~state
 }
 
-/// `crc32c` of owned bytes.
+/// The CRC32C of `bytes`, continuing from `seed`, the CRC of what comes before them.
 public func crc32c(_ bytes: Bytes, seed: UInt32 = 0) -> UInt32 {
     bytes.withUnsafeBytes { crc32c($0, seed: seed) }
 }

@@ -8,7 +8,7 @@ private let windowBits: Int32 = 15 + 16
 private let streamBytes = Int32(MemoryLayout<z_stream>.size)
 
 public final class GzipUnpacker: Unpacker {
-    /// Allocated on the heap, because zlib keeps its address.
+    /// zlib's decompression state. It is allocated on the heap, because zlib keeps its address.
     private let stream: UnsafeMutablePointer<z_stream>
     public private(set) var hasMore = false
     public private(set) var isComplete = false

@@ -8,7 +8,7 @@ public enum Zstd {
     /// The default compression level of zstd, at which a snapshot of a million shards takes well
     /// under a second.
     public static let levelDefault: Int32 = 3
-    /// The level for compression that runs while requests are served.
+    /// The fastest standard zstd level, for compression that competes with client requests for CPU time.
     public static let levelFast: Int32 = 1
 
     /// Compresses `bytes` into one frame. It fails only for lack of memory.
@@ -38,7 +38,7 @@ public enum Zstd {
         return ZSTD_isError(count) == 0 && count == byteCount ? output : nil
     }
 
-    /// `write` gets a buffer and its size, and returns a byte count or an error code.
+    /// Lets `write` fill a new buffer of `capacity` bytes. Returns the bytes and its result: a count or an error code.
     private static func output(capacity: Int, _ write: (UnsafeMutableRawPointer?, Int) -> Int) -> (
         Bytes, result: Int
     ) {

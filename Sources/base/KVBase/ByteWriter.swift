@@ -1,5 +1,3 @@
-// Encoding of integers and byte strings, little-endian, into one growing buffer.
-
 /// Appends to a buffer that it owns. All integers are little-endian; lengths are 4 bytes.
 public struct ByteWriter: Sendable {
     @usableFromInline var written: Bytes = []

@@ -20,7 +20,7 @@ public enum ErrorCode: UInt8, Sendable, CaseIterable {
     case unknownOutcome = 9
     /// A queue is full; repeat later.
     case overloaded = 10
-    /// The deadline passed before the request was sent on: it was not applied.
+    /// The deadline passed before the request was forwarded, so it was not applied.
     case deadlineExceeded = 11
     /// A disk or file failed, or holds damaged data.
     case storageFailed = 12
@@ -78,7 +78,7 @@ public struct DatabaseError: Error, Hashable, Sendable, CustomStringConvertible 
     public var message: String
     /// Set if a disk or file caused the error. It is not sent to other processes.
     public var fault: StorageFault?
-    /// The reason is not sent to other processes.
+    /// A more specific cause than `code`, if one is known. It is not sent to other processes.
     public var reason: Reason?
 
     public init(_ code: ErrorCode, _ message: String) {

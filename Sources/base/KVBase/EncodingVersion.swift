@@ -1,5 +1,3 @@
-// File format versions.
-
 /// The version of a file format. A program reads all versions up to its own and never modifies
 /// files of a newer one. The version number and its checksum are at fixed offsets, which
 /// distinguishes a newer version from corruption.
@@ -13,9 +11,8 @@ public enum EncodingVersion {
                 + " version. Nothing was changed.")
     }
 
-    /// Like `newer(_:_:known:)`, for a file that starts with `magic`: six letters and a two-digit
-    /// version. Nil unless it is a newer version of the format whose latest supported magic is
-    /// `known`.
+    /// The error for a file in `location` that a later release wrote. A magic number is six letters and a two-digit
+    /// version. Nil unless `magic` has the same letters as `known`, the latest supported one, and a higher version.
     public static func newer(
         _ location: String, magic: UInt64, known: UInt64
     ) -> DatabaseError? {

@@ -46,19 +46,19 @@ extension FormatVersion {
     @inlinable public static var quotas: Self { .sixth }
     /// Reads of several keys in one operation, and transactions that abort on an error.
     @inlinable public static var multiKeyOperations: Self { .sixth }
-    /// A hash that becomes a table keeps its sequencer and permissions.
+    /// The format version from which a hash that is converted to a table keeps its sequencer and permissions.
     @inlinable public static var hashConversion: Self { .sixth }
-    /// Copies are pulled in sorted slices, outside the log, and can resume.
+    /// Snapshots and shard copies are pulled in sorted slices, outside the Raft log, and can resume.
     @inlinable public static var bulkTransfers: Self { .sixth }
-    /// Keys are counted in the order of routed keys, which lets a node skip unchanged data.
+    /// Scans that count keys go in the order of routed keys, which lets a node skip unchanged data.
     @inlinable public static var incrementalCounts: Self { .sixth }
     /// Owners of a quorum table detect that they lost acknowledged writes.
     @inlinable public static var quorumRollbackDetection: Self { .sixth }
-    /// Heartbeats carry costs, vitals and the tables that serve transactions.
+    /// Node heartbeats report request costs, health measurements and the tables that serve transactions.
     @inlinable public static var loadReports: Self { .sixth }
     /// The event log stores typed events beside their text.
     @inlinable public static var typedEvents: Self { .sixth }
-    /// The probation of a node survives a controller failover.
+    /// A node's probation is stored in the metadata, so that it survives a controller failover.
     @inlinable public static var storedProbation: Self { .sixth }
     /// The metadata lists the routers.
     @inlinable public static var routerMembers: Self { .sixth }
@@ -83,7 +83,7 @@ extension FormatVersion {
     @inlinable public static var shardInspection: Self { .seventh }
     /// Hash fields and members that are longer than a key.
     @inlinable public static var largeFields: Self { .seventh }
-    /// The result of a program names the large hashes that a router with `hashes.convert` is to convert.
+    /// A leader's reply names the large hashes that a router with the setting `hashes.convert` should turn into tables.
     @inlinable public static var conversionRequests: Self { .seventh }
     /// `XINFO`, `MEMORY USAGE` and descriptions of large hashes.
     @inlinable public static var keyIntrospection: Self { .seventh }

@@ -1,8 +1,6 @@
-// Cluster format versions for log entries, records, frames and files.
-
-/// One version number for all formats. Reads never consult it: a daemon reads every format it
-/// supports. Writes use the finalized version, which advances once all daemons support the next.
-/// Each release with new formats adds a case; released versions are frozen.
+/// The cluster-wide version of all log, record, frame and file formats. A daemon always reads every format that it
+/// supports. It writes those of the finalized version, which advances once all daemons support the next. Each release
+/// with new formats adds a case; released versions are frozen.
 public enum FormatVersion: UInt8, Comparable, CaseIterable, Sendable {
     /// Release 0.1, which predates format versions.
     case first = 1
@@ -35,7 +33,7 @@ public struct FormatVersionRange: Hashable, Sendable {
         self.highest = highest
     }
 
-    /// This program's range in a cluster at `formatVersion`, whose formats lower versions cannot read.
+    /// The versions that this program supports in a cluster at `formatVersion`: from that one up to its highest.
     public static func supported(from formatVersion: FormatVersion = .first) -> FormatVersionRange {
         FormatVersionRange(lowest: formatVersion.rawValue, highest: FormatVersion.highest.rawValue)
     }
@@ -45,8 +43,8 @@ public struct FormatVersionRange: Hashable, Sendable {
     }
 }
 
-/// The highest format version a store may contain. Written before any data of that version, so that
-/// older programs refuse the store. Also records the finalized version in the metadata.
+/// A stored record of the highest format version that a store may contain. It is written before any data of that
+/// version, so that older programs refuse the store. In the metadata, it holds the finalized version.
 public struct FormatVersionMarker: Hashable, Sendable {
     /// The metadata key of the record, which is absent at format version 1.
     public static let key = Bytes("level".utf8)
@@ -60,7 +58,7 @@ public struct FormatVersionMarker: Hashable, Sendable {
         self.version = version
     }
 
-    /// Ignores trailing bytes, which newer programs may add.
+    /// Decodes a marker. It ignores trailing bytes, which newer programs may add.
     public init(_ bytes: Bytes) throws(DatabaseError) {
         self = try bytes.withRawBytes { (buffer) throws(DatabaseError) in
             var reader = ByteReader(buffer)

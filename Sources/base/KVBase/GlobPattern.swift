@@ -2,8 +2,8 @@
 
 /// A glob pattern that matches in one pass over the text, without backtracking.
 public struct GlobPattern: Hashable, Sendable {
-    /// Limit on the part of a new pattern from its first wildcard to its last. A class counts as one character and
-    /// `*` as none. It bounds the work per byte of text to four machine words.
+    /// The most characters from the first to the last wildcard of a pattern from a client. A class counts as one and
+    /// `*` as none. It bounds the matching work per byte of text to four machine words.
     public static let wildcardSpanMax = 255
 
     public let bytes: Bytes
@@ -46,11 +46,11 @@ public struct GlobPattern: Hashable, Sendable {
     }
 }
 
-/// A parsed pattern.
+/// A parsed pattern: a literal `head` and `tail`, and the one-byte `elements` and `stars` between them.
 private struct GlobSyntax {
     /// Matches one byte.
     struct Element {
-        /// Sorted and disjoint.
+        /// The byte values that the element lists, sorted and disjoint. With `isNegated`, it matches all others.
         var ranges: [ClosedRange<UInt8>]
         var isNegated = false
     }
@@ -61,7 +61,7 @@ private struct GlobSyntax {
     private(set) var stars: [Int] = []
     private(set) var tail: Bytes = []
 
-    /// Nil if there would be more than `spanMax` elements.
+    /// Parses `pattern`. Nil if it has more than `spanMax` elements from its first wildcard to its last.
     init?(_ pattern: Bytes, spanMax: Int) {
         var rest = pattern[...]
         while let byte = rest.popFirst() {
@@ -91,7 +91,7 @@ private struct GlobSyntax {
         return true
     }
 
-    /// An unterminated class extends to the end of the pattern.
+    /// Consumes a character class from `rest`, which starts after its `[`. Without a `]`, it takes all of `rest`.
     private static func parseClass(_ rest: inout ArraySlice<UInt8>) -> Element {
         var element = Element(ranges: [], isNegated: rest.first == UInt8(ascii: "^"))
         if element.isNegated { rest.removeFirst() }
@@ -124,9 +124,9 @@ private struct GlobAutomaton: Sendable {
     private let elementCount: Int
     /// The states that a star keeps active, as a bit set of 64 states per word.
     private var loops: [UInt64]
-    /// The states of negated elements.
+    /// The bit set of the states whose element is negated, and so matches the bytes that it does not list.
     private var negated: [UInt64]
-    /// For each byte value, the states whose element lists it.
+    /// For each byte value, the bit set of the states whose pattern element lists that byte.
     private var listed: [UInt64]
 
     init(_ syntax: GlobSyntax) {

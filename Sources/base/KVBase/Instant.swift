@@ -13,7 +13,7 @@ public struct Instant: Hashable, Comparable, Sendable {
         left.nanoseconds < right.nanoseconds
     }
 
-    /// Saturates at `distantFuture`.
+    /// Adds a duration, saturating at `distantFuture`.
     public static func + (left: Instant, right: Nanoseconds) -> Instant {
         let (sum, overflow) = left.nanoseconds.addingReportingOverflow(right.count)
         return overflow ? .distantFuture : Instant(nanoseconds: sum)
@@ -48,7 +48,7 @@ public struct Nanoseconds: Hashable, Comparable, Sendable {
     public static func + (left: Nanoseconds, right: Nanoseconds) -> Nanoseconds {
         Nanoseconds(left.count + right.count)
     }
-    /// Zero when `right` is longer.
+    /// The difference of two durations, or zero if `right` is longer.
     public static func - (left: Nanoseconds, right: Nanoseconds) -> Nanoseconds {
         left.count > right.count ? Nanoseconds(left.count - right.count) : .zero
     }

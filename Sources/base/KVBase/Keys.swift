@@ -29,7 +29,7 @@ public func compareBytes(_ left: UnsafeRawBufferPointer, _ right: UnsafeRawBuffe
     return left[common] < right[common] ? -1 : 1
 }
 
-/// `compareBytes` on owned bytes.
+/// Compares two byte arrays lexicographically. The result is negative, zero or positive, as with `memcmp`.
 @inlinable
 public func compareBytes(_ left: Bytes, _ right: Bytes) -> Int {
     left.withUnsafeBytes { a in right.withUnsafeBytes { b in compareBytes(a, b) } }
@@ -53,7 +53,7 @@ public func commonByteCount(
     return offset
 }
 
-/// `commonByteCount` of owned bytes.
+/// The length of the common prefix of two byte slices.
 public func commonByteCount(_ left: ArraySlice<UInt8>, _ right: ArraySlice<UInt8>) -> Int {
     left.withUnsafeBytes { a in right.withUnsafeBytes { b in commonByteCount(a, b) } }
 }

@@ -33,8 +33,8 @@ public enum Limits {
     public static let initialShardsMax = 4_096
     /// Most bytes of a new table's split points.
     public static let splitBytesMax = 4 << 20
-    /// The most shards of one group, and the most bytes of its shard table including keys. The
-    /// table must fit one frame, with space left for records.
+    /// The most shards of one group, and the most bytes of its list of shards, including their boundary keys. That list
+    /// must fit one frame, with space left for records.
     public static let groupShardsMax = 16_384
     public static let groupStateBytesMax = 11 << 20
     /// Longest name of a node or controller, and longest zone or address of a node, in bytes.
@@ -58,8 +58,8 @@ public enum Limits {
     /// The size limit of one page of a listing between node and router. Its last record may exceed
     /// it.
     public static let listPageBytesMax = 1 << 20
-    /// The most bytes of a shard command, which has at most two keys. A daemon of format version 1
-    /// fails its disk if it meets a longer one than it supports.
+    /// The most bytes of a logged shard command, such as a split, which has at most two keys. The limit is lower at
+    /// format version 1, whose daemons treat a longer command as a disk failure.
     public static func shardCommandBytesMax(at formatVersion: FormatVersion) -> Int {
         formatVersion < .loggedUpdates ? valueBytesMax : 3 << 20
     }

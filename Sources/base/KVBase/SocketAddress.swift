@@ -3,7 +3,7 @@
 /// A host and a port. The host is an IPv4 address, an IPv6 address or a name; a name is looked up
 /// at each use, so that it may move.
 public struct SocketAddress: Hashable, Sendable, CustomStringConvertible {
-    /// Without the brackets of an IPv6 address.
+    /// The host name or IP address. An IPv6 address has no brackets here.
     public let host: String
     public let port: UInt16
 
@@ -53,7 +53,7 @@ public struct SocketAddress: Hashable, Sendable, CustomStringConvertible {
         isEveryInterface ? SocketAddress(host: host, port: port) : self
     }
 
-    /// Like `reached(at:)`, for an address in text. Other text is returned unchanged.
+    /// Replaces a wildcard host in the address `text` with `host`. Any other text is returned unchanged.
     public static func text(_ text: String, reachedAt host: String) -> String {
         guard let address = try? parse(text), address.isEveryInterface else { return text }
         return address.reached(at: host).description

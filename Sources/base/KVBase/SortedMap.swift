@@ -1,10 +1,10 @@
 // A sorted map of byte strings in chunks of sorted arrays: one allocation per record, logarithmic
 // look-up, and copies that share every chunk that was not changed since.
 
-/// An ordered map from byte strings to byte strings, sorted by `compareBytes`.
+/// An ordered map from byte strings to byte strings, sorted by `compareBytes` and stored in chunks.
 ///
-/// A copy is a consistent view: it costs one retained array at once, and a copy of the chunk list
-/// at the first change afterwards.
+/// A copy is a consistent snapshot and takes constant time. The first change afterwards copies the list of chunks, and
+/// only the chunks that change.
 ///
 /// Invariants: no chunk is empty; keys rise strictly within a chunk and from chunk to chunk.
 public struct SortedMap: Sendable {
@@ -192,8 +192,8 @@ public struct SortedMap: Sendable {
         }
     }
 
-    /// Halves a full chunk. After an append only the last entry moves, so that ascending keys leave
-    /// full chunks behind.
+    /// Splits a full chunk in half. With `appending`, only its last entry moves to the new chunk, so that ascending
+    /// inserts leave full chunks behind.
     private mutating func split(_ chunk: Int, appending: Bool) {
         let retained = appending ? chunks[chunk].count - 1 : chunks[chunk].count / 2
         var tail: [Entry] = []

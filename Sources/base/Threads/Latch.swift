@@ -1,10 +1,8 @@
-// A value that one thread sets and others wait for.
-
 import KVBase
 
-/// A value that is set once and waited for.
+/// A value that one thread sets once and others wait for.
 ///
-/// `@unchecked`: the value is under the monitor.
+/// `@unchecked`: the monitor guards the value.
 public final class Latch<Value: Sendable>: @unchecked Sendable {
     private let monitor = Monitor()
     private var value: Value?

@@ -1,5 +1,3 @@
-// A counting semaphore.
-
 import Glibc
 
 /// A counting semaphore: each signal ends one wait.

@@ -12,8 +12,8 @@ final class SharedParts: @unchecked Sendable {
     private static let spinMax = Nanoseconds.microseconds(100)
 
     private let count: Int
-    /// The job. It is a pointer, so that a late helper cannot become the last owner of what the
-    /// closure captures.
+    /// The closure that runs one numbered part. It is a pointer, so that a helper thread that starts late cannot become
+    /// the last owner of what the closure captures.
     private let work: UnsafePointer<(Int) -> Void>
     private let claimed = Atomic<Int>(0)
     private let done = Atomic<Int>(0)

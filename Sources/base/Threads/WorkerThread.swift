@@ -23,7 +23,7 @@ public final class WorkerThread: Sendable {
     /// Replaces the thread in a simulation.
     private let virtual: (any VirtualWorker)?
 
-    /// Throws if no thread can be created. `isBackground` lowers the thread's CPU priority.
+    /// Starts the thread, or throws if none can be created. `isBackground` lowers its CPU priority.
     public init(name: String, isBackground: Bool = false) throws(DatabaseError) {
         thread = Mutex(nil)
         virtual = Host.virtual?.makeWorker(name: name)

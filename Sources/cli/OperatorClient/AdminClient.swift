@@ -23,7 +23,7 @@ public struct APIReply<Body: Decodable> {
         body[keyPath: field]
     }
 
-    /// The elements of a list, each with its own document. `key` is the JSON name of `list`.
+    /// Returns each element of the array `list`, decoded and as raw JSON. `key` is that array's field name in JSON.
     public func elements<Element>(_ list: KeyPath<Body, [Element]>, _ key: String) -> [APIReply<
         Element
     >] {

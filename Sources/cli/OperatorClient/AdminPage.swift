@@ -12,7 +12,7 @@ public struct AdminPage: Sendable {
 
     /// The largest response that is read into memory.
     private static let bytesMax = 16 << 20
-    /// If this environment variable is true, credentials are never sent over plain HTTP. Unknown values count as true.
+    /// The environment variable that forbids sending credentials over plain HTTP, unless it is empty, `0` or `false`.
     private static let tlsVariable = "RANGEKEEPER_REQUIRE_ADMIN_TLS"
     private static let requiresTLS =
         getenv(tlsVariable).map { !["", "0", "false"].contains(String(cString: $0)) } ?? false
@@ -41,8 +41,8 @@ public struct AdminPage: Sendable {
             authorities: identity.authorities)
     }
 
-    /// Asks for the public index page without credentials; a TLS port answers 400 or hangs up. Trying TLS first would
-    /// be slow: a plain port may wait for the end of a request line until it times out.
+    /// Returns whether `server` speaks plain HTTP, by requesting its index page without credentials; a TLS port answers
+    /// 400 or hangs up. Trying TLS first would be slow: a plain port may wait for a request line until it times out.
     private static func servesPlainHTTP(_ server: String, _ deadline: Deadline) throws(ClientError)
         -> Bool
     {

@@ -9,7 +9,7 @@ import KVBase
 final class BlockingSocket {
     let address: String
     private let descriptor: Int32
-    /// This is nil if the connection does not use TLS.
+    /// The TLS session, or nil if the connection does not use TLS.
     private var session: TLSSession?
     /// Plaintext that arrived together with the end of the TLS handshake.
     private var earlyData: Bytes = []

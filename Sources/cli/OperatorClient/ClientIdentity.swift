@@ -19,8 +19,8 @@ public struct ClientIdentity: Sendable {
     /// The identity of a client that has the CA root secret but no certificate.
     private static let rootSecretIdentity = Identity(.controller, "seal")
 
-    /// Throws `.notFound` if the files cannot be read, and `.answered(.unauthenticated)` if they hold no valid
-    /// certificate.
+    /// Reads the certificate and key from `directory`. Throws `.notFound` if the files cannot be read, and
+    /// `.answered(.unauthenticated)` if they hold no valid certificate.
     public init(directory: String) throws(ClientError) {
         let content: SecurityDirectory.Content
         do throws(DatabaseError) {
@@ -101,7 +101,7 @@ public struct ClientIdentity: Sendable {
         SignedAuthorization.make(method, path, certificate, key, now: UInt64(time(nil)))
     }
 
-    /// The CA root secret can sign a certificate, so a controller's files stay usable however long it was stopped.
+    /// Signs a one-hour certificate with the CA root secret, if any, so that a controller's files work after expiry.
     private static func sign(
         _ identity: Identity, _ key: PrivateKey, _ content: SecurityDirectory.Content, at now: Int64
     ) -> [Certificate]? {

@@ -59,7 +59,7 @@ public final class ControllerConnection {
                         + "message")
             }
             let answered = body.withUnsafeBytes { $0.loadUnaligned(as: UInt32.self).littleEndian }
-            // Of a request that was given up.
+            // Skip the response to an earlier request that was given up.
             guard answered == request else { continue }
             response += body[4...]
             if kind == .adminResponse { return try Self.result(response, of: socket.address) }

@@ -80,8 +80,8 @@ public enum SlowRequests {
     /// Routers truncate a client's name to this length.
     public static let clientBytesMax = 128
 
-    /// Returns the time since which no router has discarded a slow request, in milliseconds since 1970, or nil if none
-    /// has discarded any.
+    /// Returns the time from which all routers' lists of slow requests are complete, in milliseconds since 1970, or nil
+    /// if no list is full yet.
     public static func keptSince(_ routers: [DaemonPage]) -> Int? {
         routers.map(\.slowRequests).filter { $0.count >= keptMax }
             .compactMap { $0.first?.at }.max()

@@ -9,7 +9,7 @@ struct NodeTimeShares {
     /// The work of all pages, in nanoseconds per second.
     private var total = 0.0
 
-    /// `pages` are the `/debug/who` pages either of all routers or of all nodes.
+    /// Sums the work on `pages`, the `/debug/who` pages of all routers or of all nodes, at `price` per unit of weight.
     init(of pages: [JSONValue], price: RequestPrice) {
         self.price = Double(price.permille) / 1_000
         total = pages.reduce(0) { sum, page in
@@ -38,7 +38,7 @@ struct NodeTimeShares {
         total > 0 ? 100 * nanoseconds / page.spanSeconds / total : 0
     }
 
-    /// Daemons of earlier releases report only an estimate from counts.
+    /// The node CPU time of one line of a `/debug/who` page, in nanoseconds. Earlier releases report only an estimate.
     private func time(of line: JSONValue) -> Double {
         guard let weight = line["node_weight"].number else { return line["effort"].number ?? 0 }
         return (line["node_timed_ns"].number ?? 0) + weight * price
@@ -48,6 +48,6 @@ struct NodeTimeShares {
 extension JSONValue {
     /// The period that a `/debug/who` page covers.
     var spanSeconds: Double { Swift.max((self["span_ms"].number ?? 0) / 1_000, 0.001) }
-    /// The page's lines for named tables and its line for all others, which together cover all its requests.
+    /// The entries of a `/debug/who` page for named tables, and the one for all others. They cover all its requests.
     var tableLines: [JSONValue] { self["tables"].elements + [self["other_tables"]] }
 }

@@ -75,7 +75,7 @@ public struct PlaygroundFile: Decodable, Hashable, Sendable {
     public var routers: [Router]
     public var nodes: [Node]
     public var controllers: [Controller]
-    /// This is nil, and omitted from the file, if the playground runs no Prometheus.
+    /// The playground's Prometheus server; nil, and omitted from the file, if it runs none.
     public var prometheus: Prometheus?
     /// The directory of the client certificate; nil, and omitted from the file, if none is needed.
     public var identity: String?

@@ -24,7 +24,7 @@ public struct WhoReport {
     public let seconds: Double
     /// The operations per second on all tables.
     public private(set) var operations = 0.0
-    /// This is nil if no router reports response statistics.
+    /// The error and latency statistics of client commands; nil if no router reports them.
     public let responses: ResponseReport?
     public private(set) var tables: [Line] = []
     public private(set) var clients: [Line] = []
@@ -35,15 +35,16 @@ public struct WhoReport {
     public var largestKeys: [WhoView.Key] { keys.largest }
     public var growingKeys: [WhoView.Key] { keys.growing }
 
-    /// `tables` is the controller's list of all tables.
+    /// Sums the daemons' `/debug/who` pages. `tables` is the controller's list of all tables, and `limit` the most
+    /// entries per list in `view`.
     public init(routers: [DaemonPage], nodes: [DaemonPage], tables: [TableView], limit: Int) {
         var names: [Int: String] = [:]
         for table in tables { names[Int(table.id)] = table.name }
         self.init(routers: routers, nodes: nodes, tableNames: names, sizes: tables, limit: limit)
     }
 
-    /// `tableNames` maps IDs to names, because nodes report only IDs. The routers' pages add the names of recently
-    /// dropped tables.
+    /// Sums the daemons' `/debug/who` pages. `tableNames` maps IDs to names, because nodes report only IDs. The
+    /// routers' pages add the names of recently dropped tables. `sizes` lets tables appear among the largest keys.
     init(
         routers: [DaemonPage], nodes: [DaemonPage], tableNames: [Int: String],
         sizes: [TableView] = [], limit: Int

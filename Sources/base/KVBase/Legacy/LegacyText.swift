@@ -6,7 +6,8 @@
 public enum LegacyText {
     /// Starts the message of `ErrorCode.isTable`. The table's id follows.
     public static let isTablePrefix = "the name is that of table "
-    /// Ends the error of a table change that outlasts its request. The audit log stores only the message.
+    /// The end of the error message for a table change that continues after its request has timed out. The audit log
+    /// stores only the message.
     public static let stillRunningSuffix = "goes on without you"
 
     public static func tableID(inIsTable message: String) -> UInt32? {
@@ -17,7 +18,7 @@ public enum LegacyText {
         message.hasSuffix(stillRunningSuffix)
     }
 
-    /// Whether a controller is too old for an admin call.
+    /// Whether a controller's error `message` says that it is too old to know the admin call `verb`.
     public static func isUnknownVerb(_ message: String, _ verb: String) -> Bool {
         message.contains("no verb \(verb)")
     }

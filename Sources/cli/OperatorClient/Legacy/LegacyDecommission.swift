@@ -6,7 +6,7 @@ import AdminAPI
 public struct LegacyDecommission<Client: DecommissionClient> {
     public typealias Failure = Client.Failure
 
-    /// An operation that blocks a drain may start and end between two polls, so one refusal is not final.
+    /// How often a drain is tried. One refusal is not final: a blocking operation may start and end between polls.
     private static var attemptsMax: Int { 15 }
 
     private let client: Client
@@ -35,7 +35,7 @@ public struct LegacyDecommission<Client: DecommissionClient> {
         }
     }
 
-    /// Returns once the node holds no replicas.
+    /// Drains the node `name`, and returns once it holds no replicas.
     public mutating func drain(_ name: String) throws(Failure) {
         var attempts = 0
         let client = client
@@ -79,7 +79,7 @@ public struct LegacyDecommission<Client: DecommissionClient> {
         }
     }
 
-    /// Starts a drain if one is needed and none runs. Returns nil if the node is empty.
+    /// Starts a drain if one is needed and none runs. Returns what to wait for, or nil once the node is empty.
     private mutating func advanceDrain(of name: String, attempts: inout Int) throws(Failure)
         -> DrainWait?
     {
@@ -164,7 +164,7 @@ public protocol DecommissionClient {
     /// The node's replica count, and the running operations that may block its drain. The operations must be read
     /// first: if one ends in between, the count shows its result.
     func inspect(_ name: String) throws(Failure) -> (operations: [OperationView], replicas: Int)
-    /// Returns the drain if the client knows it, or a refusal that may be temporary.
+    /// Starts draining the node. Returns the operation if the client learns it, or a refusal that may be temporary.
     func startDrain(_ name: String) throws(Failure) -> Result<OperationView?, Failure>
     /// Calls `step`, with waits in between, until it returns nil or a drain is known to have succeeded.
     func follow(drainOf name: String, _ step: () throws(Failure) -> DrainWait?) throws(Failure)

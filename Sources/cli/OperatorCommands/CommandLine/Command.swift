@@ -13,7 +13,7 @@ struct Flag {
     var help: String
     /// The allowed values, for validation and completion. Empty if any value is allowed.
     var choices: [String] = []
-    /// Set for a former name, which help omits: the name under which the handler reads the flag.
+    /// If this is a flag's former name, its current name, under which the handler reads it. Help omits former names.
     var replacedBy: String?
 
     static func option(
@@ -71,14 +71,14 @@ struct Command: Sendable {
     var flags: [Flag] = []
     /// Complete command lines, without the leading `kvctl `.
     var examples: [String]
-    /// A stray argument may be part of a password, so errors must not quote it.
+    /// Whether an unexpected argument may be part of a password, so that errors must not quote it.
     var mayContainPassword = false
     /// Advice for a usage error of a command that takes no arguments but was given one.
     var strayArgumentHint: String?
     /// The command's other current names. `Spellings` sets this and the next three properties.
     var aliases: [String] = []
     var isShortForm = false
-    /// Set for a former name, which help omits: the name of the command that it runs.
+    /// If this is a command's former name, the current name of the command that it runs. Help omits former names.
     var replacedBy: String?
     /// Flag values that a former name implies, such as `--scope data` for `data-backup status`.
     var impliedFlags: [String: String] = [:]
@@ -108,7 +108,7 @@ struct Command: Sendable {
             + impliedFlags.sorted { $0.key < $1.key }.flatMap { ["--" + $0.key, $0.value] }
     }
 
-    /// Lists show each command once, under its full current name.
+    /// Whether help lists this entry. It shows each command once, under its full current name.
     var isListed: Bool { replacedBy == nil && !isShortForm }
 
     var currentFlags: [Flag] { flags.filter { $0.replacedBy == nil } }

@@ -89,8 +89,8 @@ enum CommandHints {
             .usage, "unknown command '\(path.joined(separator: " "))'\(hint)\nsee: \(help)")
     }
 
-    /// The command for a noun and a verb in either order, of which the noun may be a plural and the
-    /// verb a synonym.
+    /// Returns the command that the user probably meant by `words`, or nil. They may be a noun and a verb in either
+    /// order, of which the noun may be a plural and the verb a synonym.
     private static func meant(by words: [String], among commands: [Command]) -> String? {
         guard words.count > 1 else { return nil }
         let (first, second) = (words[0].lowercased(), words[1].lowercased())
@@ -123,7 +123,7 @@ enum CommandHints {
         return spellingHint(path, commands)
     }
 
-    /// Suggests the word that the last of `path` misspells, or its successor if it is a former name.
+    /// Returns a "did you mean" hint, with current names, if the last word of `path` is misspelled; else "".
     private static func spellingHint(_ path: [String], _ commands: [Command]) -> String {
         let (index, noun) = (path.count - 1, path.dropLast().map(Spellings.currentNoun))
         let siblings = commands.filter { $0.path.count > index && $0.path.starts(with: noun) }

@@ -71,7 +71,7 @@ enum Completion {
         return count
     }
 
-    /// Connects with a short timeout, so that an unreachable cluster does not block the shell.
+    /// The cluster that the flags in `words` select, with a short timeout so that it cannot block the shell.
     private static func cluster(namedBy words: [String], _ command: Command) -> Cluster? {
         var open = command
         open.positionals = []

@@ -73,7 +73,7 @@ enum HelpText {
         return sections.joined(separator: "\n\n")
     }
 
-    /// A long example continues on further lines, each of which starts with a flag.
+    /// Formats an example for help. A long one continues on further lines, each of which starts with a flag.
     private static func example(_ example: String) -> String {
         let line = "  kvctl " + example
         guard line.count > HelpLayout.width else { return line }

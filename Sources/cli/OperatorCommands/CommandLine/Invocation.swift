@@ -101,7 +101,7 @@ struct Invocation {
         return number
     }
 
-    /// The value of `flag`, such as `500ms` or `1h30m`. A bare number counts seconds, with a warning.
+    /// The duration given for `flag`, such as `500ms` or `1h30m`. A bare number counts seconds, with a warning.
     func duration(_ flag: String, allowsZero: Bool = false) throws(Failure) -> Nanoseconds? {
         guard let text = string(flag) else { return nil }
         let duration: Nanoseconds

@@ -1,12 +1,10 @@
-// The list of all commands.
-
-/// A new command goes into the `commands` of its family, in the folder of its subject. A new family is also
-/// listed here, and its noun in `HelpOverview.swift`.
+/// The list of all commands. A new one goes into the `commands` of its family, in the folder of its subject. A new
+/// family is also listed here, and its noun in `HelpOverview.swift`.
 enum CommandCatalog {
     /// Every command under each of its names.
     static let all = Spellings.expand(families.flatMap { $0 })
 
-    /// Help and completion list the verbs of a noun in this order.
+    /// The commands, grouped by the type that declares them. Help and completion list a noun's verbs in this order.
     private static let families: [[Command]] = [
         StatusCommands.commands,
         InspectionCommands.commands,

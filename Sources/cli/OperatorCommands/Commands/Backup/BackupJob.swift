@@ -7,7 +7,7 @@ import OperatorClient
 enum BackupJob {
     private typealias State = BackupJobView<JSONValue>
 
-    /// Runs a job on the metadata backup. If the job fails, the exit code is always 1.
+    /// Runs a job on the metadata backup, and waits for its result. If the job fails, the exit code is always 1.
     static func onMetadata<Request: APIRequest, Output>(
         _ request: Request, _ cluster: Cluster
     ) throws(Failure) -> APIReply<Output> where Request.Response == BackupJobView<Output> {

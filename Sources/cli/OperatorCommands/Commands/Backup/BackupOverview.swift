@@ -4,7 +4,7 @@ import AdminAPI
 import OperatorClient
 
 struct BackupOverview {
-    /// Each status is nil if that backup is not configured. At least one of them is set.
+    /// The status of the metadata and data backups. Each is nil if that backup is not configured, but never both.
     private let metadata: APIReply<BackupStatusView>?
     private let data: APIReply<DataBackupStatusView>?
     private let scope: BackupScope

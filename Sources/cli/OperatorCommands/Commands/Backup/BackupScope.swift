@@ -1,10 +1,8 @@
-// Which backups a `kvctl backup` command covers, and how it combines their results.
-
 import AdminAPI
 import OperatorClient
 
-/// Selects the backups that a command covers. With separate destinations the default is the
-/// metadata alone: existing scripts also run a `data-backup` command, and the controller refuses a
+/// Selects whether a command covers the metadata backup, the data backup or both. If they have separate destinations,
+/// the default is the metadata alone: existing scripts also run a `data-backup` command, and the controller refuses a
 /// second operation of the same kind.
 struct BackupScope {
     enum Coverage: String, CaseIterable { case all, metadata, data }

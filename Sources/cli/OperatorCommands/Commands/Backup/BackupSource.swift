@@ -18,7 +18,7 @@ struct BackupSource {
         ),
         .option("key", "FILE", "encryption key file of the backup (the daemons' backup.key)"),
     ]
-    /// An additional flag for the commands that read both backups.
+    /// `--data-from`, for the commands that read both the metadata backup and the data backup.
     static let dataFlag = Flag.option(
         "data-from", "LOCATION", "the data backup, if it has its own destination (data-backup.to)")
     static let recoveryPointFlag = Flag.option(
@@ -26,7 +26,7 @@ struct BackupSource {
         "a revision, a point in time (2026-03-01T12:00:00Z, 2026-03-01) or an age (10m, 7d)"
     )
 
-    /// The metadata backup; empty unless `hasMetadata`.
+    /// The metadata backup. It has no metadata objects unless `hasMetadata` is true.
     let archive: BackupArchive
     /// False if `--from` names only a data backup.
     let hasMetadata: Bool

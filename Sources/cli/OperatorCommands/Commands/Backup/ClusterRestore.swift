@@ -1,5 +1,3 @@
-// The steps of `backup restore`.
-
 import AdminAPI
 import BackupCore
 import KVBase
@@ -25,7 +23,7 @@ struct ClusterRestore {
     private let access: RestoreAccess?
     private var request: API.PlanClusterRestore
     private var inherited: InheritedMetadata?
-    /// The time of the last change in `inherited`, in Unix milliseconds.
+    /// When the metadata that is being restored was last changed, in Unix milliseconds.
     private var metadataTime: UInt64 = 0
     private var metadataProblem: String?
 
@@ -159,8 +157,8 @@ struct ClusterRestore {
         return .refused
     }
 
-    /// Returns whether an earlier attempt has applied the metadata, which precedes the first table.
-    /// Applying it again would undo later changes, such as the removal of a user.
+    /// Returns whether an earlier attempt has already restored users, quotas and settings, which it does before any
+    /// table. Restoring them again would undo later changes, such as the removal of a user.
     private func keepsMetadata(_ plan: ClusterRestoreView) -> Bool {
         guard !invocation.has("data"), !invocation.has("reapply-metadata") else { return false }
         return !plan.running.isEmpty || !Set(plan.present).isSubset(of: plan.problems.map(\.name))

@@ -1,6 +1,4 @@
-// `backup restore`: a lost cluster's tables, users and settings into a running one.
-
-/// Declares `backup restore`, which `ClusterRestore` carries out.
+/// Declares `backup restore`, which restores a lost cluster's tables, users and settings into a running one.
 enum ClusterRestoreCommand {
     static let command = Command(
         path: ["backup", "restore"],

@@ -6,8 +6,8 @@ import KVBase
 import OperatorClient
 
 enum EarlierFlush {
-    /// Warns if another flush of `table` precedes the selected flush or drop. `point` is the name
-    /// of that deletion, or the sequencer just before it.
+    /// Warns if `table` was also flushed before the flush or drop that a restore undoes, so that older keys stay
+    /// missing. `point` is the name of the undone deletion, or the sequencer just before it.
     static func warn(of table: String, before point: String, _ cluster: Cluster) {
         // The recovery point is valid without the warning, so a caller who may not list the backup continues.
         guard let selected = sequencer(in: point),

@@ -25,7 +25,7 @@ struct RestoreAccess: Sendable {
 
     private static let tickMicroseconds: UInt32 = 50_000
     private static let supplyTicks = 40
-    /// Credentials are reloaded rarely, because that can run a `credential_process`.
+    /// Ticks between reloads of the credentials (30 s). That is rare because it can run a `credential_process`.
     private static let reloadTicks = 600
 
     let location: String
@@ -52,7 +52,7 @@ struct RestoreAccess: Sendable {
         return secrets
     }
 
-    /// Starts a thread that resends the secrets, which expire and are lost in a failover.
+    /// Starts a thread that keeps sending the secrets to the controller, as they expire and are lost in a failover.
     func startRenewal(_ invocation: Invocation) throws(Failure) -> Renewal? {
         guard !keys.isEmpty || location.hasPrefix("s3://") else { return nil }
         // Only the new thread uses this connection.

@@ -1,5 +1,3 @@
-// The output of `kvctl cluster apply`.
-
 import AdminAPI
 import DeployCore
 import KVBase

@@ -1,5 +1,3 @@
-// `kvctl cluster apply`.
-
 import AdminAPI
 import DeployCore
 import Deployment
@@ -152,8 +150,8 @@ private final class ApplyCommand {
         return apply
     }
 
-    /// Logs in and returns the context's name. A failure is only a warning, because behind a jump
-    /// host the controllers may be out of reach.
+    /// Logs the operator in to the cluster, and returns the name of the saved context, or nil. A failure is only a
+    /// warning, because behind a jump host the controllers may be out of reach.
     private func logIn(_ apply: ClusterApply) -> String? {
         let addresses = topology.controllerAddresses.map(\.description)
         do throws(Failure) {
@@ -190,7 +188,7 @@ private final class ApplyCommand {
 }
 
 extension Contexts {
-    /// Returns the context that has one of these controllers, or else an unused context name.
+    /// Returns the name of a saved context that has one of `addresses`, or else a name for a new context.
     fileprivate func name(sharingOneOf addresses: [String], else preferred: String) -> String {
         let known = contexts.filter { $0.value.controllers.contains(where: addresses.contains) }
             .keys.sorted()

@@ -1,5 +1,3 @@
-// `kvctl cluster check`.
-
 import AdminAPI
 import DeployCore
 import Deployment

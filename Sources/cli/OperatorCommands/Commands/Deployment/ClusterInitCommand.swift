@@ -1,5 +1,3 @@
-// `kvctl cluster init`.
-
 import AdminAPI
 import DeployCore
 import Deployment
@@ -8,7 +6,7 @@ import KVBase
 import Quantities
 import TopologyFile
 
-/// Declares `cluster init`, which `ClusterInit` carries out.
+/// Declares `cluster init`, which writes a topology file: a template, or that of a running cluster.
 enum ClusterInitCommand {
     static let command = Command(
         path: ["cluster", "init"],

@@ -76,7 +76,7 @@ struct RolloutCommand {
     private let topology: Topology
     private var request: RolloutRequest
     private var source: Topology.PackageSource?
-    /// The hosts that must be reachable.
+    /// The names of the hosts that must be reachable over SSH, or the command fails before it changes anything.
     private let required: [String]
 
     init(_ verb: Verb, _ invocation: Invocation) throws(Failure) {

@@ -28,7 +28,7 @@ struct DebugBundle {
         var log: String?
     }
 
-    /// The calls to the active controller. No response contains a secret or a record's value.
+    /// The admin requests whose responses go into the bundle, by file name. None returns a secret or a record's value.
     private static let requests: [(file: String, request: any APIRequest)] = [
         ("status", API.Status()), ("doctor", API.Doctor()), ("nodes", API.ListNodes()),
         ("groups", API.ListGroups()), ("tables", API.ListTables()), ("shards", API.ListShards()),

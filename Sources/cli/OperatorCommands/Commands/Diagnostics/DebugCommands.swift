@@ -1,5 +1,3 @@
-// `debug bundle`: diagnostics in one archive.
-
 import AdminAPI
 import BuildInfo
 import FoundationEssentials
@@ -7,7 +5,7 @@ import Glibc
 import OperatorClient
 import Quantities
 
-/// Fetches diagnostics from the daemons.
+/// Declares `debug bundle` and `debug page`, which fetch diagnostics from the daemons.
 enum DebugCommands {
     static let commands: [Command] = [
         Command(

@@ -119,7 +119,7 @@ enum EventCommands {
     }
 }
 
-/// Formats the event log by day, each headed by its date and time zone.
+/// Formats the event log, with a heading for each day that shows its date and time zone.
 enum EventReport {
     static func lines(
         _ entries: [TimelineEntryView], _ palette: Palette, ifNone: String = "nothing happened"

@@ -1,5 +1,3 @@
-// Removes the keys of records from a support bundle.
-
 /// Removes record keys from a support bundle. Keys also occur inside messages, so text is kept only
 /// in fields that are known to hold none. New fields are thus redacted by default.
 enum KeyRedaction {

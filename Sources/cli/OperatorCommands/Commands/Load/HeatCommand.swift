@@ -68,7 +68,7 @@ enum HeatCommand {
 
 /// Draws the load history as a heat map of characters.
 struct HeatReport {
-    /// The first character means no load, and each later one twice as much as the one before.
+    /// The characters of the map's cells. The first means no load, and each later one twice the load of the previous.
     private static let scale = Array(" .:-=+*#%@")
     private static let letters = Array("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ")
     private static let labelWidth = 16
@@ -77,12 +77,12 @@ struct HeatReport {
     private let table: String?
     private let columns: [HeatView.Column]
     private let rows: [HeatView.Row]
-    /// The newest marks, at most one for each letter. Marks in the same cell share a letter.
+    /// The newest events shown on the map, such as splits, with the letter that marks their cell. At most 52.
     private let marks: [(letter: Character, mark: HeatView.Mark)]
     /// The highest rate per second in any cell.
     private let maxRate: Double
 
-    /// `table` is the table that was requested, or nil for all tables.
+    /// Prepares to draw `view`. `table` is the table that was requested, or nil for all tables.
     init(_ view: HeatView, table: String?) {
         self.view = view
         self.table = table

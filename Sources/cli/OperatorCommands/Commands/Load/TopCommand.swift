@@ -1,5 +1,3 @@
-// `load top`: where the load is.
-
 import Glibc
 import OperatorClient
 import Quantities

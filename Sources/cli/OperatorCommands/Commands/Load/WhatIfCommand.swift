@@ -147,7 +147,7 @@ enum WhatIfCommand {
 
     // MARK: The cluster
 
-    /// The limit for the uncompressed cluster state. It is far more than any cluster has.
+    /// The most uncompressed bytes accepted for the controller's copy of the cluster state; far above any real size.
     private static let copyBytesMax = 4 << 30
 
     private static func clusterCopy(
@@ -230,7 +230,7 @@ enum WhatIfCommand {
 }
 
 extension Forecast.Advice {
-    /// The plan document for `commandLine`.
+    /// Returns the plan of the recommended split, move or drain, from a dry run on the controller.
     fileprivate func plan(on cluster: Cluster) throws(Failure) -> JSONValue {
         switch verb {
         case API.Split.endpoint.verb:

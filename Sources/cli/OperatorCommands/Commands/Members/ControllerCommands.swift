@@ -105,7 +105,7 @@ enum ControllerCommands {
         }
     }
 
-    /// Submits a membership change, and waits until `isDone` holds for the active controller's list.
+    /// Submits a change of the controllers' membership, and waits up to 30 s until `isDone` holds for their list.
     private static func change<Request: APIRequest>(
         _ request: Request, of name: String, _ invocation: Invocation,
         until isDone: ([ControllerView]) -> Bool, advice: () -> String

@@ -1,5 +1,3 @@
-// `node decommission`: empties nodes that are to leave the cluster.
-
 import AdminAPI
 import KVBase
 import OperatorClient
@@ -69,7 +67,7 @@ enum DecommissionCommand {
         return .ok
     }
 
-    /// Waits for running decommissions of only some of the nodes, which would refuse this one.
+    /// Waits for running decommissions that include some but not all of `names`, since they block a new one.
     private static func awaitOverlapping(_ names: [String], _ cluster: Cluster) throws(Failure) {
         for operation in try cluster.callOutlastingElection(API.ListOperations()).operations {
             let leaving = Set(operation.nodes ?? [])

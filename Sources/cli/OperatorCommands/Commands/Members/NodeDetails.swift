@@ -72,7 +72,7 @@ struct NodeDetails {
 }
 
 extension NodeView {
-    /// The state for text output, which adds `drained`. The values in JSON must not change.
+    /// The node's state for text output: `drained` if it is empty and gets no replicas. JSON must keep `state`.
     var displayedState: String {
         let isExcluded = state == "draining" || (state == "up" && weight == 0)
         return isExcluded && replicas == 0 ? "drained" : state

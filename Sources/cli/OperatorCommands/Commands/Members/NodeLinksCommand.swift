@@ -1,5 +1,3 @@
-// `node links`: the network between nodes.
-
 import Quantities
 
 /// Shows the measured network links between nodes.

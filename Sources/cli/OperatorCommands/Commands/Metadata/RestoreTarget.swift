@@ -1,5 +1,3 @@
-// Checks and writes the destination of restored metadata.
-
 import Cryptography
 import EtcdMetadata
 import FoundationEssentials
@@ -24,8 +22,7 @@ struct RestoreTarget {
     /// The playground's other controllers. They must hold no metadata, or one could become active.
     private var others: [(name: String, data: String)] = []
     private var playgroundIdentity: String?
-    /// The directory with the playground's copy of the CA root secret, which controllers get at
-    /// start.
+    /// The directory with a playground's copy of the CA root secret, which kvctl gives to controllers that it starts.
     private var rootSecretCopy: String?
 
     init(_ invocation: Invocation) throws(Failure) {

@@ -1,5 +1,3 @@
-// `ops apply`.
-
 import KVBase
 
 /// Starts the operation of a saved plan or of a proposal.
@@ -38,7 +36,7 @@ enum ApplyPlanCommand {
 
 /// Reads the output of `--dry-run -o json`.
 private enum PlanFile {
-    /// A plan includes shard boundaries, so it may be as large as a request.
+    /// The size limit of a plan file. A plan includes shard boundaries, so it may be as large as a request.
     private static let bytesMax = Limits.frameBytesMax
 
     /// Reads the plan in the file `path`, or from standard input for `-`.

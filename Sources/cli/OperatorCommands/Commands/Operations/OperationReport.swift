@@ -138,7 +138,7 @@ enum OperationReport {
         }
     }
 
-    /// Returns the operation's step as text, and says if it is paused or rolling back.
+    /// Returns the operation's step as text, prefixed with `paused` or `rolling back` if that applies.
     static func words(_ entry: OperationView) -> String {
         let step = OperationRecord.Step.displayName(for: entry.step)
         if entry.finished { return step }

@@ -6,12 +6,12 @@ import Quantities
 
 /// Polls an operation until it has ended. Polling has no effect, so it can stop at any time.
 struct OperationWatch {
-    /// The pause between polls grows by a millisecond each time, so short operations return fast.
+    /// The shortest and longest pause between polls. It grows by 1 ms per poll, so short operations return fast.
     private static let intervalMilliseconds = 25...200
     /// How long to keep polling while no controller responds, as during a restart.
     private static let absenceSecondsMax = 60.0
     private static let barWidth = 20
-    /// The progress bar is omitted if fewer columns are free.
+    /// The narrowest progress bar, in terminal columns. It is omitted if fewer are free.
     private static let barWidthMin = 3
 
     let cluster: Cluster

@@ -107,7 +107,7 @@ enum ShardCommands {
         invocation.has("copy") ? true : nil
     }
 
-    /// The value of `--to`; nil when it was not given.
+    /// The value of `--to`, which must be a group ID or one of `words`; nil if it was not given.
     private static func target(
         _ invocation: Invocation, words: [String]
     ) throws(Failure) -> String? {

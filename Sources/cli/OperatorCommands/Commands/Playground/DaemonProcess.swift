@@ -55,7 +55,7 @@ struct DaemonProcess: Codable, Hashable {
         return DaemonProcess(pid: pid, startTicks: ProcessTable.startTicks(pid) ?? 0)
     }
 
-    /// Keeps files that kvctl itself inherited (a test's pipes) from reaching its children.
+    /// Sets close-on-exec on all descriptors above 2, so that daemons do not keep files that kvctl inherited.
     private static func closeOnExec() {
         let open = (try? FileManager.default.contentsOfDirectory(atPath: "/proc/self/fd")) ?? []
         for descriptor in open.compactMap({ Int32($0) }) where descriptor > 2 {

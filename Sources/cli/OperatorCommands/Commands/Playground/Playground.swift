@@ -1,12 +1,10 @@
-// Starting, stopping and watching the daemons of one directory.
-
 import AdminAPI
 import Foundation
 import Glibc
 import KVBase
 import OperatorClient
 
-/// Starts and stops the daemons of a playground. Each process is recorded in its directory.
+/// Starts and stops the daemons of a playground (a local cluster), and records their processes in its directory.
 struct Playground {
     let directory: PlaygroundDirectory
     private(set) var state: PlaygroundState
@@ -61,8 +59,8 @@ struct Playground {
         state.plan.prometheus = plan
     }
 
-    /// Sets a backup option for the next start. Throws if a daemon of these `kinds` is running with
-    /// another value.
+    /// Sets the plan's option `backup` to `location` for the next start. Throws if a daemon of these `kinds` is running
+    /// with another value.
     mutating func use(
         _ location: String?, for backup: WritableKeyPath<PlaygroundPlan, String?>,
         by kinds: [DaemonPlan.Kind]
@@ -174,9 +172,9 @@ struct Playground {
         ).issueOwnerCertificate(in: own)
     }
 
-    /// Returns those of the stopped `daemons` that are nodes which the cluster has removed, and
-    /// records them. Only an active controller knows that, so this starts the controllers first.
-    /// A node whose data was deleted does not count, because it can join as a new node.
+    /// Returns the names of the nodes among `stopped` that the cluster has removed, and records them. Only an active
+    /// controller knows that, so this starts the controllers first. A node whose data was deleted does not count,
+    /// because it can join as a new node.
     mutating func findRemovedNodes(among stopped: [DaemonPlan]) throws(Failure) -> [String] {
         let former = stopped.filter { daemon in
             daemon.kind == .node && state.nodeIDs[daemon.name] != nil

@@ -1,5 +1,3 @@
-// `playground`: runs a whole cluster on this machine.
-
 import FoundationEssentials
 import KVBase
 import ObjectStore
@@ -176,8 +174,8 @@ enum PlaygroundCommands {
         }
     }
 
-    /// Backup flags also apply to an existing playground. A shared destination replaces separate
-    /// ones, and vice versa.
+    /// Applies the backup options of `requested` to a new or existing playground. A shared destination replaces
+    /// separate ones, and vice versa.
     private static func useBackups(of requested: PlaygroundPlan, in playground: inout Playground)
         throws(Failure)
     {

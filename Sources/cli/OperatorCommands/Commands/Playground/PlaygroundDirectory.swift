@@ -123,7 +123,7 @@ struct PlaygroundDirectory {
         return file
     }
 
-    /// Set if this process would leave files here that the playground's owner cannot use.
+    /// The error to report if this process would create files here that the playground's owner cannot use, or nil.
     var ownershipRefusal: Failure? {
         DirectoryOwnership(path).refusal.map { Failure(.refused, $0) }
     }
@@ -146,11 +146,11 @@ struct PlaygroundDirectory {
             }
     }
 
-    /// Removes what the playground made, and the directory itself when nothing else is in it.
+    /// Removes the playground's files and its subdirectories except `kept`, and then the directory if it is empty.
     func wipe(_ state: PlaygroundState, keeping kept: [String] = []) throws(Failure) {
         let made =
             folders(state).filter { !kept.contains($0) }
-            // The public file goes last: with it, an interrupted wipe can be repeated.
+            // The state file goes last: with it, an interrupted wipe can be repeated.
             + [Self.lockName, PlaygroundFile.fileName, Self.stateName].map(file)
         for item in made where access(item, F_OK) == 0 {
             do {

@@ -28,7 +28,7 @@ struct PlaygroundPlan: Codable, Hashable {
     var backupDestination: String?
     /// The path of the encryption key file.
     var backupKey: String?
-    /// Nil disables authentication, as in playgrounds created before certificates existed.
+    /// The initial authentication mode. Nil disables authentication, as with `--open` or in older playgrounds.
     var security: PlaygroundSecurity?
     /// The playground's Prometheus, if it has one.
     var prometheus: PrometheusPlan?
@@ -53,8 +53,8 @@ struct PlaygroundPlan: Codable, Hashable {
     static let nodesMax = 100
     static let disksMax = 16
 
-    /// The offset of the first controller port. Each router, controller, node and etcd has two
-    /// ports, in that order. Prometheus has one of the two after the routers.
+    /// The offset of the first controller port from `portBase`. Each router, controller, node and etcd has two ports,
+    /// in that order. Prometheus has one of the two after the routers.
     private static let controllerPorts = 2 * routersMax + 2
     private static let nodePorts = controllerPorts + 2 * controllersMax
     /// The number of ports that a playground may use, starting at `portBase`.
@@ -135,7 +135,7 @@ struct DaemonPlan {
     var isSpare: Bool
     /// The number of data directories.
     var disks: Int
-    /// Only nodes have a zone.
+    /// The node's zone; nil for other daemons, and in a playground without zones.
     var zone: String?
     /// The command-line arguments, without the program's name.
     private(set) var arguments: [String] = []

@@ -37,7 +37,7 @@ struct PlaygroundCA {
 
     private typealias Known = (rootSecret: Bytes, state: SecurityState, signer: Signer)
 
-    /// `copy` is the directory in which kvctl keeps its own copy of the CA root secret.
+    /// Loads the CA from the files of `daemons`, or creates one. `copy` is where kvctl keeps the CA root secret too.
     init(
         of daemons: [DaemonPlan], copy: String, _ security: PlaygroundSecurity
     ) throws(Failure) {

@@ -1,5 +1,3 @@
-// The executable, rules and scrape configuration of a playground's Prometheus.
-
 import BuildInfo
 import Glibc
 

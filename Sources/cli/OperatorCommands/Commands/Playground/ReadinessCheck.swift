@@ -1,5 +1,3 @@
-// Checks whether a playground is ready to accept writes.
-
 import AdminAPI
 import KVBase
 import OperatorClient
@@ -21,7 +19,7 @@ struct ReadinessCheck {
     /// The IDs of the nodes by name, as the controller reported them during the last check.
     private(set) var nodeIDs: [String: Int] = [:]
 
-    /// The removed nodes that the check has skipped. Nil if it waits for removed nodes too.
+    /// The nodes that are not waited for because the cluster has removed them. Nil if it waits for such nodes too.
     private(set) var removed: Set<String>?
 
     init(_ playground: Playground, skipsRemoved: Bool = false) {
@@ -110,7 +108,7 @@ struct ReadinessCheck {
         return true
     }
 
-    /// Whether the format version is about to rise without a waiting period.
+    /// Whether the cluster is finalizing a format version, or is about to without a waiting period.
     private func isUpgrading() -> Bool {
         // Release 0.1 has no format versions, and does not know the call.
         guard

@@ -1,5 +1,3 @@
-// `api-token`: bearer tokens for the HTTP API.
-
 import AdminAPI
 import Cryptography
 import KVBase

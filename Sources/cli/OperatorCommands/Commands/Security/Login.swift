@@ -8,8 +8,8 @@ import SecurityFiles
 
 /// Logs a user in, and saves the cluster and the certificate as a context.
 enum Login {
-    /// Obtains a certificate and saves it as the current context. Returns the certificate's
-    /// directory, which is also passed to `credentials`, and its expiry in Unix milliseconds.
+    /// Obtains a certificate for the user `name` and saves it as the current context. `credentials` gets the directory
+    /// for it, and supplies the password. Returns that directory and the certificate's expiry in Unix milliseconds.
     static func run(
         _ name: String, at addresses: [String], context label: String, _ invocation: Invocation,
         credentials: (String) throws(Failure) -> (ControllerTrust, password: Bytes)

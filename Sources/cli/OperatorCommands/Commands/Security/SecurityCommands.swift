@@ -137,7 +137,7 @@ enum SecurityCommands {
         return .ok
     }
 
-    /// Waits up to 2 s for obstacles to clear: a recent change may not have reached every daemon.
+    /// Returns the security status, or the dry run of `request`, after waiting up to 2 s for lagging daemons.
     private static func settledStatus(
         _ cluster: Cluster, planning request: API.RequireAuthentication? = nil
     ) throws(Failure) -> APIReply<SecurityView> {
@@ -200,7 +200,7 @@ enum SecurityCommands {
     }
 }
 
-/// An entry of a router's `/debug/unproven` page, plus the router's name.
+/// A client that used `router` without authenticating, as that router's `/debug/unproven` page lists it.
 struct UnauthenticatedClient: Codable, Sendable {
     var address: String
     var user: String

@@ -1,5 +1,3 @@
-// `user`: manages users, their passwords and their permissions.
-
 import AdminAPI
 import OperatorClient
 import SecurityCore

@@ -125,7 +125,7 @@ enum UpgradeCommands {
         return .ok
     }
 
-    /// Polls the upgrade status until `isDone` holds, since all disks must record the new version.
+    /// Polls the upgrade status until `isDone` holds, as all disks must record a new version. Throws after 30 s.
     private static func wait(
         _ cluster: Cluster, _ problem: String, until isDone: (UpgradeView) -> Bool
     ) throws(Failure) -> APIReply<UpgradeView> {
@@ -180,8 +180,8 @@ enum UpgradeReport {
         return lines
     }
 
-    /// Returns the daemon to upgrade next: the first outdated one, but the active controller only
-    /// after the other controllers.
+    /// Returns the daemon to upgrade next: the first that does not support the format version `level`, but the active
+    /// controller only after the other controllers.
     private static func next(_ daemons: [UpgradeView.Daemon], _ level: UInt8) -> UpgradeView.Daemon?
     {
         let old = daemons.filter { $0.highest.value ?? level < level }

@@ -1,5 +1,3 @@
-// `cluster doctor`.
-
 import OperatorClient
 
 /// Prints the findings about a cluster, even if no controller is active.

@@ -1,5 +1,3 @@
-// The status that the nodes themselves report, for when no controller is available.
-
 import HealthCore
 import KVBase
 import OperatorClient
@@ -42,7 +40,7 @@ struct NodesStatus {
         ]
     }
 
-    /// The inventory with the newest map.
+    /// The report of the responding node whose cluster map has the highest revision.
     private var newest: NodeInventory {
         census.inventories.max { $0.mapRevision < $1.mapRevision }!
     }

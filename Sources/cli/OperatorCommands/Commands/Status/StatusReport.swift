@@ -17,7 +17,7 @@ struct StatusReport {
             + facts
     }
 
-    /// The first word of `status`, `health` and `doctor`. Older controllers send only a verdict.
+    /// Formats the cluster's state for `kvctl status` and `doctor`: `health`, or an older controller's `verdict`.
     static func state(_ health: String?, verdict: String, isWhole: Bool?, _ palette: Palette)
         -> String
     {
