@@ -1,10 +1,8 @@
-// Numbers, sizes and durations as text.
-
 import KVBase
 
 /// Formats the figures in the output of kvctl and kvbench.
 public enum Quantity {
-    /// `512 B`, `3.2 MiB`.
+    /// Formats a size in binary units, such as `512 B` or `3.2 MiB`. Nil becomes `-`.
     public static func bytes(_ count: Int?) -> String {
         guard let count else { return "-" }
         guard count >= 1024 else { return "\(count) B" }
@@ -18,7 +16,7 @@ public enum Quantity {
         return "\(decimal(value)) \(units[unit])"
     }
 
-    /// `999`, `12.3k`, `5.0M`.
+    /// Formats a count, abbreviated from 10,000 up: `999`, `12.3k`, `5.0M`. Nil becomes `-`.
     public static func count(_ count: Int?) -> String {
         guard let count else { return "-" }
         if count < 10_000 { return String(count) }
@@ -37,7 +35,7 @@ public enum Quantity {
         return text
     }
 
-    /// `14 s`, `3 min 20 s`, `2 h 5 min`, `4 d 3 h`.
+    /// Formats a duration in at most two units: `14 s`, `3 min 20 s`, `2 h 5 min`, `4 d 3 h`.
     public static func duration(seconds: Double) -> String {
         let count = Int(min(max(seconds, 0), 1e12))
         let units = [(86_400, "d"), (3_600, "h"), (60, "min"), (1, "s")]
@@ -50,19 +48,19 @@ public enum Quantity {
         return text
     }
 
-    /// `85 ms`, `1.3 s`, `3 min 20 s`.
+    /// Formats a duration given in milliseconds: `85 ms`, `1.3 s`, `3 min 20 s`. Nil becomes `-`.
     public static func milliseconds(_ count: Int?) -> String {
         guard let count else { return "-" }
         guard count < 120_000 else { return duration(seconds: Double(count) / 1000) }
         return count < 1000 ? "\(count) ms" : decimal(Double(count) / 1000) + " s"
     }
 
-    /// `3 nodes`, `1 node`.
+    /// Formats a count with its noun, adding `s` for the plural: `3 nodes`, `1 node`.
     public static func of(_ count: Int, _ noun: String) -> String {
         "\(count) \(noun)\(count == 1 ? "" : "s")"
     }
 
-    /// Like `decimal`, but a small value keeps one significant digit: `0.004`.
+    /// Formats `value` with one decimal place, or with as many as it needs for one significant digit: `0.004`.
     public static func fine(_ value: Double) -> String {
         guard value > 0, value < 0.095 else { return decimal(value) }
         var (zeros, scaled) = ("", value * 10)
@@ -77,14 +75,14 @@ public enum Quantity {
         return digits > 0 ? fixedPoint(scaled, digits: digits) : String(scaled)
     }
 
-    /// A number of events per second: formatted like `count`, or below 1 like `fine`.
+    /// Formats a rate without its unit: rounded and abbreviated (`12.3k`), or with decimals if it is below 1 (`0.004`).
     public static func rate(_ value: Double) -> String {
         value > 0 && value < 1 ? fine(value) : count(Int(min(value, 1e15).rounded()))
     }
 
 }
 
-/// For the unsigned counters of responses.
+/// Overloads for the unsigned integers in API responses.
 extension Quantity {
     public static func bytes(_ count: (some UnsignedInteger)?) -> String {
         bytes(count.map { Int(clamping: $0) })

@@ -45,7 +45,8 @@ public enum FieldEncoding: String, CaseIterable, Sendable {
         }
     }
 
-    /// Encodes a key. An empty field means a missing key, so the empty key becomes a data URL.
+    /// Encodes a key. An empty field would mean a missing key, so the empty key becomes a data URL in the `mixed`
+    /// encoding, and nil in the others.
     func encode(key: Bytes, admitsControls: Bool) -> Bytes? {
         guard key.isEmpty else { return encode(key, admitsControls: admitsControls) }
         return self == .mixed ? Self.marked(key) : nil

@@ -1,5 +1,3 @@
-// The records of imported and exported files.
-
 import KVBase
 
 /// The file format of a table import or export. CSV and TSV follow RFC 4180, with any separator.

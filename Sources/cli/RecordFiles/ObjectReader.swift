@@ -69,7 +69,8 @@ struct ObjectReader {
             guard case .problem(let position, let message) = error else { return .needsMore }
             throw problem(text, start, position, line: line, message)
         }
-        /// Returns a member's text. Its column is an offset in `text`, until a problem is reported.
+        /// Returns the text of member `index`. Its `column` is an offset in `text`, which `problem` converts for
+        /// errors.
         func field(_ index: Int) throws(FileProblem) -> FieldReading.Field {
             guard let member = found.members[index] else {
                 let others = found.others.map {

@@ -9,7 +9,7 @@ struct QuotingCheck {
     let fieldCount: Int
     let keyColumn: Int
 
-    /// Checks the row that `row` has just scanned, which begins at `start`.
+    /// Warns or throws if the quotes in a row may be data. `row` has just scanned that row, from offset `start`.
     func check(
         _ row: RowScanner, in text: Bytes, from start: Int, line: Int, _ notes: inout ReadingNotes
     ) throws(FileProblem) {
@@ -39,7 +39,7 @@ struct QuotingCheck {
         field.isQuoted && !RecordFileWriter.needsQuotes(text[field.start..<field.end], tab)
     }
 
-    /// Counts the nonempty lines that would be valid rows if quotes were data, and the others.
+    /// Rereads `range` with quotes as data, and counts the nonempty lines that are valid rows and those that are not.
     private func literalLines(
         in text: Bytes, _ range: Range<Int>, separator: UInt8
     ) -> (rows: Int, others: Int) {

@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// Summarizes the records up to a file position.
+/// How far a file has been read: the number of records, the last one's line, and a digest of them all.
 public struct ReadCheckpoint: Codable, Hashable, Sendable {
     public private(set) var records = 0
     /// The line on which the last record begins.

@@ -29,11 +29,11 @@ public struct ReadingOptions: Sendable {
     public var trims = false
     /// Whether rows may omit trailing fields, which then count as empty.
     public var allowsShortRows = false
-    /// How to read quoted line breaks that are ambiguous. If it is nil, they are an error.
+    /// How to read a quoted line break that a Windows program may have converted to CR LF. Nil makes it an error.
     public var quotedBreaks: QuotedBreaks?
     /// How to read quotes. Nil means `csv`, except that ambiguous rows are reported or refused.
     public var quoting: Quoting?
-    /// If false, `columns` holds column numbers.
+    /// Whether the file has a header row. If not, `columns` holds column numbers instead of names.
     public var hasHeader = true
     /// Removes the apostrophes that an export for spreadsheets adds.
     public var isForSpreadsheet = false
@@ -67,7 +67,7 @@ public struct ReadingNotes: Hashable, Sendable {
     public internal(set) var combiningAccents = Tally()
     /// Fields that were decoded from a data URL.
     public internal(set) var dataURLFields = Tally()
-    /// TSV rows with a quoted field that needs no quotes, which may therefore be data.
+    /// TSV rows from which unnecessary quotes around a field were removed. The quotes may have been data.
     public internal(set) var removedQuotes = Tally()
     /// Rows with a quoted field whose lines look like rows themselves.
     public internal(set) var joinedRows = Tally()

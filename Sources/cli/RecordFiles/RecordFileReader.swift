@@ -2,8 +2,8 @@
 
 import KVBase
 
-/// Parses the records of a file that arrives in pieces. It refuses a file that can be read in two
-/// ways, unless the options say which is meant.
+/// Parses the records of a file that arrives in pieces. It rejects ambiguous input, such as an unclear separator or
+/// quoting, unless the options resolve the ambiguity.
 public struct RecordFileReader {
     /// The size limit of a row or object: twice the longest key and value in the longest encoding.
     private static let rowBytesMax = 32 << 20

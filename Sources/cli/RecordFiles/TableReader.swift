@@ -6,8 +6,7 @@ import KVBase
 enum ReadingStep {
     /// The text does not hold a complete row or object yet.
     case needsMore
-    /// The text up to `end` was consumed, with `lineEnds` line breaks. It held a record unless that
-    /// is nil.
+    /// The text up to offset `end` was consumed, including `lineEnds` line breaks. Its record, if any, is attached.
     case passed(end: Int, lineEnds: Int, FileRecord?)
 }
 
@@ -117,7 +116,7 @@ struct TableReader {
                 }
             } catch {
                 guard error.isAboutQuotes else { throw problem(error, line: line) }
-                // A title need not be a row.
+                // A title line above the header need not be valid CSV.
                 continue
             }
             row = row ?? (scanner.end, scanner.lineEnds)

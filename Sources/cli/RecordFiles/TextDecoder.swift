@@ -10,8 +10,8 @@ public enum TextEncoding: String, CaseIterable, Sendable {
     case windows1252 = "windows-1252"
 }
 
-/// Decodes the bytes of a file incrementally. The encoding comes from the byte order mark, or else from a zero
-/// byte beside the first character, or else from the options. The default is UTF-8.
+/// Decodes the bytes of a file incrementally. The encoding comes from the byte order mark, or else from the options.
+/// Without either it is UTF-16 if exactly one of the first two bytes is zero, and otherwise UTF-8.
 struct TextDecoder {
     private static let signatureBytes = 4
 

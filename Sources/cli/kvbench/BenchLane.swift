@@ -6,7 +6,7 @@ import RESP
 
 final class BenchLane: TCPConnectionDelegate {
     private static let reusedBytesMax = 16 << 10
-    /// Lets `kvctl load who` and CLIENT LIST attribute the load.
+    /// The encoded command that names the connection, so that `kvctl load who` and CLIENT LIST identify kvbench.
     private static let setName = CommandEncoder.encode("CLIENT", "SETNAME", "kvbench")
 
     private unowned let run: BenchRun
@@ -14,9 +14,9 @@ final class BenchLane: TCPConnectionDelegate {
     private var isOpen = false
     private var scanner = ReplyScanner()
     private var awaitsGreeting = false
-    /// Whether the reply to CLIENT SETNAME is outstanding. It follows the reply to the greeting.
+    /// Whether the reply to CLIENT SETNAME is outstanding. It follows the reply to the initial AUTH or PING, if any.
     private var awaitsName = false
-    /// False once the server has closed the connection instead of replying to CLIENT SETNAME.
+    /// Whether to send CLIENT SETNAME on connecting. False once the server has closed a connection instead of replying.
     private var sendsName = true
     /// Whether the lane's first connection has become ready for requests, or has failed.
     private var isSettled = false
@@ -164,7 +164,7 @@ final class BenchLane: TCPConnectionDelegate {
         }
     }
 
-    /// Combines the reply to a write with that to the WAIT after it.
+    /// Returns the result of a write followed by WAIT: an error if either failed or too few replicas acknowledged it.
     private func outcome(
         of write: ReplyScanner.Reply, replicas: ReplyScanner.Reply
     ) -> ReplyScanner.Reply {

@@ -11,7 +11,7 @@ struct UsageError: Error {
 
 struct BenchOptions {
     enum Workload: String, CaseIterable {
-        /// Writes the keys that `keys` chooses.
+        /// Writes keys drawn from the distribution that `--keys` selects.
         case put
         case get
         /// Writes and reads, with `reads` as the fraction of reads.
@@ -32,7 +32,7 @@ struct BenchOptions {
         var isYCSB: Bool { rawValue.hasPrefix("ycsb") }
     }
 
-    /// A workload of two kinds of requests, which alternate evenly.
+    /// A workload of two kinds of requests, which are interleaved evenly in a fixed ratio.
     struct Mix {
         var main: BenchOperation
         /// The fraction of the requests that are `main`.
@@ -42,7 +42,7 @@ struct BenchOptions {
 
     enum Keys: String, CaseIterable { case uniform, zipf, sequential }
 
-    /// A few keys that get most of the requests, in place of `keys`.
+    /// A range of keys that gets a fixed share of the requests. It replaces the distribution of `--keys`.
     struct HotPart {
         /// The range of the hot keys' numbers.
         var keys: Range<UInt64>
@@ -66,7 +66,7 @@ struct BenchOptions {
     var records = 100_000
     /// Warnings about the spelling of flags, for standard error.
     private(set) var warnings: [String] = []
-    /// The value sizes in bytes, of which each key has one.
+    /// The possible value sizes in bytes. Each key always gets the same one of them.
     var valueBytes = [100]
     var distinctValues = 4_096
     var keyBytes = 16
@@ -78,7 +78,7 @@ struct BenchOptions {
     /// next request when one is answered.
     var rate: Int?
     private var chosenKeys: Keys?
-    /// The values of --hot and --single-hot-key.
+    /// The fraction of the keys that `--hot` makes hot; nil without that flag.
     private var hotFraction: Double?
     private var hotShare = 0.0
     private var hasSingleHotKey = false
@@ -185,8 +185,8 @@ struct BenchOptions {
         }
     }
 
-    /// The hot keys, if any. A single hot key lies in the middle of the keys and gets nine of ten
-    /// requests; a hot fraction is the first keys.
+    /// The hot keys, if any: the middle key with 90% of the requests for `--single-hot-key`, or the lowest keys for
+    /// `--hot`.
     var hotPart: HotPart? {
         let count = UInt64(records)
         if hasSingleHotKey { return HotPart(keys: count / 2..<count / 2 + 1, share: 0.9) }
@@ -306,8 +306,7 @@ struct BenchOptions {
         return duration.count
     }
 
-    /// Rewrites a duration such as `1e3s` without its exponent. Releases of kvbench read any
-    /// floating-point literal before the unit.
+    /// Rewrites a duration such as `1e3s` without its exponent, because earlier releases accepted that form.
     private static func withoutExponent(_ value: String) -> String {
         let unit = ["ms", "s", "m"].first(where: value.hasSuffix) ?? ""
         guard let number = Double(value.dropLast(unit.count)), number > 0, number < 1e6

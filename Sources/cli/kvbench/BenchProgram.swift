@@ -37,7 +37,7 @@ enum BenchProgram {
             return 2
         }
         for warning in options.warnings { say("kvbench: warning: \(warning)") }
-        // Before the run, which would be for nothing; what is there goes only when the picture comes.
+        // Open the plot file first, so that a bad path fails before the run. Truncate it only when the plot is ready.
         let plot = options.plot.map { ($0, fopen($0, "a")) }
         if let (path, file) = plot, file == nil {
             say("kvbench: cannot write \(path): \(String(cString: strerror(errno)))")

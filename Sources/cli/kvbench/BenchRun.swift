@@ -1,5 +1,3 @@
-// One run: requests over many connections until enough were answered.
-
 import Cryptography
 import EventLoop
 import Glibc
@@ -46,8 +44,7 @@ final class BenchRun {
     /// The index of the connection that gets the next request of a run with a target rate.
     private var turn = 0
     private var sent = 0
-    /// The accumulated share of the mix's main kind of request, which decides the kind of the next
-    /// one.
+    /// Grows by `mix.share` with each request. On reaching 1 it drops by 1, and that request is of the mix's main kind.
     private var mainDue = 0.0
     private var startedAt: Instant
     private var hasConnected = false
@@ -114,7 +111,7 @@ final class BenchRun {
         for lane in lanes { lane.fill() }
     }
 
-    // MARK: What lanes ask and tell
+    // MARK: Calls from connections
 
     /// The next request that is due; nil when there is none.
     func nextRequest(at now: Instant) -> BenchRequest? {
@@ -127,7 +124,7 @@ final class BenchRun {
         return request
     }
 
-    /// Appends the request's current command.
+    /// Appends the Redis command for `request` to `bytes`: for a read-modify-write, the read or the write that is next.
     func encode(_ request: BenchRequest, to bytes: inout Bytes) {
         if request.isWriting {
             encoder.appendWrite(request, to: &bytes)
@@ -162,7 +159,8 @@ final class BenchRun {
         if settledLanes == lanes.count { open() }
     }
 
-    /// Handles the reply to the greeting. A server that needs no password is no reason to stop.
+    /// Handles the reply to the initial AUTH or PING, and ends the run if the password is refused. The `ERR` of a
+    /// server that needs no password is ignored.
     func didGreet(_ reply: ReplyScanner.Reply) {
         if case .error(let line) = reply, options.security.password != nil, !line.hasPrefix("ERR") {
             end(cutOff: "the server refuses the password in REDISCLI_AUTH")
@@ -197,7 +195,7 @@ final class BenchRun {
     func laneDidClose(inFlight: [BenchRequest], reason: DatabaseError?) {
         if !inFlight.isEmpty { counters.errors["closed", default: 0] += inFlight.count }
         for request in inFlight { didFail(request) }
-        // A server says only after the handshake that it does not take the client's certificate.
+        // A server rejects a client certificate only after the client has finished its handshake.
         if !hasConnected || [.unauthenticated, .malformed].contains(reason?.code) {
             end(cutOff: reason?.message ?? "cannot connect")
         }
@@ -213,7 +211,7 @@ final class BenchRun {
         request.forEachKey { counters.stalls.failed($0, askedAt: request.askedAt) }
     }
 
-    /// Ends the run once nothing is in flight any more.
+    /// Ends the run if no requests remain to be sent and none is in flight.
     func endIfDone() {
         let noMore =
             options.rate == nil ? isEnding || !hasMore : openedAt != nil && dueTime == nil
@@ -222,8 +220,8 @@ final class BenchRun {
 
     // MARK: When requests are due
 
-    /// When the next request was due, or nil if it is not due yet. Without a target rate, one
-    /// always is.
+    /// Returns the time at which the next request became due, or nil if none is due. Without a target rate, that is
+    /// `now` for as long as the run has requests to send.
     private func nextDue(at now: Instant) -> Instant? {
         if options.rate != nil { return dueTime.flatMap { $0 <= now ? $0 : nil } }
         return openedAt == nil || isEnding || !hasMore ? nil : now
@@ -247,16 +245,16 @@ final class BenchRun {
             turn = turn + 1 == lanes.count ? 0 : turn + 1
         }
         guard let dueTime else { return }
-        // With no room left, answers send what is due.
+        // While all pipelines are full, arriving replies trigger the requests that are due.
         let isFull = full == lanes.count
         setAlarm(isFull ? .milliseconds(1) : max(Self.alarmLeast, dueTime - loop.now))
     }
 
-    /// The shortest alarm, which is about one iteration of the loop.
+    /// The shortest delay of the timer that paces requests, which is about one iteration of the event loop.
     private static let alarmLeast = Nanoseconds.microseconds(20)
 
-    /// Sets an interval timer, or cancels it for zero. The loop's own timers tick in milliseconds,
-    /// which would count as latency.
+    /// Schedules SIGALRM after `time` (at most 999 ms), or cancels it for zero. The event loop's own timers have
+    /// millisecond resolution, which would add to the measured latency.
     private func setAlarm(_ time: Nanoseconds) {
         let micros = Int(min(time, .milliseconds(999)).count / 1_000)
         var timer = itimerval()
@@ -277,7 +275,7 @@ final class BenchRun {
             var missing = waiting.count
             if options.rate != nil {
                 for request in waiting { counters.latency.record((now - request.askedAt).count) }
-                // Those that were due and found no room have waited as well.
+                // Requests that were due but never sent count as unanswered too.
                 while let due = nextDue(at: now) {
                     missing += 1
                     sent += 1
@@ -285,7 +283,7 @@ final class BenchRun {
                 }
             }
             counters.errors["unanswered", default: 0] += missing
-            // Redis waits for ever for replicas that it has not.
+            // WAIT blocks forever in Redis if there are too few replicas.
             let hint = options.replicas == 0 ? "" : ": are there \(options.replicas) replicas?"
             end(cutOff: "\(missing) requests were never answered\(hint)")
         }

@@ -1,5 +1,3 @@
-// Which key the next request is about.
-
 import Glibc
 import KVBase
 

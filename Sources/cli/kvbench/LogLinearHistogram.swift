@@ -1,7 +1,6 @@
 // Latencies in buckets whose width grows with the value: quantiles to 1.6 %, in fixed memory.
 
-/// A log-linear histogram of latencies in nanoseconds, like HdrHistogram. It is far finer than the
-/// 18 buckets of `LogLinearHistogram` that daemons report.
+/// A log-linear histogram of latencies in nanoseconds, like HdrHistogram. It is far finer than the daemons' histograms.
 struct LogLinearHistogram {
     /// The number of buckets for each power of two.
     private static let subBuckets = 64

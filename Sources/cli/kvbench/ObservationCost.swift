@@ -1,5 +1,3 @@
-// What it costs to count: `kvbench observe`.
-
 import Compression
 import KVBase
 import Metrics
@@ -7,10 +5,10 @@ import Quantities
 import Synchronization
 import Threads
 
-/// Measures the instruments of the daemons, which sit on the path of every request.
+/// Implements `kvbench observe`: measures the cost of the counters and histograms that every request updates.
 enum ObservationCost {
     private static let rounds: UInt64 = 20_000_000
-    /// The size of the rendered page: this many groups, each with a series in every family.
+    /// The number of groups on the simulated metrics page. Each has one series in every metric family.
     private static let groups = 1_000
     private static let families = 4
 

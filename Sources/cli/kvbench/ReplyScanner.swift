@@ -1,5 +1,3 @@
-// Finds the ends of replies in a stream without building them.
-
 import KVBase
 
 /// Walks over the replies of one connection (RESP2 and the scalar types of RESP3). Bytes of a reply
@@ -79,7 +77,7 @@ struct ReplyScanner {
             switch kind {
             case UInt8(ascii: "+"), UInt8(ascii: ","), UInt8(ascii: "#"): break
             case UInt8(ascii: ":"):
-                // Who wants to know a number counts replicas, so that all others may be too long.
+                // Only the small reply to WAIT is used, so a number that is too long to parse is not an error.
                 if isWhole { other = .number(number(line) ?? .max) }
             case UInt8(ascii: "_"): nulls += 1
             case UInt8(ascii: "-"):

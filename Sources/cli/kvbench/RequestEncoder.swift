@@ -13,7 +13,7 @@ struct RequestEncoder {
     private let wait: Bytes
     private let keyHead: Bytes
     private let values: [(head: Bytes, count: Int)]
-    /// Random text; each value is a piece of it. Pieces that overlap compress together.
+    /// Random text of which each value is a substring. Values that overlap in it compress well together.
     private let valuePool: Bytes
     private let valueStarts: Int
 
@@ -61,7 +61,7 @@ struct RequestEncoder {
         for key in request.otherKeys { append(key, to: &bytes) }
     }
 
-    /// Appends a list of up to `limit` records from the request's key on.
+    /// Appends a KV.LIST command that reads up to `limit` records, starting at the request's key.
     func appendList(_ request: BenchRequest, limit: UInt64, to bytes: inout Bytes) {
         bytes.append(contentsOf: listHead)
         append(request.key, to: &bytes)

@@ -1,5 +1,3 @@
-// Measures how long requested keys went without a successful response.
-
 import KVBase
 
 /// Measures outages. The stall of a key is the longest time from a request for it to a successful
@@ -22,7 +20,7 @@ struct StallMeter {
         longest = Array(repeating: 0, count: isByKey ? keys : 0)
     }
 
-    /// A request was issued.
+    /// Starts measuring `silence` at `time`, when the first request is issued. Later calls have no effect.
     mutating func asked(at time: Instant) {
         if lastServed == nil { lastServed = time }
     }

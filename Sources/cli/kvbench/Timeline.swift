@@ -1,4 +1,4 @@
-// What happened when, in a bounded number of equal slices of time.
+// The latencies and errors of a run over time, in a bounded number of equal time slices.
 
 import KVBase
 

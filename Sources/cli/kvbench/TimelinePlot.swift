@@ -1,5 +1,3 @@
-// A run as a picture: throughput above, latency below, over time.
-
 import Glibc
 import KVBase
 import Quantities
@@ -18,7 +16,7 @@ struct TimelinePlot {
         self.title = title
         self.duration = duration
         width = Double(timeline.width.count) / 1e9
-        // The run ends within the last slice: the rates of a short one say nothing.
+        // Drop the last slice if the run ended early in it, because its rates would be unreliable.
         let isLastShort = duration < (Double(timeline.slices.count) - 0.5) * width
         slices =
             isLastShort && timeline.slices.count > 1 ? timeline.slices.dropLast() : timeline.slices
@@ -125,7 +123,7 @@ struct TimelinePlot {
             }
             let middle = Double(index) * width + seconds(of: index) / 2
             path += "\(isDrawing ? "L" : "M")\(Self.short(xPosition(middle))) \(Self.short(height))"
-            // A slice alone between gaps is still seen.
+            // Make an isolated point visible.
             if !isDrawing { path += "h0.1" }
             isDrawing = true
         }

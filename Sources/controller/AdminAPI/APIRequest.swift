@@ -11,7 +11,7 @@ public protocol APIRequest: Codable, Sendable {
     associatedtype Response: Codable & Sendable = NothingView
 
     static var endpoint: Endpoint { get }
-    /// Other accepted names of required arguments, each with the name that it stands for.
+    /// Alternative names for required arguments. Each key is an alias, and its value is the argument's real name.
     static var aliases: [String: String] { get }
     /// The arguments that the audit log records. By default these are all except `secret`.
     var auditedArguments: [String: JSONValue] { get }
@@ -25,7 +25,8 @@ extension APIRequest {
     public var auditedArguments: [String: JSONValue] { arguments.filter { $0.key != "secret" } }
 }
 
-/// A call with the effect `plans`. Given the argument `dryRun`, it responds with a `Plan` instead.
+/// A call that supports dry runs (`Endpoint.Effect.plans`). With the argument `dryRun`, it changes nothing and responds
+/// with a `Plan`.
 public protocol PlannableRequest: APIRequest {
     associatedtype Plan: Codable & Sendable = PlanDocument
 }
@@ -74,7 +75,7 @@ public protocol TimeRangeRequest {
 extension TimeRangeRequest {
     public func includes(_ time: UInt64) -> Bool { time >= since ?? 0 && time < until ?? .max }
 
-    /// Returns the most entries to send. Without a `limit` that is 50, or `max` if `since` is set.
+    /// Returns the most entries to send, from 1 to `max`: `limit` if given, else `max` if `since` is set, else 50.
     public func entryLimit(max: Int) -> Int {
         Swift.max(1, min(limit ?? (since == nil ? 50 : max), max))
     }

@@ -1,5 +1,3 @@
-// Untyped JSON: free-form fields, and responses kept for printing.
-
 import FoundationEssentials
 
 /// A JSON value. Integers keep all their 64 bits.

@@ -1,6 +1,4 @@
-// Optional fields whose key is always present.
-
-/// Encodes nil as null, where an `Optional` omits the key.
+/// An optional value that encodes nil as JSON null, whereas an `Optional` property would be omitted.
 public struct Nullable<Value> {
     public var value: Value?
 

@@ -16,7 +16,7 @@ public struct Balancer: Sendable {
     private var round: Round?
     private var groupRate = GroupRateGoal()
     private var disks = SpaceMonitor()
-    /// The layout as last evaluated.
+    /// The model of the nodes and groups with their smoothed loads, as of the last `observe`.
     private var layout = Layout()
     private var nextCheckID: UInt64
     private var nextSample = Instant.origin
@@ -32,9 +32,10 @@ public struct Balancer: Sendable {
     public var imbalance: Int { layout.imbalance(of: layout.eligible) }
     public var space: SpaceMap { disks.map }
     public var changes: ChangeHistory { detector.history }
-    /// Bytes of the hourly budget that are in use.
+    /// The bytes counted against the hourly copy budget: those of the last hour's copies and of unfinished steps.
     public var budgetUsed: Int { running.steps.reduce(budget.used) { $0 + $1.copiedBytes } }
-    /// Whether a round of balancing is open. It can stay open after its verdict.
+    /// Whether a balancing round (move load, measure, correct) is in progress. It can continue after its result is
+    /// reported.
     public var isRoundOpen: Bool { round != nil }
     /// Whether a round has steps that have not finished.
     public var isActive: Bool { round?.phase == .acting }
@@ -44,7 +45,8 @@ public struct Balancer: Sendable {
     /// The groups above `split.rate`, including those not above it long enough to be hot.
     public var groupsAboveRate: [GroupID] { groupRate.groupsAboveLimit }
 
-    /// `firstCheckID` must exceed the check IDs of earlier controllers, as the wall clock in milliseconds does.
+    /// Creates a balancer that numbers its rounds' predictions from `firstCheckID`. That must exceed the IDs of earlier
+    /// controllers, as the wall clock in milliseconds does.
     public init(firstCheckID: UInt64) { nextCheckID = firstCheckID }
 
     /// Counts a copy of an earlier controller, which ended `age` ago, towards the budget.
@@ -64,7 +66,8 @@ public struct Balancer: Sendable {
         disks.observe(report, now: now)
     }
 
-    /// Pursues the cost goal. Call after `observe`, with the same arguments.
+    /// Advances load balancing by CPU cost, and returns the steps to start and the results of finished rounds. Call it
+    /// after `observe`, with the same arguments.
     public mutating func advance(
         _ snapshot: LoadSnapshot, shards: any ShardSource, now: Instant
     ) -> BalanceOutput {
@@ -92,7 +95,7 @@ public struct Balancer: Sendable {
 
     public func load(of group: GroupID) -> Load { estimates[group].load }
 
-    /// Whether the node is above its share, and short enough of CPU that data is copied for it.
+    /// Whether the node is above its share of the load and short of CPU, so that data may be copied to relieve it.
     public func mayCopy(for node: NodeID) -> Bool { triggers.mayCopy(for: node) }
 
     // MARK: Planners
@@ -225,7 +228,7 @@ public struct Balancer: Sendable {
         }
     }
 
-    /// The nodes for which a round may start now.
+    /// Returns the layout indices of the nodes for which a round of this urgency, copying `bytes`, may start now.
     private func due(_ urgency: Urgency, bytes: Int = 0, _ policy: BalancePolicy, now: Instant)
         -> [Int]
     {
@@ -236,8 +239,8 @@ public struct Balancer: Sendable {
         }
     }
 
-    /// Returns the layout from which a round for `nodes` starts, and the level below which it need
-    /// not relieve them. Data is copied only as far as their shortage of CPU justifies.
+    /// Returns the layout from which a round that relieves `nodes` starts, and `floor`, the load level below which it
+    /// need not relieve them. The floor limits copying to what their shortage of CPU justifies.
     private func startingLayout(
         _ urgency: Urgency, for nodes: [Int], _ policy: BalancePolicy, now: Instant
     )
@@ -290,7 +293,7 @@ public struct Balancer: Sendable {
             return (step.isRelief ? snapshot.policy.relief : snapshot.policy.rebalance) == .auto
                 ? step : nil
         }
-        // A step that an earlier round left hanging does not keep this one from its verdict.
+        // A hanging step of an earlier round must not delay this round's verdict.
         if !running.hasSteps(of: round.prediction.check) {
             round.idle(isWaiting: isWaiting, now: now)
         }
@@ -302,7 +305,8 @@ public struct Balancer: Sendable {
         into output: inout BalanceOutput
     ) {
         guard let round else { return }
-        // An outdated round goes on acting only for nodes that still need it, and not after a load that outran it.
+        // End a round whose prediction is outdated, unless it still acts for nodes in need and the load changed only
+        // after its payoff time.
         if round.prediction.isOutdated(by: changes),
             round.phase != .acting || round.prediction.wasOutrun
                 || !round.prediction.affected.contains(where: triggers.mayCopy)
@@ -344,7 +348,7 @@ public struct Balancer: Sendable {
             triggers.overloadedSince(layout.id($0), now: now) != nil
         }
         .sorted { (layout.level($1), $0) < (layout.level($0), $1) }
-        // The round's own steps would pass for the obstacles of the nodes that it affects.
+        // Skip the nodes that the round affects, because its own steps would be mistaken for obstacles.
         let others = nodes.filter { round?.prediction.affected.contains(layout.id($0)) != true }
         var obstacles = others.map { node in
             overloads.first { $0.node.id == layout.id(node) && $0.obstacle != .inProgress }?

@@ -12,11 +12,10 @@ protocol Goal: Sendable {
     func search(in layout: Layout, _ source: any GoalSource, offer: (GoalStep) -> StepResponse)
         -> [Impasse]
 
-    /// Why a change that serves a later goal would set this one back, or nil.
+    /// Returns why a change proposed by a lower-priority goal would harm this goal, or nil if it would not.
     func objection(to change: LayoutChange, in layout: Layout) -> String?
 
-    /// Withholds from later goals what they must not use. A search that builds its steps piece by piece then does not
-    /// even consider it.
+    /// Marks resources in `layout` as unavailable to lower-priority goals, so that their searches do not consider them.
     func restrict(_ layout: inout Layout)
 }
 
@@ -35,8 +34,9 @@ public struct Planner: Sendable {
         self.goals = goals
     }
 
-    /// Offers the steps for a goal to which no earlier goal objects. Returns the problems that found no step.
-    /// `hold` is asked first, because a dead node or an operator's pin explains a wait better than an objection.
+    /// Passes the steps for goal `name` to `offer`, unless a higher-priority goal objects, and returns the problems
+    /// that have no step. `hold` can decline a step first, since a dead node or an operator's pin explains a wait
+    /// better.
     @discardableResult
     public func search(
         _ name: GoalName, in source: any GoalSource,
@@ -74,7 +74,7 @@ public struct Planner: Sendable {
         }
     }
 
-    /// Returns the layout for a goal, without the resources that earlier goals withhold.
+    /// Returns the layout for a goal, without the resources that higher-priority goals withhold.
     func layout(for name: GoalName) -> Layout {
         goals.prefix { $0.name != name }.reduce(into: layout) { $1.restrict(&$0) }
     }

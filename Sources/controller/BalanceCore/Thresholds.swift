@@ -1,32 +1,36 @@
 // When balancing starts and stops. All ratios are in thousandths.
 
 public enum Thresholds {
-    /// A node above this share of the target level starts a round.
+    /// A balancing round starts for a node whose load exceeds this many thousandths of the target level.
     static let start = 1_100
-    /// A round relieves nodes to this share of the target. The gap to `start` is the hysteresis.
+    /// A round relieves nodes down to this many thousandths of the target level. The gap to `start` is the hysteresis.
     static let stop = 1_035
-    /// No data is copied for a node below this share of the target level.
+    /// No data is copied to relieve a node whose load is below this many thousandths of the target level.
     static let copy = 1_045
-    /// A copy aims to leave this share of the target level, since cuts are imprecise and a surplus
-    /// would have to move back.
+    /// A shard move aims to leave its source node at this many thousandths of the target level. It errs on the high
+    /// side, since split keys are imprecise and any surplus would have to move back.
     static let aim = 1_025
-    /// A round must gain this share of the node's level to be worth starting.
+    /// A round starts only if it would lower a node's load by more than this many thousandths.
     static let roundGain = 50
-    /// A split must gain this share of the node's level, and a replica move twice as much.
+    /// A split must lower the node's load by this many thousandths, and a replica move by twice as many.
     static let stepGain = 15
 
     /// A node whose level is below this many CPU microseconds per second is never relieved.
     static let lightCost = 2_000
     /// An operator's rebalance copies data for a node whose level reaches this many CPU microseconds per second.
     static let requestedCost = 10_000
-    /// Copies spread a load no thinner than this share of the load that makes a node busy.
+    /// No data is copied to bring a node below this many thousandths of the load at which it counts as busy.
     static let thin = 150
-    /// From this share of `busyCPU` on, data is copied after `rebalanceSustain`.
+    /// From this many thousandths of `BalancePolicy.busyCPU`, data is copied once an imbalance has lasted
+    /// `rebalanceSustain`.
     static let moderateCPU = 700
-    /// From this share of `busyRate` on, data is copied after `rebalanceSustain`.
+    /// From this many thousandths of `BalancePolicy.busyRate`, data is copied once an imbalance has lasted
+    /// `rebalanceSustain`.
     static let moderateRate = 500
-    /// A node counts as above a utilization threshold until it falls to this share of the threshold.
+    /// A node that has exceeded a utilization threshold counts as above it until it falls below this many thousandths
+    /// of that threshold.
     static let release = 900
-    /// A node that uses this share of its CPU is overloaded, even if all others are too.
+    /// A node that uses this many thousandths of its CPU is saturated. It can then be overloaded even if all others are
+    /// too.
     public static let saturatedCPU = 850
 }

@@ -39,10 +39,10 @@ public struct DataBackupState {
     public var summary: DataBackupSummary?
     /// Why the last inspection failed.
     public var problem: String?
-    /// The time of the last inspection before the destination was found empty, in Unix
-    /// milliseconds.
+    /// If the backup destination was found emptied, the time of the last inspection before that, in Unix milliseconds.
     public var emptiedAfter: UInt64?
-    /// The gaps that groups have reported, but after which every table proved to be restorable.
+    /// For each group, the log index of a reported upload gap that proved harmless, because every table was still
+    /// restorable.
     public var harmlessGaps: [GroupID: LogIndex] = [:]
 
     public init(destination: String, isEncrypted: Bool) {

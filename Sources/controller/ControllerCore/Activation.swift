@@ -5,7 +5,7 @@ import ShardCore
 /// Makes a controller the active one by storing a new term, and remembers whether it has resigned since.
 struct Activation: Sendable {
     private let lease: LeaseID
-    /// Nil if the store already holds a cluster.
+    /// The initial state of the cluster to create, or nil if the metadata store already holds a cluster.
     private let newCluster: NewCluster?
     private let activeBefore: (holder: String, revision: Revision)?
     /// Why stored settings were not adopted. They are logged once this controller is active.
@@ -67,7 +67,8 @@ struct Activation: Sendable {
         outbox.storeTakeOver(transaction)
     }
 
-    /// Starts all timers afresh once the term is stored, because nothing was heard before.
+    /// Makes the controller active once its term is stored. All timeouts restart, since it heard from no node as a
+    /// standby.
     func tookOver(_ cluster: inout ClusterRecords, _ outbox: inout Outbox) {
         let now = cluster.now
         cluster.activeSince = now

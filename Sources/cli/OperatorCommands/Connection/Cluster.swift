@@ -1,5 +1,3 @@
-// The connection to the cluster that a command addresses.
-
 @_exported import AdminAPI  // Used throughout this module.
 import Glibc
 import KVBase
@@ -59,8 +57,8 @@ struct Cluster {
         try failing(controllers.document(request, deadline: deadline))
     }
 
-    /// Like `call`, but retries twice if the controller answers `unavailable`. It does so, without
-    /// starting the operation, while a group changes its leader, which can happen at any time.
+    /// Sends `request`, and retries twice if the controller answers `unavailable`. The controller gives that answer,
+    /// without starting the operation, while a group changes its leader, which can happen at any time.
     func callOutlastingElection<Request: APIRequest>(_ request: Request) throws(Failure)
         -> APIReply<Request.Response>
     {

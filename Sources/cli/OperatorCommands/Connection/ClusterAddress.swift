@@ -1,9 +1,7 @@
-// Finds the controllers and the client certificate in flags, the environment and saved contexts.
-
 import Glibc
 import OperatorClient
 
-/// Resolves the addresses of a cluster and the client certificate for it.
+/// Finds a cluster's controllers and its client certificate in flags, the environment and saved contexts.
 enum ClusterAddress {
     /// Returns the list of addresses in `flag`, or else in the environment variable.
     static func list(_ flag: String, _ variable: String, _ invocation: Invocation) -> [String] {
@@ -11,7 +9,7 @@ enum ClusterAddress {
         return list.split { $0 == "," || $0 == " " }.map(String.init)
     }
 
-    /// Reads the playground's file, and throws if it lists no controller.
+    /// Reads the description of the local test cluster (playground) in `directory`. Throws if it lists no controller.
     static func playground(_ directory: String) throws(Failure) -> PlaygroundFile {
         let file = try failing(PlaygroundFile(directory: directory))
         guard !file.controllers.isEmpty else {

@@ -64,8 +64,8 @@ struct NodeCensus {
         }
     }
 
-    /// Repeats the census until two rounds agree, because changes by the lost controllers may still be in a log.
-    /// After `roundsMax` rounds it returns the last one.
+    /// Queries the nodes repeatedly until two rounds agree, since groups may still be applying commands from
+    /// controllers that have since been lost. After `roundsMax` repeats it returns the last round.
     static func settled(
         _ addresses: [String], as identity: ClientIdentity?, timeout: Double
     ) -> NodeCensus {

@@ -1,9 +1,7 @@
-// The request and the reply of KV.LIST, for listings and exports.
-
 import KVBase
 import RESP
 
-/// One page of a table's records, in key order.
+/// One page of a table's records in key order, as KV.LIST returns it.
 struct RecordPage {
     private(set) var records: [(key: Bytes, value: Bytes, sequencer: RESPReply)] = []
     /// The cursor of the next page, or nil if this page is the last.

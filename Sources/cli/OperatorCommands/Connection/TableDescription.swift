@@ -10,12 +10,13 @@ struct TableDescription {
     let id: String
     let hasLeader: Bool
     let keepsConflicts: Bool
-    /// Whether the table has other options than those that Redis commands create.
+    /// Whether the table's partitioning, engine or `acks` differ from those of a table that Redis commands create.
     let hasOptions: Bool
     /// Whether the name is that of a paged hash, which the router describes like a table.
     let isPagedHash: Bool
 
-    /// Nil if there is no such table. A hash with pages counts only with `includesHashes`.
+    /// Asks `router` about the table `name`. Nil if there is none; a large (paged) hash counts only with
+    /// `includesHashes`.
     init?(
         of name: Bytes, at router: RouterConnection, deadline: Deadline,
         includesHashes: Bool = false

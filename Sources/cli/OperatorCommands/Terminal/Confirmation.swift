@@ -1,11 +1,9 @@
-// Asks before a destructive action.
-
 /// The operator's consent to an action, given by `--yes` or by typing a word at the terminal.
 struct Confirmation {
     /// Whether consent was given in advance.
     let isGiven: Bool
     var canPrompt = Terminal.inputIsTTY
-    /// Shows the impact, and returns whether the word was typed.
+    /// Prints `impact`, which describes what the action destroys, and returns whether the operator typed `word`.
     var prompt: (_ impact: String, _ word: String) -> Bool = Terminal.confirms
 
     /// Throws unless consent was given or `word` is typed.

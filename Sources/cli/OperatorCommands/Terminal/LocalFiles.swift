@@ -1,5 +1,3 @@
-// File system operations that several commands share.
-
 import FoundationEssentials
 import Glibc
 

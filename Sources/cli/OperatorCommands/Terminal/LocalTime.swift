@@ -1,5 +1,3 @@
-// Parses and formats times in the local time zone.
-
 import FoundationEssentials
 import Glibc
 import KVBase

@@ -1,5 +1,3 @@
-// Prints the result of a command as text or as JSON.
-
 import AdminAPI
 import OperatorClient
 
@@ -42,7 +40,8 @@ struct Output {
         return print(try cluster.document(request)) { _ in [] }
     }
 
-    /// Reports a change without a result: `message` goes to standard error, and JSON output gets `document`.
+    /// Reports the success of a command that has no result: prints `message` to standard error and, with `-o json`,
+    /// `document` or `{}` to standard output.
     func acknowledge(_ message: String, _ document: JSONValue? = nil) -> ExitCode {
         Terminal.say(message)
         if isJSON { write(document?.encoded(pretty: true) ?? "{}") }

@@ -1,8 +1,6 @@
-// Colors of the output.
-
 import Glibc
 
-/// Colors for words that carry good or bad news; plain text when color is off.
+/// Colors terminal text by status: green for good, yellow for warnings, red for bad. Without `isOn`, text is unchanged.
 struct Palette {
     let isOn: Bool
 
@@ -29,7 +27,7 @@ struct Palette {
 }
 
 extension Palette {
-    /// Color when standard output is a terminal and neither NO_COLOR nor `--no-color` forbid it.
+    /// Enables color if standard output is a terminal, unless NO_COLOR or `--no-color` is set.
     init(_ invocation: Invocation) {
         let forbidden = getenv("NO_COLOR").map { $0.pointee != 0 } ?? false
         isOn = Terminal.outputIsTTY && !forbidden && !invocation.has("no-color")

@@ -54,8 +54,8 @@ enum PasswordInput {
     private static let interrupt: UInt8 = 0x03
     private static let newline: UInt8 = 0x0A
 
-    /// Reads a line without echo. Ctrl-C arrives as a character, so the terminal is always
-    /// restored.
+    /// Prints `question` and reads a line without echo. Ctrl-C is read as a character instead of raising a signal, so
+    /// the terminal's settings are always restored.
     static func prompt(_ question: String) throws(Failure) -> Bytes {
         var before = termios()
         tcgetattr(0, &before)

@@ -1,9 +1,6 @@
-// Escapes binary keys for the output.
-
 import KVBase
 
-/// Escapes record keys for output. Unlike `EscapedText` it uses lowercase digits, as scripts
-/// expect.
+/// Escapes record keys for output. Unlike `EscapedText`, it writes hexadecimal digits in lowercase, as scripts expect.
 enum PrintedKey {
     /// Writes the backslash and bytes outside printable ASCII as `\xNN`.
     static func escaped(_ bytes: Bytes) -> String {

@@ -1,5 +1,3 @@
-// The line of standard error that shows what a command is doing.
-
 /// Shows progress on standard error if that is a terminal. Each text replaces the previous one.
 enum ProgressLine {
     static func show(_ text: String) {

@@ -1,9 +1,7 @@
-// Signals as events to wait for, instead of handlers that interrupt.
-
 import Glibc
 
-/// Blocks the stop signals, so that a command handles them at points of its choice. Child processes
-/// get an empty signal mask of their own.
+/// Blocks SIGINT, SIGTERM and SIGHUP (the stop signals), SIGCHLD and SIGWINCH, so that a command polls for them at
+/// points of its choice. Child processes get an empty signal mask of their own.
 struct SignalWatch {
     private let signals: sigset_t
 

@@ -13,7 +13,7 @@ enum Terminal {
         write(Array(TerminalFilter.output(line + end).utf8), to: 1)
     }
 
-    /// Writes stored data: unchanged to a pipe or file, filtered to a terminal.
+    /// Writes a stored value to standard output. Control characters are escaped only if that is a terminal.
     static func data(raw bytes: [UInt8]) {
         write(outputIsTTY ? TerminalFilter.output(raw: bytes) : bytes, to: 1)
     }
@@ -40,8 +40,8 @@ enum Terminal {
 
     private static let liveLineCount = Mutex(0)
 
-    /// Writes `messages` to standard error, followed by `live` lines that the next call replaces. Those
-    /// need a terminal.
+    /// Writes `messages` to standard error, followed by the status lines `live`, which the next call erases. `live`
+    /// must be empty unless standard error is a terminal.
     static func say(_ messages: [String], live: [String]) {
         // The cursor cannot return to lines that have wrapped or scrolled away.
         let shown = live.prefix(max(size(of: 2).rows - 1, 1)).map {
@@ -58,7 +58,7 @@ enum Terminal {
     /// Redraws the screen with as many of `lines` as fit. Standard output must be a terminal.
     static func redraw(_ lines: [String]) {
         let (columns, rows) = size()
-        // Each line is cleared behind its end, so that nothing flickers as a whole.
+        // Clear only the rest of each line, because clearing the whole screen would flicker.
         let body = lines.prefix(rows - 1).map {
             TextTable.cut(TerminalFilter.output($0), columns) + "\u{1B}[K"
         }

@@ -4,7 +4,7 @@ import KVBase
 
 /// Escapes every control character except kvctl's own colors.
 enum TerminalFilter {
-    /// Stands for ESC in kvctl's own sequences until they are written. It is random so that data cannot
+    /// A placeholder for ESC in kvctl's own color sequences, replaced on output. It is random so that data cannot
     /// imitate it, and has no `m`, at which `TextTable.width` ends a sequence.
     private static let marker = "\u{1B}\(UInt64.random(in: .min ... .max))"
 

@@ -1,13 +1,10 @@
-// Aligned columns of text.
-
 /// A table whose columns are as wide as their widest cell. Cells may carry color.
 struct TextTable {
-    /// A string literal is a left-aligned column with that title.
+    /// A column's title and formatting. A string literal creates a left-aligned column with that title.
     struct Column: ExpressibleByStringLiteral {
         var title: String
         var isNumber = false
-        /// Whether cells are shortened, since a key may be a megabyte long. JSON output has it
-        /// whole.
+        /// Whether the cells are keys, which are shortened because they may be a megabyte long.
         var isKey = false
 
         static func text(_ title: String) -> Column { Column(title: title) }

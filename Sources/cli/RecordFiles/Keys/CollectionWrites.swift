@@ -3,8 +3,8 @@
 import KVBase
 
 public enum CollectionWrites {
-    /// The most elements per transaction. Each may change another page, and those changes are
-    /// limited.
+    /// The most elements per transaction. Each may modify a different storage page, and a transaction may modify only a
+    /// limited number of pages.
     public static let chunkElementsMax = 500
 
     /// The suffix of the temporary key under which a large collection is built. Its zero byte sorts
@@ -42,8 +42,8 @@ public enum CollectionWrites {
         }
     }
 
-    /// Returns the commands that follow the last chunk, which set a stream's counters. `isEmpty`
-    /// says that no part of the key had an element.
+    /// Returns the commands that finish a stream after its entries are written, by setting its last ID and counters;
+    /// none for other types. `isEmpty` means that the stream has no entries, so the commands also create it.
     public static func ending(_ content: KeyEntry.Content, of key: Bytes, isEmpty: Bool)
         -> [[Bytes]]
     {

@@ -3,7 +3,7 @@
 import KVBase
 
 public enum ElementLimits {
-    /// The limit for a member of a set or sorted set, and for the name of a hash field.
+    /// The most bytes in a member of a set or sorted set, or in the name of a hash field.
     public static let memberBytesMax = 256 << 10
     /// The limit for a list element, and for a stream entry as stored.
     public static let elementBytesMax = 1_000_000
@@ -21,8 +21,9 @@ public enum ElementLimits {
         return total > Limits.valueBytesMax
     }
 
-    /// The limit that `content` exceeds, as a noun phrase. Tables and inline hashes have the wider limits of records.
-    /// `allowsLargeFields`: the cluster has format version 7.
+    /// Describes the size limit that `content` exceeds, such as "a member of more than N bytes", or returns nil. Hashes
+    /// are checked as paged hashes; tables and inline hashes have wider limits. `allowsLargeFields` means format
+    /// version 7.
     public static func excess(in content: KeyEntry.Content, allowsLargeFields: Bool = true)
         -> String?
     {

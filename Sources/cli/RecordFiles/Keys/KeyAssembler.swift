@@ -16,7 +16,8 @@ public struct KeyAssembler {
         part = KeyEntry(key: key, KeyEntry.Content(empty: type), expires: expires)
     }
 
-    /// Returns the previous part if it is full. Precondition: `page` has the key's type.
+    /// Adds a page of elements, which must have the key's type. If the current part of the key was already full,
+    /// returns that part, and starts the next with `page`.
     public mutating func add(_ page: KeyEntry.Content) -> KeyEntry? {
         guard page.count > 0 else { return nil }
         var full: KeyEntry?

@@ -1,5 +1,3 @@
-// Records which keys each pass over a server has found, to detect keys that disappear between passes.
-
 import KVBase
 
 /// Detects keys that disappear between passes over a server. It holds a 64-bit hash of each key, so

@@ -10,12 +10,12 @@ public struct KeyDigest: Sendable {
 
     public struct Builder {
         private var digest: KeyDigest?
-        /// The hashes of an unordered key's elements so far, since a scan may return one twice.
+        /// The hashes of the current hash's, set's or sorted set's elements so far, to skip those that a scan repeats.
         private var seen: Set<UInt64> = []
 
         public init() {}
 
-        /// Returns the digest after the last part of a key, and is then ready for the next key.
+        /// Adds one part of a key. After the last part, returns the key's digest and resets; otherwise returns nil.
         public mutating func add(_ part: KeyEntry) -> KeyDigest? {
             var sum = digest.take() ?? KeyDigest(type: part.content.type, expires: part.expires)
             switch part.content {

@@ -40,7 +40,7 @@ public struct KeyEntry: Hashable, Sendable {
         case list([Bytes])
         case set([Bytes])
         case sortedSet([ScoredMember])
-        /// A stream has its `history` only in its last part, and only if that is known.
+        /// A stream's entries. `history`, its last ID and counters, is set only in the key's last part, and if known.
         case stream([StreamItem], history: StreamHistory? = nil)
     }
 
@@ -69,8 +69,8 @@ public struct KeyEntry: Hashable, Sendable {
     /// The size of the key and its content.
     public var byteCount: Int { key.count + content.byteCount }
 
-    /// Returns a key's first part without the fields that expired by `time`, or nil if the key has
-    /// expired.
+    /// Returns this entry, which must be a key's first part, without the fields that expired before `time` (Unix
+    /// milliseconds). Nil if the whole key has expired.
     public func unexpired(at time: UInt64) -> KeyEntry? {
         guard time <= expires ?? .max else { return nil }
         let left = withoutFields(expiredAt: time)

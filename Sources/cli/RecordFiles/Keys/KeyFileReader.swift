@@ -7,7 +7,7 @@ public struct KeyFileReader {
 
     private var decoder = TextDecoder(nil)
     private var text: Bytes = []
-    /// The next line begins at `start`, and does not end before `searched`.
+    /// Offsets in `text`: the start of the next line, and how far the search for its line feed has come.
     private var (start, searched) = (0, 0)
     private var line = 1
     private var isFinished = false

@@ -1,5 +1,3 @@
-// Writes the lines of a key file.
-
 import KVBase
 
 /// Writes the lines of a key file. It counts a stream's entries across lines, so that it can omit

@@ -3,8 +3,7 @@
 import KVBase
 
 public enum KeyLine {
-    /// Appends the line for `entry`. `earlierElements` counts those in earlier lines of the same
-    /// key.
+    /// Appends the JSON line for `entry`. `earlierElements` is the number of elements in earlier lines of the same key.
     public static func append(_ entry: KeyEntry, earlierElements: Int = 0, to file: inout Bytes) {
         append(#"{"key":"#, entry.key, to: &file)
         switch entry.content {

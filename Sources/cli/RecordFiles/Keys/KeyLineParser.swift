@@ -1,5 +1,3 @@
-// Parses and validates one line of a key file.
-
 import KVBase
 
 /// Parses one line of a key file. It rejects unknown members, because a misspelled `expires` would

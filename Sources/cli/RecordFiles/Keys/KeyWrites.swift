@@ -3,17 +3,17 @@
 import KVBase
 
 public enum KeyWrites {
-    /// A hash that takes several steps to write has this field until it is complete. A repeated import thereby tells
-    /// an interrupted copy from a key that it must keep.
+    /// The name of a field that marks a hash as incomplete while it is written in several steps. It lets a repeated
+    /// import distinguish an interrupted copy from an existing key that it must keep.
     public static let marker = Bytes("kvctl:incomplete-import".utf8)
 
     /// Limits of one chunk of fields. A few chunks fit one transaction.
     private static let chunkFieldsMax = 1_000
     static let chunkBytesMax = 256 << 10
 
-    /// Returns the transactions that replace a key, in order. Most entries need one. For a table,
-    /// or the first of several parts of a hash, that one only reserves the key. A collection that
-    /// is too large for one transaction gets none, and must be built under a temporary key.
+    /// Returns the transactions that replace a key with `entry`, in order; usually one. For a table, or a hash with
+    /// further parts, the only transaction resets the key to just the `marker` field. The result is empty for a
+    /// collection that is too large for one transaction, which must be built under a temporary key.
     public static func transactions(for entry: KeyEntry) -> [[[Bytes]]] {
         let key = entry.key
         let (delete, mark) = ([word("DEL"), key], [word("HSET"), key, marker, []])
@@ -72,8 +72,8 @@ public enum KeyWrites {
         return chunks
     }
 
-    /// Returns the command that sets the TTL. Every step needs it, so that none recreates an
-    /// expired hash without one.
+    /// Returns the command that sets the key's TTL, if it has one. Every transaction on the key repeats it, so that
+    /// none recreates an expired hash without a TTL.
     private static func expiry(of entry: KeyEntry) -> [[Bytes]] {
         entry.expires.map { [[word("PEXPIREAT"), entry.key, word("\($0)")]] } ?? []
     }

@@ -1,7 +1,7 @@
 // What a Redis server reports about itself, and whether that makes it a valid source of an import.
 
 public struct SourceStatus: Sendable {
-    /// Why the server's data may be incomplete or outdated. Raw values are those of `kvctl table import -o json`.
+    /// Why the server's data may be incomplete or outdated. The raw values appear in `kvctl database import -o json`.
     public enum Problem: String, Sendable {
         case unknownRole = "unknown-role"
         case sentinel
@@ -95,8 +95,8 @@ public struct SourceStatus: Sendable {
             ? "it replicates another primary" : nil
     }
 
-    /// True only if clients have certainly written. Expiry does not count on a primary, but reaches a replica as a
-    /// write. A save resets the counter, which can hide writes.
+    /// Returns true only if clients have certainly written since `earlier`. It is always false for a replica, which
+    /// counts expired keys as writes. A save resets Redis's change counter, which can hide writes.
     public func hasWrites(since earlier: SourceStatus) -> Bool {
         guard !isReplica, let changes, let before = earlier.changes else { return false }
         return changes > before

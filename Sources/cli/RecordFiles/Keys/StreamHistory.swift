@@ -5,7 +5,7 @@ public struct StreamHistory: Hashable, Sendable {
     public var lastID: StreamItem.ID
     /// The highest ID that XDEL removed. Nil if it is unknown, as in Redis before 7.0.
     public var greatestDeletedID: StreamItem.ID?
-    /// Includes entries that were removed since. Nil if it is unknown.
+    /// The number of entries ever added to the stream, including those removed since. Nil if it is unknown.
     public var entriesAdded: UInt64?
 
     public init(

@@ -22,7 +22,7 @@ extension API {
         public typealias Response = AuditVerdictView
         public static let endpoint = Endpoint(
             "audit.verify", .viewer, .reads, "Verify the audit log's hash chain")
-        /// The `head` of an earlier verification.
+        /// The newest entry's number and hash (`head`) from an earlier verification, which the log must still match.
         public var value: String?
 
         public init(value: String? = nil) {
@@ -45,7 +45,7 @@ public struct AuditedCommandView: Codable, Sendable {
     public var at: UInt64
     /// The caller's name, as reported by the client.
     public var caller: String
-    /// The authenticated identity.
+    /// The caller's authenticated identity, or null if it did not authenticate.
     public var proven: Nullable<String>
     public var address: String
     public var verb: String
@@ -79,7 +79,7 @@ extension AuditedCommandView {
 }
 
 public struct AuditVerdictView: Codable, Sendable {
-    /// The oldest and newest retained entries; `last` is below `first` if the log is empty.
+    /// The number of the oldest retained entry. `last` is that of the newest, and is below `first` if the log is empty.
     public var first: UInt64
     public var last: UInt64
     /// The newest entry's hash, to store outside the cluster for a later verification.

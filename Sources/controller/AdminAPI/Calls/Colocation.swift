@@ -30,7 +30,8 @@ extension API {
         public static let aliases = ["table": "name"]
 
         public var name: String
-        /// The scope in which a `MULTI` block is atomic: `block` or `shard`.
+        /// The scope in which a `MULTI` transaction without `WATCH` is atomic: the whole `block`, or each `shard`
+        /// separately.
         public var transactions: String
 
         public init(name: String, transactions: String) {
@@ -48,7 +49,7 @@ public struct ColocationView: Codable, Sendable {
     public var tables: [String]?
     /// Whether an operator declared the set.
     public var declared: Bool
-    /// The client whose transaction caused the colocation, or failed last.
+    /// The client whose transaction caused the colocation, or whose transaction on these tables failed last.
     public var client: String?
     /// Whether the shards of the set are still in different groups.
     public var separated: Bool

@@ -51,7 +51,7 @@ public struct ControllersView: Codable, Sendable {
     /// The metadata backend: `embedded` or `etcd`.
     public var form: String
     public var acting: Bool
-    /// Why the controller cannot become active, or nil if it is healthy.
+    /// Why the controller cannot become active, or nil if nothing prevents it.
     public var obstacle: String?
     public var leader: Nullable<String>
     public var applied: UInt64

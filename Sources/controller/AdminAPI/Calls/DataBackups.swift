@@ -73,7 +73,7 @@ extension API {
 
         /// The recovery point: `time:MILLISECONDS`, `ago:MILLISECONDS` or a sequencer.
         public var at: String
-        /// False releases the recovery point.
+        /// Whether to keep the recovery point (the default). False lets a kept one expire again.
         public var enabled: Bool?
         /// A note for the list of recovery points.
         public var value: String?
@@ -108,7 +108,7 @@ public struct DataBackupStatusView: Codable, Sendable {
         public var lagMillis: UInt64
         /// Log entries up to this index were lost before they were backed up; 0 for none.
         public var gap: UInt64
-        /// The number of key ranges that still need a full copy.
+        /// The number of the group's key ranges of which a full copy has yet to be uploaded.
         public var pagesDue: UInt32
 
         public init(
@@ -142,7 +142,7 @@ public struct DataBackupStatusView: Codable, Sendable {
         public var tables: [String]
         /// The latest recovery point of these tables, or 0 if they have none.
         public var since: UInt64
-        /// The estimated end of the gap.
+        /// The estimated time at which these tables will have a current recovery point again, in Unix milliseconds.
         public var until: UInt64
 
         public init(tables: [String], since: UInt64, until: UInt64) {
@@ -158,23 +158,23 @@ public struct DataBackupStatusView: Codable, Sendable {
     public var lagMillis: UInt64
     public var groups: [GroupLine]
     public var nodes: [NodeLine]
-    /// Running nodes that have no `data-backup.to`.
+    /// The names of running nodes that have no data backup destination configured.
     public var nodesWithout: [String]
     public var gap: Nullable<GapLine>
     public var catalogueAt: UInt64
     public var oldest: UInt64
     public var objects: Int
     public var bytes: UInt64
-    /// Why data or the catalogue cannot be stored; otherwise empty.
+    /// Why the backup's data or its catalogue of tables cannot be stored; empty if there is no problem.
     public var problem: String
     /// Why expired objects are not deleted; otherwise empty.
     public var retentionProblem: String
     public var keepSeconds: UInt64
     public var lastVerify: Nullable<TrialView>
     public var lastDrill: Nullable<TrialView>
-    /// The time between uploads. Absent in 0.3, where it is one second.
+    /// The time between uploads. Absent in release 0.3, where it is one second.
     public var intervalMillis: UInt64?
-    /// Every table can be restored up to this time; 0 if no such time is known. Absent in 0.3.
+    /// The time up to which every table can be restored, in Unix milliseconds; 0 if unknown. Absent in release 0.3.
     public var recoveryPoint: UInt64?
 
     public init(
@@ -202,7 +202,7 @@ public struct DataBackupStatusView: Codable, Sendable {
     }
 }
 
-/// The result of a verification or a drill.
+/// The result of a data backup verification, or of a drill, which is a test restore of one table.
 public struct TrialView: Codable, Sendable {
     public var operation: UInt32
     public var endedAt: UInt64
@@ -227,7 +227,8 @@ public struct DataBackupListView: Codable, Sendable {
         public var since: UInt64
         /// When the table was dropped, or 0 if it exists.
         public var until: UInt64
-        /// The latest recovery window without a gap; both 0 if there is none.
+        /// The start of the table's latest gap-free recovery window, which ends at `newest`. Both are Unix
+        /// milliseconds, and 0 if there is no such window.
         public var oldest: UInt64
         public var newest: UInt64
 
@@ -246,7 +247,7 @@ public struct DataBackupListView: Codable, Sendable {
         }
     }
 
-    /// A recovery point that is exempt from retention.
+    /// A recovery point that an operator has chosen to keep beyond the retention period.
     public struct KeptLine: Codable, Sendable {
         /// The recovery point as a sequencer.
         public var moment: String
@@ -309,7 +310,8 @@ public struct DataVerificationView: Codable, Sendable {
         public var isComplete: Bool
         /// The latest time to which the whole table can be restored, or 0 if there is none.
         public var latestRestorable: UInt64
-        /// The missing or damaged objects that make it incomplete, if their names are known.
+        /// The names of the missing or damaged objects that make the table's backup incomplete, as far as they are
+        /// known.
         public var objects: [String]
 
         public init(name: String, isComplete: Bool, latestRestorable: UInt64, objects: [String]) {
@@ -325,7 +327,7 @@ public struct DataVerificationView: Codable, Sendable {
     public var bytes: UInt64
     /// Missing or damaged objects, then the reasons why a restore would be incomplete.
     public var findings: [BackupFindingView]
-    /// Whether a restore of the newest state would be complete. It may not need a damaged object.
+    /// Whether the newest state can be restored completely. It can be true despite damaged objects that are not needed.
     public var isRestorable: Bool
     public var tables: [TableLine]
 

@@ -11,7 +11,8 @@ public struct DecisionsView: Codable, Sendable {
 public struct DecisionView: Codable, Sendable {
     public var number: UInt64
     public var at: UInt64
-    /// `decision`, `leaders` or `daemon`; below format version 3 all are decisions.
+    /// The kind of entry: a controller `decision`, a change of `leaders`, or a `daemon` event. Below format version 3
+    /// it is always `decision`.
     public var kind: String
     public var text: String
     public var nodes: [String]
@@ -42,7 +43,8 @@ public struct DecisionView: Codable, Sendable {
 
 public struct CheckView: Codable, Sendable {
     public var id: UInt64
-    /// The load imbalance before the decision and, below, after it, in thousandths.
+    /// The imbalance before the decision: the busiest node's load in thousandths of the mean. The next two fields are
+    /// the imbalance predicted and measured after it.
     public var beforePermille: UInt32
     public var expectedPermille: UInt32
     public var measuredPermille: UInt32?

@@ -8,7 +8,8 @@ extension API {
         public static let endpoint = Endpoint(
             "node.decommission", .operator, .changes,
             "Move all replicas off nodes that are to leave the cluster")
-        /// If a running decommission includes all of them, the response is that operation.
+        /// The names of the nodes to decommission. If a running decommission includes them all, the response is that
+        /// operation.
         public var nodes: [String]
 
         public init(nodes: [String]) {
@@ -44,12 +45,12 @@ public struct DecommissionView: Codable, Sendable {
         }
     }
 
-    /// In the order in which to drain them, without duplicates.
+    /// The names of the nodes to decommission, in the order in which to drain them, without duplicates.
     public var nodes: [String]
     public var moves: [Move]
-    /// Set if one zone or host would hold a majority of a group.
+    /// A warning if one zone or host would afterwards hold a majority of some group's replicas.
     public var warning: String?
-    /// True if the cluster accepts `node.decommission`, which needs format version 7.
+    /// True if the controller can run the decommission as a durable operation (`node.decommission`, format version 7).
     public var durable: Bool?
 
     public init(nodes: [String], moves: [Move], warning: String? = nil, durable: Bool? = nil) {

@@ -52,7 +52,7 @@ extension API {
         public var since: UInt64?
         public var until: UInt64?
         public var limit: Int?
-        /// The kind of an entry, or `change` for changes made by people.
+        /// Selects the entries of this kind, such as `operation`. The value `change` selects changes made by people.
         public var kind: String?
         /// Search terms, all of which must occur.
         public var words: String?
@@ -125,7 +125,7 @@ public struct TimelineEntryView: Codable, Sendable {
     public var shard: UInt32?
     public var table: String?
     public var operation: UInt32?
-    /// The command that caused it, from the audit log.
+    /// The audited command that caused the entry, if any.
     public var command: AuditedCommandView?
 
     public init(
@@ -151,7 +151,7 @@ public struct TimelineView: Codable, Sendable {
     public var entries: [TimelineEntryView]
     /// The number of earlier entries that the limit cut off.
     public var omitted: Int
-    /// Echoes the search terms, which an older controller ignores.
+    /// The request's search terms, echoed to show that they were applied. An older controller ignores and omits them.
     public var words: String?
 
     public init(entries: [TimelineEntryView], omitted: Int, words: String? = nil) {
@@ -165,7 +165,7 @@ public struct DifferenceView: Codable, Sendable {
     /// What has changed: `setting`, `node`, `table`, `shard` or `replicas`.
     public var kind: String
     public var what: String
-    /// The earlier value, or empty if there was none. `now` follows the same rule.
+    /// The value at the earlier time, or empty if the object did not exist. `now` is likewise the current value.
     public var then: String
     public var now: String
     /// The last change, in milliseconds since 1970.
@@ -192,9 +192,10 @@ public struct DifferenceView: Codable, Sendable {
 }
 
 public struct ComparisonView: Codable, Sendable {
-    /// The point in time compared with: later than requested if there is a `limit`.
+    /// The time compared with, in Unix milliseconds. It is later than requested if the event log does not go back that
+    /// far.
     public var since: UInt64
-    /// Why the event log does not go back further.
+    /// Why the event log does not go back to the requested time, or nil if it does.
     public var limit: String?
     public var differences: [DifferenceView]
     public var omitted: Int

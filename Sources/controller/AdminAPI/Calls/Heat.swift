@@ -8,7 +8,7 @@ extension API {
         public static let endpoint = Endpoint(
             "heat", .viewer, .reads, "Show load by key range over time, to find hot shards")
         public var table: String?
-        /// The measure: `requests` (default), `reads`, `writes`, `bytes`, `time` or `slow`.
+        /// The measure: `requests` (default), `reads`, `writes`, `bytes`, processing `time`, or `slow` requests.
         public var by: String?
         public var node: String?
         /// Restricts the load to the client of this name, or to the unnamed clients of this user.
@@ -39,9 +39,9 @@ extension API {
             isServedByStandby: true, isInternal: true)
         /// The cursor from the previous response.
         public var mark: String?
-        /// The value `node` requests the load of each node too.
+        /// If this is `node`, the response also includes the load history of each node.
         public var by: String?
-        /// The value `client` requests the load of each client too.
+        /// If this is `client`, the response also includes the load history of each client.
         public var kind: String?
 
         public init(mark: String? = nil, by: String? = nil, kind: String? = nil) {
@@ -74,7 +74,8 @@ public struct HeatView: Codable, Sendable {
         public var start: String
         /// The end of the key range, or null if it is unbounded.
         public var end: Nullable<String>
-        /// The total of each column: requests, bytes, microseconds or slow requests.
+        /// The key range's load in each time column: requests, bytes, microseconds or slow requests, as `HeatView.by`
+        /// says.
         public var amounts: [UInt64]
 
         public init(
@@ -89,18 +90,18 @@ public struct HeatView: Codable, Sendable {
         }
     }
 
-    /// An event shown on the map.
+    /// An event, such as a split or leader change, that is marked on the heat map.
     public struct Mark: Codable, Sendable {
         /// The time of the event, in Unix milliseconds.
         public var at: UInt64
         public var column: Int
-        /// The index of the row, or null unless the event concerns exactly one.
+        /// The index of the heat map row (key range) that the event concerns, or null unless it concerns exactly one.
         public var row: Nullable<Int>
         /// The kind of the event, as in `TimelineEntryView`.
         public var kind: String
         public var text: String
         public var operation: UInt32?
-        /// Commands to inspect the event and to undo it.
+        /// The kvctl command that shows the event's details. `undo` is the one that reverts it, if any.
         public var show: String
         public var undo: Nullable<String>
 

@@ -16,7 +16,8 @@ extension API {
         public var at: String
         /// The Redis database, from 0 (the default) to 15.
         public var database: Int?
-        /// Whether streams include `maxDeletedId` and `entriesAdded`, which kvctl 0.4 would refuse.
+        /// Whether to include the stream counters `maxDeletedId` and `entriesAdded`. They are opt-in: kvctl 0.4 rejects
+        /// them.
         public var streamCounters: Bool?
 
         public init(pattern: String, at: String) {
@@ -51,10 +52,11 @@ public struct KeyReadView: Codable, Sendable {
 public struct KeyPageView: Codable, Sendable {
     /// The keys, in the JSON Lines format of `kvctl keys export`.
     public var lines = ""
-    /// Matching tables that are left out because they have options.
+    /// The matching tables that are left out because they have non-default options, which a Redis hash cannot
+    /// represent.
     public var omitted: [String] = []
     public var isLast = false
-    /// The flush or drop that was selected, as a value for `at`.
+    /// If the read is from just before a flush or drop, the name of that recovery point, which can be passed as `at`.
     public var deletion: String?
 
     public init() {}

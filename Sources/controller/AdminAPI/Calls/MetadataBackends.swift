@@ -57,7 +57,7 @@ extension API {
             "Write this controller's embedded copy of the metadata", isServedByStandby: true,
             isInternal: true)
 
-        /// A `MetadataMove` in hexadecimal.
+        /// The description of the migration: an encoded `MetadataMove`, in hexadecimal.
         public var move: String
         /// The key-value pairs that commit the migration, in hexadecimal.
         public var changes: [[String]]
@@ -69,7 +69,7 @@ extension API {
     }
 }
 
-/// A committed migration.
+/// A committed migration of the metadata from one backend to another.
 public struct MoveView: Codable, Sendable {
     public var id: String
     public var to: String
@@ -126,7 +126,7 @@ public struct MetadataBackendView: Codable, Sendable {
     /// The backend that the controller's settings name.
     public var configured: String
     public var acting: Bool
-    /// Why the controller cannot become active, or nil if it is healthy.
+    /// Why the controller cannot become active, or nil if nothing prevents it.
     public var obstacle: String?
     public var cluster: String
     public var revision: UInt64
@@ -136,7 +136,7 @@ public struct MetadataBackendView: Codable, Sendable {
     public var migration: MigrationView?
     /// What to change in the controller's settings, or nil if they match the backend.
     public var staleness: String?
-    /// The last attempt to finalize a format version that this controller has stored. Nil with
+    /// The number of the last attempt to finalize a format version that this controller has recorded on disk. Nil with
     /// etcd.
     public var marked: UInt64?
 
@@ -189,9 +189,9 @@ public struct MigrationPlanView: Codable, Sendable {
     public var prefix: String
     public var records: Int
     public var revision: UInt64
-    /// Controllers that switch immediately.
+    /// The names of the controllers that switch to the new backend immediately.
     public var controllers: [String]
-    /// Unreachable members, which switch when they start.
+    /// The names of unreachable controllers, which switch to the new backend when they next start.
     public var absent: [String]
     public var dryRun: Bool
 

@@ -121,7 +121,8 @@ public struct BackupStatusView: Codable, Sendable {
     public var keepSeconds: UInt64
     /// Whether new objects are encrypted. Absent in 0.3.
     public var isEncrypted: Bool?
-    /// The value of `backup.destination`, which also holds the data backup. Absent with `backup.to`.
+    /// The value of `backup.destination`, which the metadata and data backups share. Absent if `backup.to` is used
+    /// instead.
     public var sharedDestination: String?
 
     public init(
@@ -145,14 +146,14 @@ public struct BackupStatusView: Codable, Sendable {
     }
 }
 
-/// A snapshot and the logs that follow it.
+/// A metadata snapshot in the backup, and the log objects with the changes that follow it.
 public struct BackupSnapshotView: Codable, Sendable {
     public var name: String
     public var revision: UInt64
     public var at: UInt64
     /// The number of log objects between this snapshot and the next.
     public var logs: Int
-    /// The latest revision that these logs reach.
+    /// The latest metadata revision that can be restored from this snapshot and the log objects after it.
     public var through: UInt64
     public var throughAt: UInt64
 

@@ -110,7 +110,8 @@ public struct NodeView: Codable, Sendable {
     public var zone: String
     public var rpc: String
     public var admin: String
-    /// Controllers always send this and the next two fields. A status from the nodes may lack them.
+    /// The number of replicas on the node. It may be absent, like the next two fields, if kvctl built the status from
+    /// the nodes because no controller answered.
     public var replicas: Int?
     public var leaders: Int?
     public var heartbeatAgeMillis: UInt64?
@@ -118,7 +119,7 @@ public struct NodeView: Codable, Sendable {
     public var weight: UInt8
     /// When its maintenance ends by itself, in milliseconds since 1970.
     public var maintenanceUntil: UInt64?
-    /// When its probation ends unless it fails again, in milliseconds since 1970.
+    /// When the node's probation, during which it leads no groups, ends unless it fails again; in Unix milliseconds.
     public var probationUntil: UInt64?
     public var disks: [DiskView]
 
@@ -151,7 +152,7 @@ public struct DiskView: Codable, Sendable {
     public var totalBytes: UInt64
     public var freeBytes: UInt64
     public var dataBytes: UInt64
-    /// Latency of the latest log write and engine read, or the age of those still pending.
+    /// The latency of the latest log write, or the age of one still pending. `engineDelayMillis` is the same for reads.
     public var logDelayMillis: UInt64
     public var engineDelayMillis: UInt64
 

@@ -113,7 +113,7 @@ public struct OperationView: Codable, Sendable {
     public var note: String
     public var parent: UInt32?
     public var group: UInt32?
-    /// The source and target nodes. Operations on shards use `work` instead.
+    /// The node that a replica or leadership moves from; `to` is its target. Operations on shards use `work` instead.
     public var from: String?
     public var to: String?
     public var work: WorkView?
@@ -121,11 +121,11 @@ public struct OperationView: Codable, Sendable {
     public var paused: Bool
     /// Whether the operation is being rolled back, or has been.
     public var cancelled: Bool
-    /// The bytes copied so far, out of `bytesTotal`. A backup counts uploads and reading back.
+    /// The bytes copied so far, out of `bytesTotal`. A metadata backup counts each byte twice: uploaded and read back.
     public var bytesDone: UInt64?
     public var bytesTotal: UInt64?
     public var recordsDone: UInt64?
-    /// The recent rate of the copy under way, and the time until the operation ends; null while unknown.
+    /// The recent rate of the running copy; null while unknown.
     public var bytesPerSecond: Nullable<UInt64> = Nullable(nil)
     public var secondsLeft: Nullable<UInt64> = Nullable(nil)
     public var millisecondsLeft: Nullable<UInt64> = Nullable(nil)
@@ -138,14 +138,14 @@ public struct OperationView: Codable, Sendable {
     public var changedAt: UInt64
     public var endedAt: UInt64?
     public var formerCopy: FormerCopyView?
-    /// Set for table restores and restore drills.
+    /// The table and recovery point, if the operation is a table restore or a restore drill.
     public var restore: RestoreView?
     /// The names of the two tables, if the operation is a swap.
     public var tables: [String]?
     /// The nodes of a decommission.
     public var nodes: [String]?
     public var verification: TableVerificationView?
-    /// Set if a verification, a restore or a drill has found defects in the data.
+    /// The defects that a verification, restore or restore drill has found in the data; nil if there are none.
     public var findings: DataFindingsView?
     /// The kvctl command that would undo the operation now.
     public var undo: String?
@@ -181,7 +181,7 @@ public struct OperationView: Codable, Sendable {
 }
 
 extension OperationView {
-    /// The steps that clients act on. The raw values are those of `step`, and never change.
+    /// The steps that API clients need to recognize. The raw values are those of the field `step`, and never change.
     public enum Step: String, CaseIterable, Sendable {
         case proposed, copying, catchingUp, moving, verifying, done, failed, cancelled
     }
@@ -196,7 +196,7 @@ public struct RestoreView: Codable, Sendable {
     /// The name of the restored table.
     public var name: String?
     public var moment: String?
-    /// The recovery point in milliseconds since 1970; 0 if there are several.
+    /// The recovery point in Unix milliseconds; 0 if the restore uses several recovery points.
     public var at: UInt64
 
     public init(table: String, name: String? = nil, moment: String? = nil, at: UInt64) {
@@ -242,7 +242,7 @@ public struct WorkView: Codable, Sendable {
     public var cut: String?
     public var upper: UInt32?
     public var neighbour: UInt32?
-    /// The shard that goes to another group.
+    /// The ID of the shard that moves to another group; nil if none does.
     public var moving: UInt32?
     public var source: UInt32
     public var target: UInt32?

@@ -53,7 +53,8 @@ public struct OverviewView: Codable, Sendable {
     public struct Backup: Codable, Sendable {
         public var metadataConfigured: Bool
         public var dataConfigured: Bool
-        /// The age of the oldest change that the backup lacks. Absent if it has an open gap.
+        /// The age of the oldest change that the metadata backup lacks; absent until it has stored something.
+        /// `dataAgeMillis` is the same for the data backup, and is absent while that has a gap.
         public var metadataAgeMillis: UInt64?
         public var dataAgeMillis: UInt64?
 

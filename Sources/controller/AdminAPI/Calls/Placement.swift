@@ -12,7 +12,7 @@ extension API {
         public var group: UInt32?
         /// The target node; by default the controller chooses.
         public var with: String?
-        /// True in a plan if the controller, not the operator, chose the target.
+        /// Set to true in a saved plan if the controller, not the operator, chose the target node.
         public var chosen: Bool?
 
         public init(node: String, group: UInt32? = nil, with: String? = nil, chosen: Bool? = nil) {
@@ -30,7 +30,7 @@ extension API {
 
         public var group: UInt32
         public var node: String?
-        /// True in a plan if the controller, not the operator, chose the target.
+        /// Set to true in a saved plan if the controller, not the operator, chose the target node.
         public var chosen: Bool?
 
         public init(group: UInt32, node: String? = nil, chosen: Bool? = nil) {
@@ -124,11 +124,12 @@ extension API {
         public var shard: UInt32?
         /// The split point: a key, or `hash:N` in a HASH table.
         public var at: String?
-        /// The target of one half: a group ID, `new` or `none`. By default the controller chooses.
+        /// Where one half of the split shard moves: a group ID, a `new` group, or `none`. By default the controller
+        /// chooses.
         public var to: String?
-        /// True in a plan if the controller, not the operator, chose the target.
+        /// Set to true in a saved plan if the controller, not the operator, chose the target group.
         public var chosen: Bool?
-        /// Copy the records even if the groups share their disks.
+        /// Copies the records even if both groups are on the same disks, where a handover would need no copy.
         public var copy: Bool?
 
         public init(
@@ -152,9 +153,9 @@ extension API {
         public var shard: UInt32
         /// The target: a group ID or `new`. By default the controller chooses.
         public var to: String?
-        /// True in a plan if the controller, not the operator, chose the target.
+        /// Set to true in a saved plan if the controller, not the operator, chose the target group.
         public var chosen: Bool?
-        /// Copy the records even if the groups share their disks.
+        /// Copies the records even if both groups are on the same disks, where a handover would need no copy.
         public var copy: Bool?
 
         public init(shard: UInt32, to: String? = nil, chosen: Bool? = nil, copy: Bool? = nil) {
@@ -171,7 +172,7 @@ extension API {
             "merge", .operator, .plans, "Merge a shard with the next shard of its table")
 
         public var shard: UInt32
-        /// Copy the records even if the groups share their disks.
+        /// Copies the records even if both groups are on the same disks, where a handover would need no copy.
         public var copy: Bool?
 
         public init(shard: UInt32, copy: Bool? = nil) {

@@ -15,7 +15,7 @@ extension API {
             self.plan = plan
         }
 
-        /// Audits the planned call instead of the whole document.
+        /// The arguments to audit: the planned call's verb and arguments, without secrets, instead of the whole plan.
         public var auditedArguments: [String: JSONValue] {
             var arguments = plan["arguments"].fields.filter { $0.key != "secret" }
             arguments["verb"] = plan["verb"].string.map(JSONValue.string)
@@ -31,7 +31,7 @@ public struct PlanDocument: Codable, Sendable {
 
     /// The version of this document.
     public var plan: Int
-    /// The call that carries out the plan, with every choice made.
+    /// The name of the API call that carries out the plan. `arguments` has all of the controller's choices filled in.
     public var verb: String
     public var arguments: [String: JSONValue]
     public var basis: PlanBasis
@@ -158,7 +158,7 @@ public struct ForecastView: Codable, Sendable {
         public var bytes: Nullable<UInt64>
         /// The number of shards. Set only for groups.
         public var shards: Int?
-        /// The number of replicas. Set only for nodes, in plans that concern that number.
+        /// The number of replicas on a node. It is set only in rebalance plans, and never for groups.
         public var replicas: Int?
         public var leaders: Int?
 

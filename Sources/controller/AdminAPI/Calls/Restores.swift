@@ -18,8 +18,7 @@ extension API {
         /// The key range to restore; `to` is exclusive.
         public var from: String?
         public var to: String?
-        /// If true, no restore will follow, so the objects are read and checked instead of
-        /// compacted.
+        /// If true, no restore will follow, so the backup's objects are only read and checked, not compacted for it.
         public var dryRun: Bool?
 
         public init(
@@ -46,20 +45,21 @@ extension API {
         public var cluster: String?
         /// `time:MILLISECONDS`, `ago:MILLISECONDS` or a sequencer. By default the latest recovery points.
         public var at: String?
-        /// If true, no restore will follow. The checks are the same.
+        /// If true, the plan is only for display, and no restore will follow. The same checks are run either way.
         public var dryRun: Bool?
         /// The data backup, as an absolute path or `s3://` URL; admins only. By default this cluster's destination.
         public var from: String?
         public var secret: RestoreSecrets?
-        /// The tables of the metadata backup: `MetadataTables` in hexadecimal.
+        /// The lost cluster's table definitions from its metadata backup: an encoded `MetadataTables`, in hexadecimal.
         public var tables: String?
-        /// Runtime settings that the caller will apply first.
+        /// The runtime settings that the caller will apply before it starts the restore.
         public var settings: [Setting]?
         /// The maximum replication factor of the restored tables: 1, 3 or 5.
         public var replicas: Int?
-        /// Also restore the changes after a gap.
+        /// Whether to restore the changes that follow a gap in the backup, although those within the gap are lost.
         public var skipGaps: Bool?
-        /// Drop this cluster's `_keys`, which the caller has found empty.
+        /// Whether to drop this cluster's table `_keys` (database 0), which the caller has found empty, so it can be
+        /// restored.
         public var replaceKeys: Bool?
 
         public struct Setting: Codable, Sendable {
@@ -154,11 +154,11 @@ public struct RestorePlanView: Codable, Sendable {
     public var shards: Int
     /// Bytes to read from the backup.
     public var bytes: UInt64
-    /// Estimated from the rate of recent copies; null if there were none.
+    /// The restore's duration, estimated from the rate of recent copies; null if there were none.
     public var seconds: Nullable<UInt64>
     /// Whether it is a quorum table.
     public var isLeaderless: Bool
-    /// Which writes may be missing; null for none.
+    /// Describes the writes that the restored table may lack; null if it will have all of them.
     public var mayLack: Nullable<String>
 
     public init(
@@ -188,15 +188,15 @@ public struct ClusterRestoreView: Codable, Sendable {
     public var tables: [RestorePlanView]
     /// What the restore would lack. A table that is also in `tables` can be restored in part.
     public var problems: [BackupFindingView]
-    /// The request's argument `from`, or empty if it had none.
+    /// The backup location that the request named in `from`, or empty if it uses this cluster's own destination.
     public var source = ""
     /// Tables that exist already, and are not changed.
     public var present: [String] = []
     /// Tables that an earlier attempt is still restoring.
     public var running: [RunningRestore] = []
     public var notes: [String] = []
-    /// Up to 512 KiB of the collections whose changes are partly lost in a gap of the backup.
-    /// Absent if there are none, and for callers other than admins.
+    /// The collections that lost some of their changes in a gap of the backup, limited to 512 KiB of entries. Absent if
+    /// there are none, and for callers other than admins.
     public var incompleteKeys: [IncompleteKey]?
 
     public static let incompleteKeysField = "incompleteKeys"

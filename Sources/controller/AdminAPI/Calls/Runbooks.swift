@@ -9,7 +9,7 @@ extension API {
             "runbook", .viewer, .reads, "Show the runbook for a finding or alert")
         /// The code of a finding or the name of an alert.
         public var name: String
-        /// The text of that finding or alert.
+        /// The message of the finding or alert, from which names of nodes, tables and other objects are taken.
         public var words: String?
         public var table: String?
         public var node: String?
@@ -65,11 +65,11 @@ public struct RunbookView: Codable, Sendable {
     /// When to act: `now`, `perhaps`, `later` or `no`.
     public var urgency: String
     public var verdict: String
-    /// The code of a more urgent finding.
+    /// The code of a critical finding that should be handled before this one, if there is one.
     public var first: String?
     public var cases: [Case]
     public var omitted: Int
-    /// The values substituted into commands, by `node`, `table`, `group`, `shard` and `operation`.
+    /// The names that replace the placeholders in commands, keyed by `node`, `table`, `group`, `shard` or `operation`.
     public var names: [String: String]
     public var blocks: [Block]
 
@@ -91,11 +91,11 @@ public struct RunbookView: Codable, Sendable {
 public struct StepView: Codable, Sendable {
     /// `done`, `running`, `next`, `needless`, or `later` (an earlier step is not done).
     public var state: String
-    /// Why the step is needless.
+    /// Why the step should not be run now, if its state is `needless`.
     public var reason: String?
     /// The ID of the operation that is carrying out the step.
     public var operation: UInt32?
-    /// The request that performs the next step.
+    /// The name of the API call that performs the step, if its state is `next`. `arguments` holds its arguments.
     public var verb: String?
     public var arguments: JSONValue?
 

@@ -23,7 +23,7 @@ extension API {
         public typealias Plan = SecurityView
         public static let endpoint = Endpoint(
             "security.require", .admin, .plans, "Require authentication on all connections")
-        /// The daemons that may be cut off for lack of a certificate.
+        /// The names of daemons without a certificate that the operator accepts being disconnected.
         public var without: [String]?
 
         public init(without: [String]? = nil) {
@@ -127,7 +127,7 @@ extension API {
 }
 
 public struct SecurityView: Codable, Sendable {
-    /// `open`, `accept` or `require`.
+    /// The authentication mode: `open` (off), `accept` (optional) or `require` (mandatory).
     public var mode: String
     /// Whether daemons connect to each other over mTLS.
     public var dialsSecurely: Bool
@@ -139,7 +139,7 @@ public struct SecurityView: Codable, Sendable {
     public var nextAuthority: AuthorityView?
     /// Daemons that requiring authentication would cut off.
     public var obstacles: [ObstacleView]
-    /// Unauthenticated peers that the active controller saw in the last 24 h of its term.
+    /// The peers that connected without authentication in the last 24 h, as far as the active controller has seen them.
     public var strangers: [StrangerView]
     /// Admins who can log in with a password.
     public var admins: [String]
@@ -164,7 +164,7 @@ public struct SecurityView: Codable, Sendable {
 public struct AuthorityView: Codable, Sendable {
     /// The CA's sequence number, or 0 for an external CA.
     public var number: UInt32
-    /// The CA's phase in a rotation: `coming`, `signing` or `leaving`.
+    /// The CA's phase in a rotation: `coming` (not issuing certificates yet), `signing`, or `leaving` (being retired).
     public var phase: String
     /// SHA-256 of the public key, in hexadecimal.
     public var fingerprint: String

@@ -42,9 +42,9 @@ public struct SeriesView: Codable, Sendable {
     public var start: UInt64
     public var stepMillis: Int
     public var now: UInt64
-    /// Arrays of equal length, with one value per step, or null where it is unknown.
+    /// The time series by metric name. All have one value per time step, which is null where it is unknown.
     public var series: [String: [Double?]]
-    /// By series, the eight daemons with the highest peaks, for the same steps.
+    /// For each metric name, the time series of the eight daemons with the highest peaks.
     public var daemons: [String: [Line]]?
 
     public init(start: UInt64, stepMillis: Int, now: UInt64, series: [String: [Double?]]) {

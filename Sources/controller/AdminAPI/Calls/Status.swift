@@ -63,7 +63,7 @@ public struct StatusView: Codable, Sendable {
     /// All routers, including those that are down or stopped. Absent in 0.3.
     public var routerMembers: [RouterMemberView]?
     public var verdict: String
-    /// Whether all replicas are up to date, as in `DoctorView`.
+    /// Whether every group has all its replicas, up to date.
     public var isWhole: Bool?
     public var health: String?
     public var summary: String?
@@ -171,7 +171,7 @@ public struct GroupView: Codable, Sendable {
     public var leader: Nullable<String>
     /// True if the group holds quorum tables and so elects no leader.
     public var leaderless: Bool?
-    /// For a group of quorum tables, whether enough replicas are live for reads and writes.
+    /// Whether enough replicas are live for reads and writes. It is set only for groups of quorum tables.
     public var served: Bool?
     /// Requests per second; nil when its leader has not reported them.
     public var reads: UInt32?
@@ -287,7 +287,7 @@ public struct DoctorView: Codable, Sendable {
 public struct TopView: Codable, Sendable {
     public struct TableLine: Codable, Sendable {
         public var name: String
-        /// Requests per second to its busy shards.
+        /// The table's reads per second, summed over the busiest shards, which are the only ones that leaders report.
         public var reads: UInt64
         public var writes: UInt64
         /// The table's share of the CPU cost of all requests, on all replicas. Absent before 0.5.

@@ -10,8 +10,7 @@ extension API {
         public var name: String?
         /// Selects the tables whose name contains this text, ignoring case.
         public var search: String?
-        /// The sort key: `name`, or descending `bytes`, `requests` or `shards`. The default is by
-        /// age.
+        /// The sort key: `name`, or descending `bytes`, `requests` or `shards`. By default the oldest table is first.
         public var sort: String?
         /// The number of entries to skip. `limit` is the most to return, by default all.
         public var offset: Int?
@@ -165,12 +164,12 @@ public struct TableView: Codable, Sendable {
     public var acks: String
     /// The options of a quorum table. It is absent for other tables.
     public var quorum: QuorumView?
-    /// Requests per second to its busy shards.
+    /// The table's reads per second, summed over the busiest shards, which are the only ones that leaders report.
     public var reads: UInt64
     public var writes: UInt64
     /// `shard` if a `MULTI` block without `WATCH` is atomic only within each shard.
     public var transactions: String?
-    /// Set if the rules keep the table in one group.
+    /// The set of tables with which this one is kept in one group for transactions; nil if it is not colocated.
     public var colocation: ColocationView?
 
     public init(

@@ -30,14 +30,15 @@ public struct UpgradeView: Codable, Sendable {
         public var name: String
         /// `controller`, `node` or `router`.
         public var kind: String
-        /// Its release and the format versions that it supports; null until it has connected.
+        /// The daemon's release; null until it has connected. It supports the format versions from `lowest` to
+        /// `highest`.
         public var version: Nullable<String>
         public var lowest: Nullable<UInt8>
         public var highest: Nullable<UInt8>
         public var up: Bool
         /// Whether it is the active controller.
         public var acting: Bool
-        /// Why it blocks the next format version; null if it does not.
+        /// Why the daemon blocks finalizing the next format version; null if it does not.
         public var obstacle: Nullable<String>
 
         public init(
@@ -60,7 +61,8 @@ public struct UpgradeView: Codable, Sendable {
     public var level: UInt8
     /// The next format version, or null if this controller supports no later one.
     public var next: Nullable<UInt8>
-    /// `mixed`, `waiting`, `held`, `closing` or `done`.
+    /// `mixed` (some daemon lacks the next format version), `waiting` (to finalize it), `held` (by an operator),
+    /// `closing` (finalizing) or `done`.
     public var phase: String
     /// When `next` is finalized automatically, in milliseconds since 1970; null if not scheduled.
     public var risesAt: Nullable<UInt64>

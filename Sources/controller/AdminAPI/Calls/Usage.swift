@@ -17,7 +17,8 @@ extension API {
         public typealias Response = SlowRequestsView
         public static let endpoint = Endpoint("slow", .viewer, .reads, "List slow requests")
         public var table: String?
-        /// Selects the requests of a client by its name, or else its user, or else its address.
+        /// Selects the requests of this client. A client is identified by its name, or else its user, or else its
+        /// address.
         public var name: String?
         /// The start of the period, in Unix milliseconds.
         public var since: UInt64?
@@ -172,9 +173,9 @@ public struct ResponseStatisticsView: Codable, Sendable {
 
     public var commands: Double
     public var errors: Double
-    /// The estimated p99 latency.
+    /// The estimated p99 latency in milliseconds.
     public var slowestPercentMs: Nullable<Double>
-    /// The period that `troubles` covers.
+    /// The length of the period that `troubles`, the list of intervals with slow or failed requests, covers.
     public var troubleSeconds: Double
     public var troubles: [Interval]
     /// Routers too old to report these statistics.
@@ -244,7 +245,8 @@ public struct SlowRequestView: Codable, Sendable {
     public var router: String
     public var queueMillis: Nullable<Int>
     public var upstreamMillis: Nullable<Int>
-    /// The parts of `took_ms`: CPU time on nodes, and the rest. Absent below format version 7, and for quorum tables.
+    /// The CPU time that the request took on nodes; `waitedMillis` is the rest of its duration. Absent below format
+    /// version 7, and for quorum tables.
     public var executedMillis: Int?
     public var waitedMillis: Int?
     /// The SHA-1 digest of a script. Absent for other commands.

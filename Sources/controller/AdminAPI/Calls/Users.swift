@@ -20,9 +20,10 @@ extension API {
         public var enabled: Bool?
         /// `viewer`, `operator`, `admin` or `none`.
         public var role: String?
-        /// Pairs of a pattern and permissions. Empty permissions remove the rule.
+        /// The access rules to change, each as `[pattern, permissions]`. Empty permissions remove the pattern's rule.
         public var rules: [[String]]?
-        /// Which passwords stay valid: `only` or `beside` (with `secret`), `newest` or `none`.
+        /// How to change the passwords: `only` replaces all with `secret`, `beside` adds `secret` to the newest one,
+        /// `newest` keeps only the newest, and `none` removes all.
         public var password: String?
         /// The new password's verifier (salted hash), in hexadecimal.
         public var secret: String?

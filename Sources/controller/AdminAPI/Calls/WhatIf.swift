@@ -24,7 +24,8 @@ public struct ClusterCopyView: Codable, Sendable {
     public var live: [String]
     /// The number of controllers needed to elect an active one.
     public var needed: Int
-    /// The groups of quorum tables. Encodes `[LeaderlessGroup]`, so that this module need not link the simulator.
+    /// The groups of quorum tables, as an encoded `[LeaderlessGroup]`. It is untyped so that this module need not link
+    /// the simulator.
     public var leaderless: JSONValue?
 
     public init(

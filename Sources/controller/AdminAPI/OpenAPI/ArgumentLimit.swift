@@ -23,7 +23,7 @@ struct ArgumentLimit: Equatable, Sendable {
     /// send it.
     private static let metadata = ArgumentLimit(bytes: Limits.frameBytesMax)
 
-    /// An argument has the same limit in every call, except for those in `exceptions`.
+    /// The limits by argument name. They apply in every call, except for those in `exceptions`.
     private static let byName: [String: ArgumentLimit] = [
         "address": text, "at": text, "by": text, "bytes": text, "cluster": text, "kind": text,
         "mark": text, "name": text, "node": text, "prefix": text, "requests": text, "role": text,

@@ -9,7 +9,7 @@ public struct PublishedCall: Sendable {
     /// The schema of the response to a dry run, or nil if the call has no dry run.
     let plan: Schema?
 
-    /// Throws if the schema of one of its types cannot be derived, or if an argument has no limit.
+    /// Derives the call's schemas from its request type. Throws if that fails, or if an argument has no size limit.
     public init<Request: APIRequest>(_ type: Request.Type) throws {
         endpoint = type.endpoint
         response = try SchemaDecoder().schema(of: Request.Response.self)

@@ -5,7 +5,7 @@ import KVBase
 public struct RequestSchema: Sendable {
     let schema: Schema
 
-    /// Throws if the schema cannot be derived, or if an argument has no limit.
+    /// Derives the schema of a request type's arguments. Throws if that fails, or if an argument has no size limit.
     public init(_ type: (some APIRequest).Type) throws {
         schema = try SchemaDecoder().schema(of: type).limited(by: nil, "", in: type.endpoint.verb)
     }
@@ -25,7 +25,8 @@ private struct MemberName: CodingKey {
 }
 
 extension Schema {
-    /// Adds a limit to each property. `limit` is that of the enclosing property `name`.
+    /// Returns the schema with a size limit on each property of the API call `verb`, and throws if one is missing.
+    /// `name` and `limit` are those of the property that this schema describes.
     fileprivate func limited(by limit: ArgumentLimit?, _ name: String, in verb: String)
         throws(DatabaseError) -> Schema
     {

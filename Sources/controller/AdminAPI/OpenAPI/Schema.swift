@@ -91,8 +91,8 @@ indirect enum Schema: Equatable, Sendable {
 
     // MARK: JSON Schema
 
-    /// Returns the JSON Schema. Objects of requests are inline and allow no other fields. Those of
-    /// responses go into `components`, and may gain fields.
+    /// Returns the JSON Schema. In a request, objects are inlined and allow no additional fields. In a response, they
+    /// are added to `components` and referenced, and allow additional fields.
     func json(isRequest: Bool, limit: ArgumentLimit? = nil, components: inout [String: JSONValue])
         -> JSONValue
     {

@@ -1,14 +1,12 @@
-// Distinguishes a load that comes and goes from one that has changed.
-
 import KVBase
 
-/// Counts swings: rises or falls by a factor of 1.5 or more, against the direction of the last one.
+/// Detects a bursty load by counting swings: rises or falls by a factor above 1.5 that reverse the previous direction.
 struct BurstDetector: Sendable {
-    /// Swings are forgotten after three times their longest interval, within these bounds. The
-    /// limit matters because an import before a steady load looks like a burst at first.
+    /// Bounds on how long swings are remembered, which is otherwise three times the longest interval between them. The
+    /// upper bound matters because an import followed by a steady load looks like a burst at first.
     private static let memory = Nanoseconds.seconds(30)...Nanoseconds.seconds(90)
 
-    /// The peak while rising, the trough while falling.
+    /// The highest leader cost of the current rise, or the lowest of the current fall; nil after `rebase`.
     private var extreme: Int? = 0
     private var isRising = false
     private var swings = 0

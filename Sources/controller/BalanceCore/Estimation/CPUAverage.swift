@@ -1,5 +1,3 @@
-// Smooths the CPU utilization that a node measures once a second.
-
 /// Averages of a node's CPU use. All values are in thousandths of the CPU that the node may use.
 struct CPUAverage: Sendable {
     private static let recentSamples = 4
@@ -15,7 +13,7 @@ struct CPUAverage: Sendable {
 
     /// The mean over the last few seconds.
     var recent: Int { latest.reduce(0, +) / max(1, latest.count) }
-    /// The mean since the last restart, or over about two minutes.
+    /// The mean utilization since `restart` was last called, over at most about two minutes.
     var long: Int { (longMean + 500) / 1_000 }
 
     mutating func observe(_ utilization: Int) {

@@ -5,7 +5,7 @@ import KVBase
 
 /// When the cluster's capacity, and the load that each node leads, last changed for reasons other than balancing.
 public struct ChangeHistory: Equatable, Sendable {
-    /// Load reports lag by at least this time, so a change that shows sooner after an event happened before it.
+    /// The minimum lag of load reports. A change detected within this time after an event is taken to precede it.
     private static let delay = Nanoseconds.seconds(3)
 
     fileprivate var capacity: Instant?
@@ -29,12 +29,13 @@ public struct ChangeHistory: Equatable, Sendable {
     }
 }
 
-/// Detects changes of the workload by comparing each group's load with a baseline, which follows the balancer's own
-/// moves. It mainly compares request rates, because the cost of a request depends on batching, and so on the layout.
+/// Detects changes of the workload by comparing each group's load with a baseline, which is adjusted for the balancer's
+/// own moves. It mainly compares request rates, because the cost of a request depends on batching, and so on the
+/// layout.
 struct ChangeDetector: Sendable {
     /// How long a new controller learns the nodes and their load before it detects changes.
     private static let warmUp = Nanoseconds.seconds(15)
-    /// A change must last this long, which exceeds the disturbance of reports by a move.
+    /// How long a group's load must deviate to count as a change. It is longer than a move disturbs load reports.
     private static let persistence = Nanoseconds.seconds(4)
 
     private static let capacityMemory = Nanoseconds.seconds(600)
@@ -42,7 +43,8 @@ struct ChangeDetector: Sendable {
 
     private struct Baseline: Sendable {
         var load = Load.zero
-        /// How many requests per second `load` may be wrong by, because splits divide the load imprecisely.
+        /// The tolerated error of `load` in requests per second. It is nonzero after a shard move, whose load is only
+        /// estimated.
         var slack = 0
         var deviatesSince: Instant?
     }
@@ -98,8 +100,8 @@ struct ChangeDetector: Sendable {
         }
     }
 
-    /// Shifts the baselines for a shard that has changed groups. `whole` is the estimated load of
-    /// its source before that.
+    /// Moves a shard's share of the baseline load from its old group to its new one. `whole` is the old group's
+    /// estimated load before the move.
     mutating func record(_ handover: RunningMoves.Handover, of whole: Load, now: Instant) {
         var source = baselines[handover.source] ?? Baseline()
         var receiver = baselines[handover.receiver] ?? Baseline()
@@ -137,8 +139,8 @@ struct ChangeDetector: Sendable {
         }
     }
 
-    /// Whether the group's load has left its baseline. Growth of all groups alike, by `growth`
-    /// thousandths, does not count, because it leaves the best layout as it is.
+    /// Whether the group's load differs significantly from its baseline. `growth` is the cluster's request rate in
+    /// thousandths of its baseline; uniform growth does not count, because it leaves the best layout unchanged.
     private static func deviates(
         _ group: Layout.Group, from baseline: Baseline, growth: Int, _ target: Int
     ) -> Bool {

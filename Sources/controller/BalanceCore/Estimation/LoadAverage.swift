@@ -7,10 +7,10 @@ struct LoadAverage: Sendable {
     static let reportSeconds = 10
     private static let samplesMax = 120
 
-    /// The mean since the load last changed. Both means are in thousandths, so small steps add up.
+    /// The mean load since the load last changed, times 1,000 (like `long`) so that small updates are not lost.
     private var recent = Load.zero
     private var samples = 0
-    /// The mean across changes, over a window that all groups share.
+    /// The long-term mean load, multiplied by 1,000. Changes of load do not reset it, and it is used for bursty groups.
     private var long = Load.zero
     private var noise = Noise()
     private var bursts = BurstDetector()
@@ -27,7 +27,7 @@ struct LoadAverage: Sendable {
         return (ofReport * ofReport * Self.reportSeconds / seconds).squareRoot
     }
 
-    /// Adds a report. Call this once a second. `window` is the length of the long mean, in samples.
+    /// Adds a load report. Call this once a second. `window` is the number of samples in the long-term mean.
     mutating func observe(_ report: Load, window: Int, now: Instant) {
         let known = recent.scaled(1)
         guard now >= lagsUntil || report.leader > known.leader else { return }
@@ -40,10 +40,11 @@ struct LoadAverage: Sendable {
         bursts.observe(report, now: now)
     }
 
-    /// Ignores lower reports until this time, because they understate the load, as when a new leader counts from zero.
+    /// Ignores reports below the current estimate until `until`, because they understate the load, as when a new leader
+    /// counts from zero.
     mutating func expectLag(until: Instant) { lagsUntil = max(lagsUntil, until) }
 
-    /// Forgets the reports so far, except for bursts.
+    /// Restarts the short-term mean with the next report. The long-term mean and the burst detection are kept.
     mutating func restart() { samples = 0 }
 
     mutating func forgetBursts() { bursts.forgetSwings() }

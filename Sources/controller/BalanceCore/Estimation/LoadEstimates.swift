@@ -5,7 +5,7 @@ import KVBase
 struct LoadEstimates: Sendable {
     /// How long reports take to reflect a change.
     static let lag = Nanoseconds.seconds(12)
-    /// How long reports take to show a moved shard at its full rate in its new group.
+    /// How long load reports take to show a moved shard's full rate in its new group.
     private static let handoverLag = Nanoseconds.seconds(3)
     private static let windowMax = 180
 
@@ -16,8 +16,8 @@ struct LoadEstimates: Sendable {
 
     private var entries: [GroupID: Entry] = [:]
     private var cpus: [NodeID: CPUAverage] = [:]
-    /// The number of samples in the long mean. All groups share it, so that those with the same
-    /// bursts stay in proportion.
+    /// The number of samples in each group's long-term mean load. All groups use the same number, so that the means of
+    /// groups with simultaneous bursts stay in proportion.
     private var window = 0
 
     subscript(group: GroupID) -> LoadAverage { entries[group]?.average ?? LoadAverage() }

@@ -15,7 +15,7 @@ struct ShardWatch: Sendable {
         var epoch: Epoch
         var since: Instant
         var greatest = Bytes()
-        /// The greatest key before the rises began.
+        /// The shard's greatest sampled key before it began to rise. Keys above it count as newly appended.
         var anchor = Bytes()
         var rises = 0
         var roseAt = Instant.origin
@@ -59,8 +59,8 @@ struct ShardWatch: Sendable {
             ?? false
     }
 
-    /// Returns the share of the load, in thousandths, that will stay above the last split key.
-    /// Returns nil if keys are not accessed in order.
+    /// Returns the thousandths of the shard's load that will stay at its end, above any split key, because keys are
+    /// accessed in ascending order. Returns nil if they are not.
     func tailShare(of shard: LoadedShard, _ keys: KeyProfile) -> Int? {
         let writes = shard.load.writeShare
         // Writes beyond the last record that was counted are a further sign.

@@ -3,21 +3,21 @@
 import KVBase
 
 struct CostGoal: Goal {
-    /// Other goals may load a node up to this many thousandths of the target. It is well below the
-    /// level of a balanced node, or noise would let a change through sooner or later.
+    /// Lower-priority goals may load a node up to this many thousandths of the target load level. It is well below that
+    /// of a balanced node, or noise would sooner or later admit a change that unbalances the load.
     private static let limit = 900
 
     let name = GoalName.cost
     var now = Instant.origin
-    /// Whether a round is acting or measuring, so that other goals must not move load.
+    /// Whether a load balancing round is moving load or measuring the result, so that other goals must not move load.
     var isRoundOpen = false
     var isTakingSteps = false
-    /// The groups of the round's unfinished steps.
+    /// The groups involved in unfinished steps of the load balancing round, which other goals must leave alone.
     var reserved: [GroupID] = []
     var overloaded: [NodeID] = []
 
-    /// Offers all steps of a round, in order, regardless of modes, waiting times, backoff and budget. Equal `newGroup`
-    /// destinations mean the same group.
+    /// Offers, in order, all steps that would even out CPU load, for an operator's rebalance. It ignores modes, waiting
+    /// times, backoff and budget. Equal `newGroup` destinations mean the same group.
     func search(in layout: Layout, _ source: any GoalSource, offer: (GoalStep) -> StepResponse)
         -> [Impasse]
     {

@@ -8,7 +8,8 @@ struct GroupBytesGoal: Goal {
 
     let name = GoalName.groupBytes
 
-    /// Offers first the shard whose move leaves the larger group smallest. A move must gain an eighth of `split.bytes`.
+    /// Offers shard moves from the largest group to the smallest of its kind, the most equalizing one first. A move
+    /// must reduce the larger of the two sizes by at least an eighth of `split.bytes`.
     func search(in layout: Layout, _ source: any GoalSource, offer: (GoalStep) -> StepResponse)
         -> [Impasse]
     {

@@ -49,8 +49,8 @@ struct GroupRateGoal: Goal {
         }
     }
 
-    /// Updates which groups are above the limit. Call this once a second. A pause ends a group's
-    /// excess once it brings the average down to the limit, or has lasted twice `split.sustain`.
+    /// Updates which groups are above `split.rate`. Call this once a second. A group whose rate falls below it still
+    /// counts until its average is down to the limit, or for twice `split.sustain`.
     mutating func observe(_ layout: Layout, now: Instant) {
         let (known, memory) = (excesses, (layout.policy.reliefSustain ?? .zero) * 2)
         (self.now, excesses) = (now, [:])
@@ -104,7 +104,7 @@ struct GroupRateGoal: Goal {
         }
     }
 
-    /// Keeps later goals from moving the shards of groups above the limit.
+    /// Keeps lower-priority goals from moving or splitting the shards of groups above `split.rate`.
     func restrict(_ layout: inout Layout) {
         guard layout.policy.relief != .off else { return }
         for group in groupsAboveLimit { layout.update(group) { $0.shardObstacle = .splitRate } }

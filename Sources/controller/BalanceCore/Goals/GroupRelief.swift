@@ -4,7 +4,7 @@
 
 import KVBase
 
-/// One search for relief of a hot group. Rates are requests per second, as last reported.
+/// Searches for a split or shard move that relieves a group above `split.rate`. Rates are reported requests per second.
 struct GroupRelief {
     private let layout: Layout
     private let source: any GoalSource
@@ -16,7 +16,7 @@ struct GroupRelief {
     private var problem: String
     private var obstacles: [String] = []
 
-    /// The least gain that is worth copying data.
+    /// The smallest reduction in requests per second that is worth copying data for.
     private var margin: Int { max(limit / 10, rate / 20, 1) }
 
     init(
@@ -121,8 +121,8 @@ struct GroupRelief {
         return false
     }
 
-    /// Returns the possible targets, best first: a group that stays within the limit, a new one,
-    /// and a group that ends less busy than the source is now.
+    /// Returns the destinations for `moved` requests per second, best first: an existing group that stays within the
+    /// rate limit, a new group, and an existing group that ends less busy than the source is now.
     private mutating func targets(for moved: Int) -> [BalanceStep.Destination] {
         let new = [newLeader(for: moved), NodeID.none].compactMap { leader in
             leader.map { BalanceStep.Destination.newGroup(members: [], leader: $0) }
@@ -151,8 +151,8 @@ struct GroupRelief {
         }
     }
 
-    /// Chooses the leader of a new group: the least busy node, or a spare if that node would end as
-    /// busy as the source's leader is now.
+    /// Chooses the leader of a new group that gets `moved` requests per second: the least busy node, or a spare if that
+    /// node would become about as busy as the source's leader is now.
     private func newLeader(for moved: Int) -> NodeID? {
         func level(_ node: Int, adding more: Int) -> Int {
             let facts = layout.nodes[node].facts
@@ -174,8 +174,8 @@ struct GroupRelief {
         return source.spare() ?? best.map(layout.id)
     }
 
-    /// Among the groups whose rate is within a tenth of the limit of the lowest, returns the one
-    /// whose leader's node has the fewest requests.
+    /// Returns the least busy group that can take shards from the hot one. Rates within a tenth of `split.rate` of the
+    /// lowest count as equal, and then the group whose leader's node has the fewest requests wins.
     private func leastBusyGroup() -> (id: GroupID, rate: Int)? {
         var candidates: [(id: GroupID, rate: Int, nodeRate: Int)] = []
         for other in layout.groups

@@ -3,13 +3,14 @@
 import KVBase
 
 public struct ReplicaCountGoal: Goal {
-    /// The most nodes that are tried as givers, and as receivers. Each pair may skip twice as many groups.
+    /// The most source nodes, and the most target nodes, that one search tries. For each pair, it gives up after twice
+    /// this many groups were skipped.
     private static let triesMax = 8
 
     let name = GoalName.replicaCount
 
-    /// Whether moving one replica leaves the receiver no fuller than the giver, by weight. Such a
-    /// move is never a reason to move back.
+    /// Whether `to` would still have no more replicas per weight than `from` after receiving one from it. Such a move
+    /// never has to be reversed.
     public static func improves(
         from: (replicas: Int, weight: Int), to: (replicas: Int, weight: Int)
     ) -> Bool {
@@ -56,9 +57,9 @@ public struct ReplicaCountGoal: Goal {
         return impasse.map { [$0] } ?? []
     }
 
-    /// Returns the groups whose replica can move between the two nodes without sharing more zones or hosts. The
-    /// smallest in whole GiB come first, and of those the ones that `from` does not lead. Leaderless groups precede all
-    /// others if `from` has more of them, because they alone spread the keys of their tables.
+    /// Returns the groups whose replica can move between the nodes without sharing more zones or hosts, best first: the
+    /// smallest in whole GiB, then those that `from` does not lead. Quorum groups come first if `from` has more of them
+    /// than `to` (their shards cannot move, so only this spreads their keys), and otherwise last.
     private func groups(from: Int, to: Int, in layout: Layout) -> [GroupID] {
         func leaderless(_ node: Int) -> Int {
             layout.nodes[node].groups.count { layout.groups[$0].facts.isLeaderless }

@@ -3,13 +3,13 @@
 import KVBase
 
 struct SpaceGoal: Goal {
-    /// A search ends after this many volumes that wait, because crowded volumes mostly wait for the
-    /// same running operation.
+    /// A search ends after this many volumes whose steps are temporarily blocked, since most wait for the same
+    /// operation.
     private static let waitingMax = 8
 
     let name = GoalName.space
 
-    /// Relieves the volume that will fill first, and then the fullest.
+    /// Offers steps that move data off volumes: first those about to fill, soonest first, and then the fullest.
     func search(in layout: Layout, _ source: any GoalSource, offer: (GoalStep) -> StepResponse)
         -> [Impasse]
     {

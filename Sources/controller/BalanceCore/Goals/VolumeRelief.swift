@@ -3,16 +3,17 @@
 struct VolumeRelief {
     private typealias Candidate = (group: Layout.Group, data: Footprint, merit: Int)
 
-    /// The most receivers that are tried for each replica, and the most shards. Twice as many replicas are tried.
+    /// The most target volumes tried for each replica, and the most shards tried. Twice this many replicas are tried.
     private static let triesMax = 4
-    /// What an operation costs besides its copy, in bytes.
+    /// The fixed overhead of an operation, expressed as bytes copied, for ranking moves.
     private static let operationCost = 64 << 20
 
     private let volume: Volume
     private let layout: Layout
     private let source: any GoalSource
     private let isUrgent: Bool
-    /// The bytes that would have to leave, or not arrive, for the volume to be comfortable in some hours.
+    /// The bytes by which the volume would exceed the `Volume.comfortable` fill level after some hours of growth; at
+    /// least 1.
     private let excess: Int
     /// The volumes that could take at least an empty group.
     private let receivers: [Volume]
@@ -33,7 +34,8 @@ struct VolumeRelief {
         }
     }
 
-    /// Offers replica moves, then shard moves, and last a spare. Returns whether a step was taken.
+    /// Offers steps that free space: replica moves, then shard moves, and last a replica move to a spare node. Returns
+    /// whether one was accepted.
     mutating func search(mayMoveShards: Bool, _ offer: (GoalStep) -> StepResponse) -> Bool {
         guard !receivers.isEmpty else { return false }
         let candidates = candidates()
@@ -52,8 +54,8 @@ struct VolumeRelief {
             && moveReplica(of: candidates, toSpare: true, offer)
     }
 
-    /// Why the search found no step. It is nil while a step only waits, and for a volume that is
-    /// mostly filled by other programs.
+    /// Why the search found no step for a crowded volume. It is nil if the volume is not crowded, if a step only has to
+    /// wait, or if the node's own data takes less than 1% of the volume.
     var impasse: Impasse? {
         guard !isWaiting || obstacle != nil, volume.isCrowded, volume.share(volume.dataBytes) >= 10,
             let group = volume.groups.first
@@ -72,7 +74,8 @@ struct VolumeRelief {
             + " and grows by \(source.describe(.bytes(volume.inflow.bytesPerHour))) per hour"
     }
 
-    /// The groups that are worth moving, with the most relief per copied byte first. That favours fast growth.
+    /// Returns the groups worth moving off the volume, ordered by space freed (including expected growth) per byte
+    /// copied.
     private func candidates() -> [Candidate] {
         func relief(_ data: Footprint) -> Int { data.bytes + data.outlook }
         let staying = volume.groups.filter { !volume.leaving.contains($0) }

@@ -9,21 +9,21 @@ public struct BalancePolicy: Hashable, Sendable {
     public var busyCPU: Int
     /// If set, a node that leads this many requests per second is busy, whatever its utilization.
     public var busyRate: Int?
-    /// Bytes that may be copied per hour, counted once per move.
+    /// The bytes that balancing may copy per hour. A move counts once, however many replicas receive the data.
     public var budget: Int
     /// The mode for splits and shard moves that relieve a busy node.
     public var relief = Mode.auto
-    /// The mode for leader transfers, replica moves, and all steps while no node is busy.
+    /// The mode for leader transfers and replica moves, and for splits and shard moves while no node is busy.
     public var rebalance = Mode.auto
     /// How long a node must be busy before data is copied; nil leaves it to the balancer.
     public var reliefSustain: Nanoseconds?
-    /// How long a lighter load must be uneven before data is copied.
+    /// How long the load must be uneven before data is copied to relieve a node that is loaded but not busy.
     public var rebalanceSustain = Nanoseconds.seconds(300)
     /// Requests per second above which no step may push a group.
     public var groupRateMax: Int?
     /// The size above which shards are split. Groups may differ by half of it.
     public var splitBytes = Int.max
-    /// Whether an operator's rebalance is running, whatever the modes are.
+    /// Whether a rebalance that an operator started is running. It runs even if `relief` and `rebalance` are off.
     public var isRebalancing = false
     /// Whether an operator has paused a step. It may stay paused for days, so nothing waits for it.
     public var hasPausedStep = false

@@ -31,7 +31,7 @@ public struct BalanceStep: Hashable, Sendable {
     public var load: Load
     /// Whether the mode `BalancePolicy.relief` governs the step, rather than `BalancePolicy.rebalance`.
     public var isRelief: Bool
-    /// The prediction of the step's round.
+    /// The imbalance that the step's balancing round started from and expects to reach.
     public var check: DecisionCheck
 }
 
@@ -52,15 +52,15 @@ public struct NodeLoad: Hashable, Sendable {
 
 public struct RoundResult: Sendable {
     public var check: DecisionCheck
-    /// Whether the prediction was too optimistic, although no layout is better than the one reached.
+    /// Whether the round fell short of its prediction only because of load that cannot be divided, such as a hot key.
     public var isLimitedByLoad = false
-    /// Whether the round's steps gained too little, or the load left before they paid off.
+    /// Whether the round's steps gained too little, or the load moved elsewhere before the copies paid off.
     var wasFutile: Bool
 }
 
 public struct BalanceOutput: Sendable {
     /// The steps to start or propose now. No two involve the same group.
     public var steps: [BalanceStep] = []
-    /// Rounds that just got their verdict.
+    /// The results of the balancing rounds whose outcome was just determined.
     public var results: [RoundResult] = []
 }

@@ -1,12 +1,10 @@
-// A prediction, and what came of it.
-
 import KVBase
 
 /// A balancing prediction and its verdict. Imbalances are the load per weight of the busiest node,
 /// in thousandths of the cluster's mean. `before` and `expected` come from the costs of groups,
 /// `measured` from the CPU time of nodes.
 public struct DecisionCheck: Hashable, Sendable {
-    /// The raw values are stored.
+    /// Whether the measured imbalance confirmed the prediction. The raw values are persisted, and must not change.
     public enum Verdict: UInt8, CaseIterable, Sendable {
         case pending = 0
         case met = 1
@@ -15,7 +13,7 @@ public struct DecisionCheck: Hashable, Sendable {
         case inconclusive = 3
     }
 
-    /// Identifies the round, whose steps and verdict share it.
+    /// The ID of the balancing round, which all of its steps and its verdict carry.
     public var id: UInt64
     public var before: UInt32
     public var expected: UInt32

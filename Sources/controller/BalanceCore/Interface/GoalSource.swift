@@ -9,8 +9,8 @@ public protocol GoalSource: ShardSource {
     /// All shards of the group whose size is known, idle ones included.
     func sizedShards(in group: GroupID) -> [LoadedShard]
     func division(of shard: ShardID) -> ShardDivision
-    /// Whether the group may receive shards from one above `split.rate`. That is urgent, so its
-    /// nodes need not be stable.
+    /// Whether the group may receive shards from a group above `split.rate`. Such moves are urgent, so the receiver's
+    /// nodes need not have been stable for long.
     func takesRelief(_ group: GroupID) -> Bool
     /// A spare that may lead a new group.
     func spare() -> NodeID?
@@ -28,8 +28,8 @@ public enum TextSubject: Sendable {
 public struct ShardDivision: Sendable {
     public enum Cut: Sendable {
         case median
-        /// Separates a hot key or an appending writer from other requests. The side with this many
-        /// requests moves.
+        /// Splits at this key to separate a hot key or sequential inserts from the other load. The given side moves,
+        /// and has `requests` requests per second.
         case at(Bytes, BalanceStep.Side, requests: Int)
         case blocked(String)
     }

@@ -11,7 +11,7 @@ public struct GoalStep: Sendable {
     /// The load of the shard, or part of a shard, that the step moves.
     public var load = Load.zero
     var bytes = 0
-    /// The node that a step of the cost goal relieves. Such a step has no `reason`.
+    /// The node that a load balancing step relieves; nil for the steps of other goals, which have a `reason` instead.
     public var relieved: NodeLoad?
     /// Whether this is a step of the space goal for a disk that will soon be full, and so waits for no quiet period.
     public var isUrgent = false
@@ -41,7 +41,8 @@ public enum StepResponse: Hashable, Sendable {
     case stop
     /// The step is ruled out, for a reason that is not reported to the operator.
     case skip
-    /// Like `skip`, but nothing was planned, so it does not count towards a goal's limit of attempts.
+    /// The step was declined before any planning, so unlike `skip` it does not count towards a goal's limit of
+    /// attempts.
     case held
     case blocked(String)
 }
@@ -58,6 +59,7 @@ public enum LayoutChange: Sendable {
     case leader(GroupID, to: NodeID)
     case replica(GroupID, from: NodeID, to: NodeID)
     case shard(Load, from: GroupID, to: GroupID)
-    /// A merge of two cold shards. The load is the upper one's; the groups are equal if it stays.
+    /// A merge of two cold shards, which moves the upper one with this load. `from` equals `to` if both are in one
+    /// group.
     case merge(Load, from: GroupID, to: GroupID)
 }

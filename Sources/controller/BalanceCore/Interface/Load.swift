@@ -1,5 +1,3 @@
-// The unit of balancing.
-
 /// What the requests to a group or shard cost, in estimated CPU microseconds per second.
 public struct Load: Hashable, Sendable {
     public static let zero = Load(leader: 0, follower: 0, requests: 0)

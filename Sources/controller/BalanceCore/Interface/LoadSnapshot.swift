@@ -24,7 +24,8 @@ public struct LoadSnapshot: Sendable {
         /// The node's weight for balancing replica counts, where 0 asks for it to be emptied. It is
         /// nil while the node is left out of that.
         public var replicaWeight: Int?
-        /// Like `mayReceive`, but without the waiting times and limits of balancing by cost.
+        /// Whether the node can take new replicas. Unlike `mayReceive`, it ignores the waiting times and limits of load
+        /// balancing.
         public var takesReplicas = true
         /// Whether the node's clock is ahead. It then takes replicas, but cannot lead a new group.
         public var isClockAhead = false
@@ -32,7 +33,7 @@ public struct LoadSnapshot: Sendable {
         public var leaders = 0
         /// The number of shards that are moving to groups that it leads.
         public var incomingMoves = 0
-        /// Whether the node's load report is full, so that it may have busy shards that are not listed.
+        /// Whether the node's load report lists the maximum number of shards, so that further busy ones may be missing.
         public var isReportFull = false
 
         public init(id: NodeID, weight: Int, zone: Int, host: Int) {
@@ -67,12 +68,12 @@ public struct LoadSnapshot: Sendable {
         /// number. It is nil if every move of this group copies.
         public var diskSet: Int?
         public var shardCount = 0
-        /// The measured size of the group's shards. Unlike `bytes`, it excludes former copies and
-        /// guesses. It is nil until a leader has measured them.
+        /// The measured size of the group's shards, or nil until a leader has measured it. Unlike `bytes`, it excludes
+        /// estimates and the retained copies of shards that have moved away.
         public var shardBytes: Int?
         /// Whether the group has all its replicas.
         public var isComplete = true
-        /// Why the group's shards must not be split or moved, if an earlier goal has reserved them.
+        /// Why the group's shards must not be split or moved, if a higher-priority goal has reserved them.
         var shardObstacle: Obstacle?
 
         public init(

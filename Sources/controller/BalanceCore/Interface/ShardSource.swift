@@ -31,7 +31,7 @@ public struct LoadedShard: Sendable {
     }
 }
 
-/// Where in a shard its load falls. Shares are in thousandths of the shard.
+/// The distribution of a shard's load and bytes over its keys. Shares are in thousandths of the shard's total.
 public struct KeyProfile: Sendable {
     public struct Cut: Hashable, Sendable {
         public var key: Bytes
@@ -47,7 +47,7 @@ public struct KeyProfile: Sendable {
 
     /// The valid split keys in order, including those just before and just after the hottest key.
     public var cuts: [Cut]
-    /// The share of the hottest key; 0 if none stands out.
+    /// The hottest key's share of the shard's load, in thousandths; 0 if no key stands out.
     public var hotKeyShare: Int
     /// Whether keys are accessed in order, so that the load moves on towards the end of the shard.
     public var isSequential: Bool

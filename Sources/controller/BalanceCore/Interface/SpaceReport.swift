@@ -22,7 +22,7 @@ public struct SpaceReport: Sendable {
         public var dataBytes: Int
         /// The bytes that running copies have yet to write to the disk.
         public var awaitedBytes = 0
-        /// Whether the disk already refuses writes, which is a case for repair.
+        /// Whether the disk already refuses writes. Repair handles such disks, not balancing.
         public var isFull = false
         public var takesReplicas = true
         public var isSpare = false

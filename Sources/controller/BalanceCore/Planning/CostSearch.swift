@@ -2,12 +2,12 @@
 
 import KVBase
 
-/// What a plan may contain.
+/// The kinds and amounts of moves that a load balancing plan may contain.
 struct Permits: Sendable {
     enum Horizon: Sendable {
-        /// Only moves that can start now, side by side.
+        /// Plans only the moves that can start now and run concurrently.
         case next
-        /// All moves, including those whose cuts are not known yet.
+        /// Plans all moves to predict the outcome, including splits whose keys are not known yet.
         case forecast
         /// All moves that can be listed now, for the plan of an operator's rebalance.
         case script
@@ -26,7 +26,7 @@ struct Permits: Sendable {
 }
 
 struct CostSearch {
-    /// These limits bound the work of one plan. The remaining moves are left to the next.
+    /// The most move searches in one plan; there are fewer above 128 nodes. Remaining moves are left to the next plan.
     private static let searchesMax = 1_024
     private static let sourcesMax = 4
     private static let receiversMax = 6
@@ -34,7 +34,7 @@ struct CostSearch {
     private(set) var layout: Layout
     private(set) var catalog: ShardCatalog
     private var permits: Permits
-    /// Whether a move was left out because its groups are busy, or for lack of a slot.
+    /// Whether a move was left out because its groups are busy, or because the limit of concurrent moves is reached.
     private(set) var isBlocked = false
 
     init(_ layout: Layout, _ catalog: ShardCatalog, _ permits: Permits) {
@@ -127,7 +127,7 @@ struct CostSearch {
         return waits
     }
 
-    /// The groups that cost the node most.
+    /// Returns the few groups that cause the most load on the node, highest first, as candidates to take load from.
     private func sources(on node: Int) -> [Layout.Group] {
         let least = layout.nodes[node].cost / max(100, 2 * layout.nodes[node].groups.count)
         let groups = layout.nodes[node].groups.lazy.map { layout.groups[$0] }
@@ -136,15 +136,16 @@ struct CostSearch {
         return Array(groups.prefix(Self.sourcesMax))
     }
 
-    /// Whether a group that the node leads is waiting for reports, after which it may allow a
-    /// cheaper move than the last resort.
+    /// Whether a group that the node leads awaits fresh load reports, which may reveal a better move than a last-resort
+    /// one.
     private func awaitsMeasurement(_ node: Int) -> Bool {
         layout.nodes[node].groups.contains {
             layout.groups[$0].leader == node && catalog.isPending(layout.groups[$0].id)
         }
     }
 
-    /// Whether relieving the group's leader is going to relieve its followers too.
+    /// Whether the group is expected to lose load anyway, which also relieves its followers: it alone puts its leader
+    /// above the target, and most of its load can be split off.
     private mutating func isShrinking(_ group: Layout.Group) -> Bool {
         guard let leader = group.leader,
             group.load.leader > layout.cost(atLevel: layout.target, on: leader)
@@ -191,7 +192,8 @@ struct CostSearch {
         return nil
     }
 
-    /// The imbalance that the node's largest indivisible load causes on any node of its weight.
+    /// Returns a lower bound on the imbalance, in thousandths of the mean: the load that this node would have with only
+    /// its largest indivisible piece, such as a hot key.
     mutating func leastImbalance(on node: Int) -> Int {
         let led = sources(on: node).filter { $0.leader == node }
         let segments = led.flatMap { catalog.shards(of: $0) }.flatMap(\.segments)

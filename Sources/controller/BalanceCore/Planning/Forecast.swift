@@ -31,7 +31,7 @@ struct Forecast: Sendable {
             expected: UInt32(clamping: after.imbalance(of: after.eligible)))
     }
 
-    /// The steps in order, with groups that the plan forms named by their members.
+    /// The plan's steps in order. A destination group that does not exist yet is given as `newGroup` with its members.
     var script: [GoalStep] {
         moves.flatMap { move in
             move.steps.map { step in

@@ -1,9 +1,7 @@
-// A model of the cluster on which steps can be tried out.
-
 import KVBase
 
-/// A model of the nodes and groups, which are addressed by index. A node's *level* is its cost
-/// scaled to the mean weight, so levels are comparable between nodes.
+/// A model of the nodes and groups, addressed by index, on which balancing steps can be tried out. A node's *level* is
+/// its CPU cost scaled to the mean weight, so levels are comparable between nodes.
 struct Layout: Sendable {
     struct Node: Sendable {
         var facts: LoadSnapshot.Node
@@ -17,7 +15,7 @@ struct Layout: Sendable {
         var utilization = 0
         /// Whether copying data to relieve this node is ruled out.
         var isSpared = false
-        /// The standard error of its level.
+        /// The standard error of the node's estimated load level, in CPU microseconds per second.
         var error = 0
         var isBursty = false
         var groups: [Int] = []
@@ -46,9 +44,10 @@ struct Layout: Sendable {
     /// The nodes that take part in balancing.
     private(set) var eligible: [Int] = []
     private(set) var mean = 0
-    /// The level to which nodes are filled: the mean, unless that would spread a small load thinly.
+    /// The load level, in CPU microseconds per second, up to which nodes are filled. It is the mean, or higher if that
+    /// would spread a small load too thinly.
     private(set) var target = 1
-    /// The part of `target` that is leader cost.
+    /// The part of the target load level that comes from leading groups rather than following.
     private(set) var leaderTarget = 1
     /// The requests per second of all groups.
     private(set) var requests = 0
@@ -136,8 +135,8 @@ struct Layout: Sendable {
         mean == 0 ? 1_000 : (nodes.map { level($0) }.max() ?? mean).scaled(1_000, of: mean)
     }
 
-    /// The imbalance of all eligible nodes by CPU time, or by cost where that is not measured. The
-    /// mean is in microseconds per second.
+    /// Returns the busiest eligible node's CPU time per weight in thousandths of the mean, and that mean in
+    /// microseconds per second. A node that does not measure its CPU time counts with its estimated cost.
     func cpuImbalance(_ average: (CPUAverage) -> Int) -> (imbalance: Int, mean: Int) {
         let times = eligible.map { node in
             nodes[node].cpu.map { average($0) * nodes[node].facts.cpuLimit } ?? nodes[node].cost
@@ -148,21 +147,21 @@ struct Layout: Sendable {
         return (max(1_000, peak.scaled(1_000, of: meanTime)), meanTime)
     }
 
-    /// The nodes whose level exceeds `ratio` thousandths of the target by more than `errors`
-    /// standard errors, busiest first.
+    /// Returns the indices of the nodes whose load level exceeds `ratio` thousandths of the target level by more than
+    /// `errors` standard errors, busiest first.
     func nodes(above ratio: Int, errors: Int) -> [Int] {
         eligible.filter { level($0) - errors * nodes[$0].error > target.scaled(ratio) }
             .sorted { (level($1), $0) < (level($0), $1) }
     }
 
-    /// The groups that these nodes lead, and whose load is a large part of the target level.
+    /// Returns the groups led by these nodes whose leader cost exceeds a quarter of a node's target load.
     func busyGroups(ledBy leaders: [Int]) -> [GroupID] {
         leaders.flatMap { node in nodes[node].groups.filter { groups[$0].leader == node } }
             .filter { groups[$0].load.leader > target / 4 }.map { groups[$0].id }
     }
 
-    /// A cost too small to matter. Later goals may shift this much freely, so the cost goal
-    /// transfers only clearly more.
+    /// A CPU cost too small to matter. Lower-priority goals may shift this much between nodes freely, so load balancing
+    /// transfers leadership only for clearly more.
     var negligible: Int { target / 600 }
 
     var isBursty: Bool { eligible.contains { nodes[$0].isBursty && level($0) > target / 2 } }
@@ -170,14 +169,15 @@ struct Layout: Sendable {
     /// Whether the group carries too little to matter.
     func isIdle(_ group: Int) -> Bool { groups[group].load.leader < max(1, target / 50) }
 
-    /// The node's cost as a follower, in thousandths of its share of that. Following costs more than
-    /// estimated when batches are small, so it must not pile up on a few nodes.
+    /// Returns the node's CPU cost as a follower, plus `cost`, in thousandths of its fair share of follower cost.
+    /// Following costs more than estimated when batches are small, so it must not pile up on a few nodes.
     func following(_ node: Int, adding cost: Int = 0) -> Int {
         level(node, adding: cost - nodes[node].leaderCost).scaled(
             1_000, of: max(target - leaderTarget, target / 20))
     }
 
-    /// Whether the latest reports confirm the node's estimated cost, which can outlast a load that has ended.
+    /// Whether the latest reports show at least 70% of the node's smoothed cost, which can outlast a load that has
+    /// ended.
     func isConfirmed(_ node: Int) -> Bool {
         let reported = nodes[node].groups.reduce(0) { sum, index in
             let load = groups[index].facts.load ?? .zero
@@ -206,7 +206,8 @@ struct Layout: Sendable {
             && overlap(of: to, with: others) <= overlap(of: from, with: others)
     }
 
-    /// The bytes that a group can take from another without crowding a disk. A handover needs no space.
+    /// Returns the bytes that `target` can take from `source` without crowding a disk; unlimited if they share their
+    /// disks.
     func headroom(in target: GroupID, forShardsOf source: GroupID) -> Int {
         let disks = self[target]?.facts.diskSet
         return disks != nil && disks == self[source]?.facts.diskSet
@@ -236,7 +237,7 @@ struct Layout: Sendable {
         if let index = index(of: group) { change(&groups[index].facts) }
     }
 
-    /// Applies the balancer's running steps as if they were done.
+    /// Applies the balancer's running steps as if they were done, and marks groups busy with other operations as taken.
     mutating func anticipate(_ steps: [PlannedStep]) {
         let own = Set(steps.flatMap(\.groups))
         for index in groups.indices
@@ -246,7 +247,7 @@ struct Layout: Sendable {
         for step in steps { apply(step, occupies: true) }
     }
 
-    /// Sets the target to the mean, but at least to `floor`.
+    /// Sets the target load level to the mean, but at least to `floor` and to the level below which load is not spread.
     mutating func aim(atLeast floor: Int) {
         target = max(1, mean, lightLevel, floor)
         let total = eligible.reduce(0) { $0 + nodes[$1].cost }

@@ -1,17 +1,17 @@
-// Relief that copies nothing.
+// Relieves a node by leader transfers, which copy no data.
 
 struct LeaderSearch {
     private typealias Transfer = (group: Int, from: Int, to: Int)
 
-    /// Bounds the search for pairs on nodes that lead many groups.
+    /// The most transfers from each node that are considered when searching for a pair of transfers.
     private static let pairedMax = 24
     private static let chainedMax = 128
 
     let layout: Layout
     let node: Int
 
-    /// Returns the best single transfer. Failing that, it returns the best pair in which the
-    /// receiver gives up another group, or else a longer chain.
+    /// Returns the best leader transfer off the node. Failing that, it returns the best pair of transfers in which the
+    /// receiver passes on another group, or else a longer chain.
     func best() -> Move? {
         let firsts = transfers(from: node)
         return best(of: firsts.map { [$0] })

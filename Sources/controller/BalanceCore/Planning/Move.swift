@@ -18,7 +18,7 @@ struct PlannedStep: Sendable {
     }
 }
 
-/// Steps that pay off only together, in order.
+/// An ordered sequence of balancing steps that relieves a node only if all of them are carried out.
 struct Move: Sendable {
     /// The node that the move relieves.
     var node: NodeLoad
@@ -27,11 +27,11 @@ struct Move: Sendable {
     var merit = 0
     var piece: Piece?
     var cutsTail = false
-    /// A split in place that is started instead of `steps`, if the piece is smaller than any known
-    /// split key allows. `steps` then only predict what finer samples will allow.
+    /// A split within the group that runs instead of `steps` if no known split key yields a small enough piece. Each
+    /// half then gets its own key samples, and `steps` only predict the move that those will allow.
     var refinement: PlannedStep?
 
-    /// The leader cost that it shifts.
+    /// The leader's CPU cost of the shard or group that the move relocates, in microseconds per second.
     var cost: Int { steps.last?.load.leader ?? 0 }
     var executable: [PlannedStep] { refinement.map { [$0] } ?? steps }
 }
@@ -63,8 +63,8 @@ extension BalanceStep.Action {
 
 /// Ranks copies by relief per byte.
 struct CopyPrice {
-    /// What an operation costs apart from its bytes, expressed in bytes. Without it the tiniest
-    /// dense piece would always win.
+    /// The fixed cost of an operation, expressed as bytes copied. Without it, the smallest hot piece would always rank
+    /// first.
     private let overhead: Int
 
     init(relieving node: Int, in layout: Layout) {

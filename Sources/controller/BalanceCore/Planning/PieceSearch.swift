@@ -38,8 +38,8 @@ struct PieceSearch {
         return best.map { move($0.piece, of: shards[$0.piece.shard], merit: $0.merit) }
     }
 
-    /// How moving `load` changes a node's cost, in thousandths of the leader cost that moves. A member of both
-    /// groups goes on applying the writes, so these count for less than reads.
+    /// Returns the change in `node`'s cost if `load` moves to the receiver, in thousandths of the load's leader cost. A
+    /// member of both groups still applies the writes, so these count for less than reads.
     private func effect(of load: Load, on node: Int) -> Int {
         func cost(leader: Int?, _ members: [Int]) -> Int {
             node == leader ? load.leader : members.contains(node) ? load.follower : 0
@@ -50,8 +50,8 @@ struct PieceSearch {
         return change.scaled(1_000, of: load.leader)
     }
 
-    /// Returns the leader cost to take from this shard. `receiver.wanted` is adjusted, because it
-    /// assumes the whole group's share of writes.
+    /// Returns how much leader cost to move out of this shard: `receiver.wanted`, corrected for the shard's ratio of
+    /// writes to reads, which may differ from its group's.
     private func wanted(of shard: ShardModel) -> Int {
         guard filling != .share, source.leader == node else { return receiver.wanted }
         func limit(_ node: Int) -> Int {
@@ -61,11 +61,12 @@ struct PieceSearch {
         return max(1, min(limit(node), limit(receiver.leader)))
     }
 
-    /// Returns the largest acceptable piece. It may exceed `wanted` a little, which saves a second move.
+    /// Returns the highest acceptable cost of a piece to move. It is slightly above `wanted`, which can save a second
+    /// move.
     private func costMax(_ wanted: Int) -> Int { wanted + min(wanted / 2, layout.target / 30) }
 
-    /// Returns the size by which a piece is ranked. Small deviations from the shard's average
-    /// density are ignored, because such a piece has probably just drawn more samples.
+    /// Returns the size by which a piece of a shard is ranked: the shard's bytes in proportion to the piece's load,
+    /// within a factor of 1.5 of its estimated size. Small differences in load per byte are probably sampling noise.
     private static func rankedBytes(of piece: Piece, in whole: (cost: Int, bytes: Int)) -> Int {
         let even = whole.bytes.scaled(piece.cost, of: whole.cost)
         return min(max(even, piece.bytes.scaled(2, of: 3)), piece.bytes.scaled(3, of: 2))
@@ -104,7 +105,7 @@ struct PieceSearch {
         return pieces
     }
 
-    /// Parts of segments that are too large to move whole.
+    /// Returns a piece of cost `wanted` from each divisible segment of the shard that has too much load to move whole.
     private func partials(of shard: ShardModel, _ index: Int, _ wanted: Int) -> [Piece] {
         guard
             permits.horizon == .forecast || permits.horizon == .next && refinement(of: shard) != nil
@@ -198,7 +199,7 @@ struct PieceSearch {
         }
     }
 
-    /// A split near the middle of the load, after which each half gets samples of its own.
+    /// Returns a split near the median of the shard's load. It moves nothing, but gives each half its own key samples.
     private func refinement(of shard: ShardModel) -> PlannedStep? {
         let total = shard.cost
         var below = 0

@@ -2,12 +2,12 @@
 
 /// The strategies for deciding how much load a node receives, in the order in which they are tried.
 enum Filling: CaseIterable {
-    /// Gives each node its share of the leader cost. That leaves room for the follower cost that later
-    /// steps add, so that no data has to move twice.
+    /// Gives each node its share of the leader cost. That leaves room for the follower cost that later steps add, so
+    /// that no data has to move twice.
     case share
-    /// Fills nodes up to the target with the groups that they lead.
+    /// Fills each node up to the target total load, by moving shards into groups that it leads.
     case level
-    /// Also forms a second group for a node, and lets what cannot be divided overshoot the target.
+    /// Also allows forming a second group led by a node, and exceeding the target load with an indivisible piece.
     case lastResort
 }
 
@@ -16,7 +16,7 @@ struct Receiver {
     var group: Int?
     var members: [Int]
     var leader: Int
-    /// The leader cost that it should get.
+    /// The leader cost that the receiver should take from the source, in CPU microseconds per second.
     var wanted = 0
     var bytesMax: Int
     var requestsMax: Int
@@ -62,8 +62,8 @@ struct ReceiverSearch {
         return ranked.sorted { $0.rank > $1.rank }.map(\.receiver)
     }
 
-    /// New groups that would relieve the source's leader when no copy is possible, best first. They
-    /// leave the follower cost where it is, so they are the last resort. A node gets at most one.
+    /// Returns new groups on the source's disks, led by its followers, which can take shards without a copy; best
+    /// first. They do not reduce follower cost, so they are the last resort. A node leads at most one.
     func newGroupsOnSourceDisks() -> [Receiver] {
         guard permits.splits, source.leader == node, source.facts.diskSet != nil,
             source.members.allSatisfy({ layout.accepts($0, bytes: 0) })
@@ -112,7 +112,7 @@ struct ReceiverSearch {
         return spareCost > share / 8 && excessWithoutSource(on: other) == 0 ? spareCost : 0
     }
 
-    /// The cost above the target that a node keeps however much the source gives away.
+    /// Returns by how much node `other` would exceed 125% of the target load even without the source group.
     private func excessWithoutSource(on other: Int) -> Int {
         let own = source.members.contains(other) ? source.cost(on: other) : 0
         return max(
@@ -121,7 +121,7 @@ struct ReceiverSearch {
                 - layout.cost(atLevel: layout.target.scaled(1_250), on: other))
     }
 
-    /// What a node will do as a follower once every leader is down to its share.
+    /// Predicts the node's CPU cost as a follower once every leader is down to its share of the leader cost.
     private func followerCost(on node: Int) -> Int {
         layout.nodes[node].groups.reduce(0) { sum, index in
             let (leader, cost) = (layout.groups[index].leader, layout.groups[index].load.follower)

@@ -1,4 +1,4 @@
-// Relief by moving a replica, and with it the leadership if the node has it.
+// Relieves a node by moving a replica, and with it the leadership if the node has it.
 
 struct ReplicaSearch {
     let layout: Layout

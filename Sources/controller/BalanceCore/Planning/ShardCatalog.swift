@@ -15,7 +15,7 @@ struct ShardCatalog {
     private var models: [GroupID: [ShardModel]] = [:]
     /// Shards that may neither move nor be split.
     var barred: [ShardID: Obstacle] = [:]
-    /// Groups that give nothing away until their load has been measured again.
+    /// The groups from which no shard is taken until their load has been measured again.
     var resting: Set<GroupID> = []
     /// Groups that were passed over because their reports are behind.
     private var unreported: Set<GroupID> = []
@@ -44,7 +44,8 @@ struct ShardCatalog {
         models[piece.group]? += shard.removing(piece)
     }
 
-    /// Models a group's shards. Their reports give the proportions, and the group's estimate gives the scale.
+    /// Models a group's shards, with their reported loads scaled to the group's smoothed load. Returns none if the
+    /// reports do not show where the load is.
     private mutating func fetch(_ group: Layout.Group) -> [ShardModel] {
         let shards = source.shards(in: group.id).filter { $0.load.leader > 0 }
             .sorted { ($1.load.leader, $0.id) < ($0.load.leader, $1.id) }

@@ -1,4 +1,4 @@
-// A shard as a row of segments between the cuts that are known.
+// A shard as a sequence of segments between its known split keys.
 
 import KVBase
 
@@ -19,7 +19,7 @@ struct ShardModel: Sendable {
     var mix: Load
     var segments: [Segment]
     var moveObstacle: Obstacle?
-    /// Whether the last segment, the *tail*, receives the writes of an appending writer.
+    /// Whether the last segment, the *tail*, receives writes with ascending keys.
     var hasTail = false
 
     var cost: Int { segments.reduce(0) { $0 + $1.cost } }
@@ -57,8 +57,8 @@ struct ShardModel: Sendable {
         }
     }
 
-    /// Divides a shard that is appended to into its tail and the rest. Only the last split key is
-    /// used, because samples of an appending writer are out of date when they arrive.
+    /// Splits the model of a shard with ascending writes at `cut`, into a tail with `tailShare` thousandths of the load
+    /// and the rest. Only the last sampled key is useful, because such samples are outdated when they arrive.
     mutating func divide(tailShare: Int, at cut: KeyProfile.Cut?) {
         segments[0].obstacle = .sequentialKeys(id)
         // A tail that has just moved is not cut off again.
@@ -70,8 +70,8 @@ struct ShardModel: Sendable {
         hasTail = true
     }
 
-    /// Whether the piece is just a hot key. It is then far smaller than the few known quantiles of
-    /// the shard's bytes can show.
+    /// Whether the piece consists of just a hot key. Its real size is then far below the estimate from the shard's
+    /// quantiles.
     func isHotKey(_ piece: Piece) -> Bool {
         guard case .hotKey = segments[piece.range.lowerBound].obstacle else { return false }
         return piece.range.count == 1 && segments.count > 1
@@ -89,7 +89,7 @@ struct ShardModel: Sendable {
         return load
     }
 
-    /// What is left without the piece. The lowest part keeps the id, as in a real split.
+    /// Returns the parts of the shard that remain without `piece`. The lower part keeps the ID, as in a real split.
     func removing(_ piece: Piece) -> [ShardModel] {
         var rest = self
         if piece.isPartial {

@@ -27,8 +27,8 @@ struct Shift {
 
     subscript(node: Int) -> Int { changes.first { $0.node == node }?.cost ?? 0 }
 
-    /// By how much the weighted sum of squared levels falls. Unlike the maximum, this sum also rewards
-    /// relieving one of two equally busy nodes; and steps that all lower it cannot form a cycle.
+    /// Returns by how much this shift lowers the weighted sum of the squared node loads. Unlike the maximum, this sum
+    /// also rewards relieving one of two equally busy nodes; and steps that all lower it cannot form a cycle.
     func gain(in layout: Layout) -> Int {
         changes.reduce(0) { sum, change in
             let levels = layout.level(change.node) + layout.level(change.node, adding: change.cost)
@@ -38,7 +38,7 @@ struct Shift {
         }
     }
 
-    /// The thousandths of this shift at which `gain` is greatest.
+    /// Returns the fraction of this load shift, in thousandths, that would balance the nodes best. It may exceed 1,000.
     func bestShare(in layout: Layout) -> Int {
         var (slope, curvature) = (0, 0)
         for (node, cost) in changes {
@@ -54,7 +54,8 @@ struct Shift {
         changes.reduce(0) { $1.cost > 0 ? max($0, layout.level($1.node, adding: $1.cost)) : $0 }
     }
 
-    /// Whether `node`, and every node whose cost rises, ends more than `margin` below the present level of `node`.
+    /// Whether the shift improves the balance, and leaves `node` and every node that gains load more than `margin`
+    /// below the current load level of `node`.
     func relieves(_ node: Int, by margin: Int, in layout: Layout) -> Bool {
         max(peak(in: layout), layout.level(node, adding: self[node])) + margin < layout.level(node)
             && gain(in: layout) > 0

@@ -29,11 +29,10 @@ struct CopyBudget: Sendable {
 struct Backoff: Sendable {
     private static let first = Nanoseconds.seconds(60)
     private static let longest = Nanoseconds.seconds(3_600)
-    /// After this many futile rounds, or one whose load changed before it paid off, only a lasting
-    /// new load ends the pause.
+    /// After this many rounds that gained too little, a change of load ends the backoff only if it lasts for a while.
     private static let futileMax = 3
-    /// A round whose result has lasted this long shows that the load is stable. A shorter one does
-    /// not, because some changes go unnoticed.
+    /// If a round ends without a verdict after at least this time, the load counts as stable and the backoff is reset.
+    /// A shorter time proves nothing, because some changes go unnoticed.
     private static let calmTime = Nanoseconds.seconds(60)
 
     private struct Entry: Sendable {
@@ -43,9 +42,9 @@ struct Backoff: Sendable {
         var until = Instant.origin
         var pause = first
         var futileRounds = 0
-        /// How long a new load must last to end the pause.
+        /// How long a changed load must last before it ends the node's backoff.
         var wait = Nanoseconds.zero
-        /// The greatest excess over the mean with which the futile rounds began, in thousandths.
+        /// The node imbalance above the mean, in thousandths, with which the worst of the unsuccessful rounds began.
         var excess = 0
     }
 

@@ -3,9 +3,10 @@
 import KVBase
 
 struct Prediction: Sendable {
-    /// Copies pay off once they have spared the busiest node a whole share of the load for this long.
+    /// The time in which copies pay off if they relieve the busiest node of one mean node's load. Smaller gains take
+    /// proportionally longer.
     private static let payoffMin = Nanoseconds.seconds(20)
-    /// The smallest gain that is assumed, in thousandths of a node's share of the load. It bounds the payoff time.
+    /// The smallest gain assumed when computing `payoffTime`, in thousandths of the mean node load. It caps that time.
     private static let gainMin = 125
     /// How much the CPU times of idle nodes differ, in microseconds per second.
     private static let idleScatter = 3_000
@@ -14,8 +15,8 @@ struct Prediction: Sendable {
     let madeAt: Instant
     /// The nodes whose load the round changes.
     let affected: [NodeID]
-    /// The imbalance of the busiest affected node. It is judged separately, because a node that the
-    /// round cannot help would mask a failure on the others.
+    /// The load of the busiest node that the round affects, in thousandths of the mean, before it and as predicted. It
+    /// is judged separately, because a node that the round cannot help would mask a failure on the others.
     private let affectedImbalance: (before: Int, expected: Int)
     /// Whether the load is expected to grow, because clients of a saturated node send more once it is relieved.
     private let expectsGrowth: Bool
@@ -24,8 +25,8 @@ struct Prediction: Sendable {
     private var assumed = (cost: 0, requests: 0)
     /// How long the load must stay where it is for the round's copies to pay off.
     let payoffTime: Nanoseconds
-    /// Whether the load changed within `payoffTime`. The history keeps only a node's last change,
-    /// so this is recorded at once.
+    /// Whether the load on an affected node changed before the round's copies paid off (`payoffTime`). It is recorded
+    /// immediately, because the change history keeps only each node's last change.
     private(set) var wasOutrun = false
 
     init(_ forecast: Forecast, id: UInt64, now: Instant) {
@@ -56,7 +57,8 @@ struct Prediction: Sendable {
         if times.contains(where: { $0 - madeAt < payoffTime }) { wasOutrun = true }
     }
 
-    /// How far the reports rose after the round began, in thousandths. Utilization shows a new load sooner than they do.
+    /// The highest total load reported just after the round began, in thousandths of the initial load; at most 2,000. A
+    /// new load shows in CPU utilization sooner than in the reports.
     var rise: Int { min(2_000, assumed.cost.scaled(1_000, of: initialCost)) }
 
     func hasLoadFallen(in layout: Layout) -> Bool {
@@ -76,7 +78,7 @@ struct Prediction: Sendable {
             .inconclusive, measured: layout.cpuImbalance(\.recent).imbalance, wasFutile: wasOutrun)
     }
 
-    /// Whether the CPU time of the nodes confirms the prediction without any allowance for noise.
+    /// Whether the imbalance in measured CPU time is at most 10% above the predicted one.
     func isBorneOut(in layout: Layout, isBursty: Bool) -> Bool {
         let cpu = layout.cpuImbalance(\.long)
         // In a pause between bursts, all nodes are equally idle.

@@ -1,14 +1,12 @@
-// One attempt to even out the cluster: act, wait for the reports, measure, and correct.
-
 import KVBase
 
-/// One round of balancing, in passes. Split keys come from a few hundred samples, so the first pass
-/// misses by some percent, and later ones correct that.
+/// One attempt to even out the load, in passes that each move load and then measure the result. Split keys come from a
+/// few hundred samples, so the first pass misses by some percent, and later ones correct that.
 struct Round: Sendable {
     enum Phase: Sendable { case acting, settling, measuring }
 
     private static let passesMax = 8
-    /// How long a pass plans on the loads that it started with, which are in `ledger`. Reports of a
+    /// How long a pass plans with the load estimates from its start (`ledger`) instead of current ones. Reports of a
     /// new load are still rising then, and not at the same rate for all groups.
     private static let ledgerTime = Nanoseconds.seconds(15)
     private static let restTime = Nanoseconds.seconds(20)
@@ -30,20 +28,21 @@ struct Round: Sendable {
     private var wasPassSlow = false
     /// Whether the verdict is published. The round then stays open only to correct what a longer measurement shows.
     private(set) var isConfirmed = false
-    /// The sum of the nodes' excess over the target when the pass began, in thousandths of it.
+    /// The total load of nodes above the target level when the pass began, in thousandths of that level.
     private var excess = 0
-    /// By how much the pass was forecast to lower `excess`, and by shifting how much cost.
+    /// The forecast for the current pass: by how much it lowers `excess`, and how much CPU cost it moves to do so.
     private var promised = (relief: 0, cost: 0)
     private var shifted = 0
     /// Whether the load was bursty at any time of the round. A measurement that starts between
     /// bursts sees no load at all.
     private var isBursty = false
-    /// The moves and bytes that the pass may still use. One that needs far more than was forecast
-    /// is chasing a load that moves.
+    /// The number of moves that the pass may still start. A pass that needs far more moves or bytes than forecast is
+    /// following a load that keeps moving.
     private var movesLeft = 0
     private var bytesLeft = 0
     private var ledger: LoadEstimates
-    /// Whether `ledger` holds averages of bursts, which the reports of a few minutes cannot improve.
+    /// Whether the load was bursty when the pass began. Its saved estimates (`ledger`) are then used for longer,
+    /// because a few minutes of reports cannot improve them.
     private var isLedgerSlow = false
     private var changes: [(group: GroupID, isLeader: Bool, at: Instant)] = []
 
@@ -59,7 +58,7 @@ struct Round: Sendable {
         beginPass(forecast, estimates, now: now)
     }
 
-    /// The lowest target level for this round.
+    /// The lowest target load level for this round, raised in proportion as reports of a new load catch up.
     var floor: Int { initialFloor.scaled(prediction.rise) }
 
     mutating func observe(_ layout: Layout, now: Instant) {
@@ -91,8 +90,8 @@ struct Round: Sendable {
         phase == .acting && movesLeft > 0 && bytesLeft > 0 && !prediction.hasLoadFallen(in: layout)
     }
 
-    /// Whether a new round for `node` may replace this one. It may if the node's problem is a new one. It
-    /// also may if this round only measures leader transfers, or waits for a slow last step.
+    /// Whether a new round of urgency `other` for `node` may replace this one. It may if the node's overload is new, or
+    /// if this round only transfers leaders and `other` is more urgent, or if this one can only wait for a slow step.
     func yields(
         to other: Urgency, for node: NodeID, _ layout: Layout, _ history: ChangeHistory,
         now: Instant
@@ -109,7 +108,8 @@ struct Round: Sendable {
         return now - lastActivity >= Self.restTime && (isOutranked || !mayAct(in: layout))
     }
 
-    /// The layout with the loads that the pass began with; nil once the reports are better.
+    /// Returns the layout with the load estimates from the start of the pass; nil once current estimates should be
+    /// used.
     func ledgerLayout(_ snapshot: LoadSnapshot, now: Instant) -> Layout? {
         guard now - phaseStart < Self.ledgerTime * (isLedgerSlow ? 40 : 1) else { return nil }
         return Layout(snapshot, ledger, floor: passes == 1 ? initialFloor : floor)
@@ -158,8 +158,8 @@ struct Round: Sendable {
     /// Whether the round only waits for steps that take long, hang or are paused.
     func isStalled(now: Instant) -> Bool { phase == .acting && now - lastActivity >= .seconds(60) }
 
-    /// Ends the acting phase, now that nothing runs or can start. With `isWaiting`, it first waits
-    /// a while for reports that may change that.
+    /// Ends the phase of moving load; call it when no step is running. If `isWaiting`, more moves may become possible,
+    /// so the phase ends only after 10 s without activity, or 40 s if the load is bursty.
     mutating func idle(isWaiting: Bool, now: Instant) {
         let patience: Nanoseconds = isBursty ? .seconds(40) : .seconds(10)
         if !isWaiting || now - lastActivity >= patience { phase = .settling }
@@ -185,7 +185,7 @@ struct Round: Sendable {
             >= (isBursty ? .seconds(64) : isQuick ? .seconds(4) : Self.slowMeasurement)
     }
 
-    /// Returns the verdict, once, if the prediction proves right before a slow measurement ends.
+    /// Returns an early verdict if the measured CPU time already confirms the prediction. It does so at most once.
     mutating func confirm(in layout: Layout, _ history: ChangeHistory, now: Instant) -> RoundResult?
     {
         guard phase == .measuring, !isConfirmed,

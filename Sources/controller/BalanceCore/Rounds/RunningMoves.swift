@@ -39,8 +39,8 @@ struct RunningMoves: Sendable {
 
     var steps: [PlannedStep] { entries.flatMap(\.steps) }
 
-    /// The groups between which a shard is on its way. Steps that wait long are left out, or the estimates of their
-    /// groups would go stale.
+    /// Returns the groups between which a shard is moving, whose load reports are therefore ambiguous. Steps that have
+    /// waited long are left out, or the estimates of their groups would go stale.
     func exchanging(in snapshot: LoadSnapshot, now: Instant) -> Set<GroupID> {
         Set(
             entries.flatMap { entry -> [GroupID] in
@@ -67,7 +67,7 @@ struct RunningMoves: Sendable {
         entries.removeAll { $0.started?.action == step.action }
     }
 
-    /// Starts the next step of every move that has none under way, unless `describe` withholds it.
+    /// Starts and returns the next step of each move with none running. A move is dropped if `describe` returns nil.
     mutating func start(
         _ snapshot: LoadSnapshot, _ shards: any ShardSource, now: Instant,
         describe: (PlannedStep, NodeLoad) -> BalanceStep?
@@ -92,8 +92,8 @@ struct RunningMoves: Sendable {
         return started
     }
 
-    /// The shards that have reached their receivers. A receiver serves a shard while it still copies
-    /// it, so the load moves long before the step ends.
+    /// Returns the shard moves whose target group has begun to serve the shard since the last call. It does so while
+    /// still copying, so the load moves long before the step ends.
     mutating func collectHandovers(_ snapshot: LoadSnapshot, _ shards: any ShardSource)
         -> [Handover]
     {

@@ -17,8 +17,8 @@ struct SearchPacer: Sendable {
     private var since = Instant.origin
     private var next = Instant.origin
 
-    /// Whether to search now. The pause starts over when the number of `cases`, the nodes, the load
-    /// or the settings have changed.
+    /// Returns whether a search is due, at growing intervals of up to 15 s. `cases` counts the problems to search for.
+    /// The interval is reset when that number, the nodes, the load or the settings change.
     mutating func isDue(
         cases: Int, _ layout: Layout, _ policy: BalancePolicy, _ changes: ChangeHistory,
         now: Instant

@@ -17,7 +17,8 @@ struct Situation {
             urgency.permits(.forecast, policy, modes: modes, bytes: bytes ?? bytesLeft))
     }
 
-    /// The moves that can start now, and whether others may follow once reports, groups or slots allow.
+    /// Returns the moves that can start now, and whether others are waiting for load reports, busy groups or a free
+    /// slot.
     func nextMoves(_ urgency: Urgency, modes: [BalancePolicy.Mode] = [.auto]) -> (
         moves: [Move], isWaiting: Bool
     ) {
@@ -28,7 +29,8 @@ struct Situation {
         return (moves, search.isBlocked || search.catalog.awaitsReports)
     }
 
-    /// A lower bound on the imbalance of any layout, from what the busiest node leads.
+    /// A lower bound on the imbalance of any layout, in thousandths of the mean, from the busiest node's indivisible
+    /// load.
     var leastImbalance: Int {
         var search = CostSearch(layout, catalog, Permits(horizon: .forecast))
         return layout.nodes(above: Thresholds.stop, errors: 0).first.map {

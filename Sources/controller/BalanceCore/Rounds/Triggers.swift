@@ -5,12 +5,13 @@ import KVBase
 enum Urgency: Comparable, Sendable {
     /// The imbalance justifies only leader transfers.
     case light
-    /// The imbalance justifies copies, under the mode `rebalance`.
+    /// The node is moderately loaded, which justifies copying data. The mode `BalancePolicy.rebalance` governs that.
     case moderate
-    /// The imbalance justifies copies, under the mode `relief`.
+    /// The node is busy, which justifies copying data quickly. The mode `BalancePolicy.relief` governs its shard moves.
     case busy
 
-    /// The kinds of step whose mode is among `modes`.
+    /// Returns the kinds of steps that this urgency justifies and whose configured mode is in `modes`, up to `bytes` of
+    /// copies.
     func permits(
         _ horizon: Permits.Horizon, _ policy: BalancePolicy, modes: [BalancePolicy.Mode] = [.auto],
         bytes: Int
@@ -27,10 +28,11 @@ enum Urgency: Comparable, Sendable {
 struct Triggers: Sendable {
     private static let transferSustain = Nanoseconds.seconds(4)
     private static let reliefSustain = Nanoseconds.seconds(6)
-    /// How long a small excess of a bursty node must last. The mean of bursts ripples, so this
-    /// covers a burst and its pause.
+    /// How long a node with bursty load must be above the target, by less than a factor of two, before it is relieved.
+    /// The mean of bursts fluctuates, so this covers a burst and its pause.
     private static let burstSustain = Nanoseconds.seconds(45)
-    /// How long an excess that may be noise must last. One outlier stays in the reports for ten seconds.
+    /// How long a node must be above the target by an amount that may be noise before it is relieved. One outlier stays
+    /// in the reports for ten seconds.
     private static let noiseSustain = Nanoseconds.seconds(16)
     /// How long an overload lasts before it is reported, so that balancing can act first.
     private static let overloadSustain = Nanoseconds.seconds(10)
@@ -74,8 +76,8 @@ struct Triggers: Sendable {
         nodes = present
     }
 
-    /// The nodes that have waited long enough for steps of this urgency. The more `bytes` the relief
-    /// would copy, the surer it must be that the load stays.
+    /// Returns the nodes that have been overloaded for long enough to justify steps of this urgency. For a busy node,
+    /// the default wait grows with `bytes`, the amount of data that would be copied.
     func due(
         _ urgency: Urgency, bytes: Int = 0, _ layout: Layout, _ policy: BalancePolicy, now: Instant
     ) -> [Int] {
@@ -103,12 +105,13 @@ struct Triggers: Sendable {
         return level - noise <= layout.target.scaled(Thresholds.start) ? noiseSustain : .zero
     }
 
-    /// Whether copies for the node are due or approaching.
+    /// Whether the node is above its share of the load and short of CPU, so that data will be copied if that lasts.
     func mayCopy(for node: NodeID) -> Bool {
         nodes[node].map { $0.moderate != nil || $0.busy != nil } ?? false
     }
 
-    /// The level below which copies do not spread the node's load.
+    /// Returns the load level below which no data is copied to relieve the node: a small fraction of what makes it
+    /// busy.
     static func floor(for node: Int, in layout: Layout, _ policy: BalancePolicy) -> Int {
         let (level, facts) = (layout.level(node), layout.nodes[node])
         let byRate = policy.busyRate.map { level.scaled($0, of: max(1, facts.leaderRequests)) }

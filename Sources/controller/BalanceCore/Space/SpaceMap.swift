@@ -1,13 +1,11 @@
-// Where the cluster has room, and for how much.
-
 import KVBase
 
 /// The use and growth of disk space. Unknown disks, such as very small ones, count as unlimited.
 public struct SpaceMap: Sendable {
     private(set) var volumes: [Volume] = []
-    /// The number of reports so far, by which expensive searches take turns.
+    /// The number of space reports so far. It selects which volume may run the expensive search for a shard to move.
     private(set) var turn = 0
-    /// The share in use of the emptiest volume that takes replicas.
+    /// The used space of the emptiest non-spare volume that takes replicas, in thousandths of its size.
     private var emptiest = 1_000
     // All for look-up only.
     private var byDisk: [SpaceReport.DiskID: Int] = [:]
@@ -99,12 +97,13 @@ public struct SpaceMap: Sendable {
         groups[group]?.volumes.lazy.map { headroom(of: volumes[$0]) }.min() ?? .max
     }
 
-    /// Whether the replica could move without giving the space goal a reason to move it back.
+    /// Whether the replica could move without making the receiving disk so full that it would have to move back.
     public func allowsMove(of group: GroupID, from: NodeID, to: NodeID) -> Bool {
         byNode[to] == nil || !disks(on: to, for: group, from: from).isEmpty
     }
 
-    /// Returns the disks of `to` for which `allowsMove` holds.
+    /// Returns the indices of the disks of `to` that have room for the group's replica from `from`, including its
+    /// growth.
     public func disks(on to: NodeID, for group: GroupID, from: NodeID) -> [Int] {
         let data = footprint(of: group, on: from)
         let giver = volume(of: group, on: from)?.adding(data.scaled(-1_000))

@@ -1,5 +1,3 @@
-// Follows disks and groups over time, and derives the map of space from their reports.
-
 import KVBase
 
 /// Estimates disk growth. Free space jumps with every copy and compaction, so it is no measure of
@@ -23,12 +21,13 @@ struct SpaceMonitor: Sendable {
     private struct VolumeHistory: Sendable {
         var foreignBytes: Int
         var foreign = Trend()
-        /// The size of the counted records.
+        /// The measured size of the records on the volume, in bytes.
         var records: Int
-        /// What the node's files take beyond those records, now and before records began to leave.
+        /// The bytes by which the node's files exceed the size of its records. `usualOverhead` is that before records
+        /// left.
         var overhead: Int
         var usualOverhead: Int
-        /// Records that have left, and whose space has been neither freed nor reused.
+        /// The bytes of records that were moved away or deleted, and whose space has been neither freed nor reused.
         var departed = 0
         var departedAt = Instant.origin
         var crowdedSince: Instant?

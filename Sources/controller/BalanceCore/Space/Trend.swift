@@ -1,9 +1,7 @@
-// How fast an amount of bytes is growing.
-
 import KVBase
 
-/// Measures growth over half a minute, to notice a sudden load, and over half an hour, to see
-/// through pauses and late reports.
+/// Estimates how fast a size in bytes grows. It measures over half a minute, to notice a sudden load, and over half an
+/// hour, to smooth out pauses and late reports.
 struct Trend: Sendable {
     /// Samples of a running total, oldest first. Times are in milliseconds.
     private struct Window: Sendable {
@@ -54,8 +52,8 @@ struct Trend: Sendable {
         long.add(total, at: time, spacing: 120_000, countMax: 16)
     }
 
-    /// Predicts the growth in bytes. Bulk loads end, so the short window is trusted for ten
-    /// minutes, and the long one for twenty times its span.
+    /// Predicts the growth in bytes within `horizon`. Bulk loads end, so the short-term rate is extrapolated for at
+    /// most ten minutes, and the long-term rate for twenty times the period over which it was measured.
     func growth(within horizon: Nanoseconds) -> Int {
         let horizon = Int(horizon.count / 1_000_000)
         return min(

@@ -31,7 +31,8 @@ struct Footprint: Sendable {
 }
 
 struct Volume: Sendable {
-    /// Data leaves a volume that is fuller than this many thousandths, just before the health check reports it.
+    /// Data is moved off a volume that is more than this many thousandths full, just below where the health check
+    /// reports it.
     static let crowded = 780
     /// Optional moves fill a volume up to this many thousandths. The gap to `crowded` is the hysteresis.
     static let comfortable = 740
@@ -55,7 +56,8 @@ struct Volume: Sendable {
     var countedBytes = 0
     /// The growth of other programs' files on the volume.
     var foreign = Footprint()
-    /// Space that records have left. A compaction will free it, or new records will reuse it.
+    /// The bytes still occupied by records that were moved away or deleted. A compaction will free them, or new records
+    /// will reuse them.
     var departed = 0
     /// Whether records left so recently that their space may yet be freed in time.
     var isReleasing = false
@@ -97,10 +99,12 @@ struct Volume: Sendable {
     /// zero, so that it can be a divisor.
     var freeSpace: Int { max(1, free + (isReleasing ? departed : 0) - min(1 << 30, total / 16)) }
 
-    /// The thousandths of the free space that will be used up within the lead time.
+    /// The thousandths of the free space that growth will use up within the lead time, which is the time needed to move
+    /// data.
     var strain: Int { min(1 << 40, inflow.growth.scaled(1_000, of: freeSpace)) }
 
-    /// The thousandths of the volume that will be in use after the lead time.
+    /// The thousandths of the volume that will be in use after the lead time, which is the time needed to move data
+    /// away.
     var projected: Int { share(used + inflow.growth) }
 
     /// The same volume with more data, whose size already includes the overhead.
@@ -118,8 +122,8 @@ struct Volume: Sendable {
 
     var isCrowded: Bool { share(used - departed) > Self.crowded }
 
-    /// Whether the volume will refuse writes within the lead time, or is heading there and will
-    /// first pass 90 %, near which operators are paged.
+    /// Whether the volume will refuse writes within the time needed to move data away, or will by then have used a
+    /// fifth of its free space and be over 90% full, near which operators are paged.
     var isFilling: Bool {
         let strain = strain
         return strain >= 1_000
@@ -128,8 +132,8 @@ struct Volume: Sendable {
 
     var needsRelief: Bool { !isFull && !groups.isEmpty && (staysCrowded || isFilling) }
 
-    /// Whether this volume has clearly more free space now. Forecasts are noisy, so only a present
-    /// difference justifies an urgent move. Nodes on one file system have none.
+    /// Whether this volume has more free space than `other`, by at least 5% of the smaller one's size. Forecasts are
+    /// noisy, so only a present difference justifies an urgent move. Nodes on one file system have none.
     func hasClearlyMoreFree(than other: Volume) -> Bool {
         free >= other.free + min(total, other.total) / 20
     }

@@ -99,8 +99,8 @@ extension ClusterViews {
             advice: "no action needed: a new full backup should finish by \(time(gap.until))")
     }
 
-    /// Reports a data backup that the controller cannot maintain. `state` is nil if it has none
-    /// configured.
+    /// Returns a finding if the controller cannot maintain the data backup. `state` is nil if the controller has no
+    /// backup destination configured.
     func dataBackupMaintenanceFinding(_ state: DataBackupState?) -> Finding? {
         guard controller.isActive else { return nil }
         guard let state else {

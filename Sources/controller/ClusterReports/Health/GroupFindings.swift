@@ -153,7 +153,7 @@ extension ClusterViews {
             + (group.record.isRaftGroup ? "" : "; if their disks are permanently lost: \(recover)")
     }
 
-    /// Reports a group's missing replicas. Nil if these are only in maintenance or reported as
+    /// Returns the finding for a group's missing replicas, or nil if all of them are in maintenance or reported as
     /// lagging.
     private func underReplication(of group: GroupStatus, tables: [Subject], busy: Set<GroupID>)
         -> Finding?
@@ -220,8 +220,8 @@ extension ClusterViews {
             + "it counts as lagging (RK012) if that continues for lag.after"
     }
 
-    /// Returns advice if a repair is running or proposed. The search visits all stored operations,
-    /// so it is done only for the groups in `busy`, which have an open operation.
+    /// Returns advice that names the operation repairing the replicas `lost`, if one is running or proposed. The search
+    /// is slow, so it is done only for the groups in `busy`, which have an open operation.
     private func repairAdvice(for lost: [ReplicaID], of id: GroupID, busy: Set<GroupID>) -> String?
     {
         guard busy.contains(id) else { return nil }

@@ -1,5 +1,3 @@
-// The health of a replication group.
-
 import ControllerCore
 import ShardCore
 

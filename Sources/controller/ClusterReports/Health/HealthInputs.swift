@@ -25,7 +25,7 @@ public struct HealthInputs {
     public var usesEtcd = false
     /// What to change in settings that still name the previous metadata backend.
     public var staleSettings: String?
-    /// Overrides `health.limit.percent` for disks.
+    /// The disk usage in percent at which a notice is raised. Nil uses the setting `health.limit.percent`.
     public var diskNoticePercent: UInt64?
     /// The state of each backup, or nil if it is not configured.
     public var metadataBackup: MetadataBackupState?

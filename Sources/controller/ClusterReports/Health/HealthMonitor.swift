@@ -83,7 +83,8 @@ public struct HealthMonitor {
         return findings + inputs.refusedHosts.map { .refused(.host($0.host), $0.reason) }
     }
 
-    /// Scans one batch of groups. After a complete pass, returns the number of irreplaceable replicas.
+    /// Checks the next batch of groups for replicas that no other node could take. Returns their total when a pass over
+    /// all groups ends, and otherwise nil.
     public mutating func scanSpareCapacity(_ controller: Controller, now: Instant) -> Int? {
         spareCapacity.advance(controller, now: now)
     }

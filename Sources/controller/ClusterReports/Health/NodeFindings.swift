@@ -12,7 +12,8 @@ extension ClusterViews {
             + maintenanceFindings()
     }
 
-    /// The nodes, without empty former nodes whose name was taken over after a wipe.
+    /// The cluster's nodes, except old records without replicas of nodes that were wiped and rejoined under the same
+    /// name.
     var currentNodes: [NodeStatus] {
         controller.nodes.elements.filter { $0.replicas > 0 || !$0.record.name.contains("~") }
     }

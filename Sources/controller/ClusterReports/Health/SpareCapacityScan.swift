@@ -1,5 +1,3 @@
-// Finds replicas that no other node could take over.
-
 import ControllerCore
 import HealthCore
 import KVBase
@@ -9,13 +7,14 @@ import KVBase
 struct SpareCapacityScan {
     private static let batchSize = 64
 
-    /// The last group before the next batch. `affectedBatch` identifies a batch in the same way.
+    /// The ID of the group after which the next batch starts. `affectedBatch` likewise marks the first batch with a
+    /// problem.
     private var nextBatch = GroupID.none
     private var affectedBatch = GroupID.none
     private var replicasSoFar = 0
     private var cache = CachedCheck<(node: NodeID, reason: String)?>()
 
-    /// Scans one batch. Returns the number of such replicas when a pass is complete.
+    /// Scans one batch of groups. After the last batch, returns the number of replicas that no other node could take.
     mutating func advance(_ controller: Controller, now: Instant) -> Int? {
         let found = controller.records.replicaPlanner.unplaceableReplicas(
             after: nextBatch, count: Self.batchSize, now: now)
@@ -25,8 +24,8 @@ struct SpareCapacityScan {
         return nextBatch == .none ? exchange(&replicasSoFar, with: 0) : nil
     }
 
-    /// Returns one such replica's node. It rescans the affected batch, so that a new spare ends the
-    /// finding before the next pass.
+    /// Returns a node with a replica that no other node could take, and the reason. It rescans the batch that had one,
+    /// so that a new spare ends the finding before the next pass.
     mutating func example(_ controller: Controller, now: Instant) -> (node: NodeID, reason: String)?
     {
         let batch = affectedBatch

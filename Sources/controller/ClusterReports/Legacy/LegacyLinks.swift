@@ -1,5 +1,3 @@
-// Finds the names in the text of a finding or alert that has no links.
-
 import ControllerCore
 
 /// Extracts object names from the text of event log entries below format version 6, and from the

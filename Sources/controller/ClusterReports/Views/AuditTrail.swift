@@ -4,13 +4,13 @@ import ControllerCore
 import KVBase
 
 public struct AuditTrail: Sendable {
-    /// In the order of their numbers.
+    /// The audit entries, in the order of their numbers.
     public let entries: [AuditEntry]
     public let head: AuditHead
     /// Describes the first stored record that cannot be decoded as an entry.
     private let unreadable: String?
 
-    /// `records` must be all records under `AuditEntry.storePrefix`, in order.
+    /// Decodes the audit log from `records`, which must be all records under `AuditEntry.storePrefix`, in order.
     public init(_ records: [MetadataRecord], head: AuditHead) {
         var entries: [AuditEntry] = []
         var unreadable: String?
@@ -69,7 +69,7 @@ public struct AuditAnchor: Hashable, Sendable {
     public let number: UInt64
     public let chainHash: Bytes
 
-    /// Anchors the newest entry. Fails if the log is empty.
+    /// Creates an anchor from the number and hash of the newest audit entry. Fails if the log is empty.
     public init?(_ head: AuditHead) {
         guard head.next > 1 else { return nil }
         number = head.next - 1
@@ -92,7 +92,7 @@ public struct AuditAnchor: Hashable, Sendable {
         self.chainHash = chainHash
     }
 
-    /// The text of the newest entry; nil while there is none.
+    /// Formats the newest audit entry's number and hash as `NUMBER:HASH`; nil if the log is empty.
     public static func text(_ head: AuditHead) -> String? {
         AuditAnchor(head).map { anchor in
             "\(anchor.number):" + anchor.chainHash.map { hex(UInt64($0), count: 2) }.joined()

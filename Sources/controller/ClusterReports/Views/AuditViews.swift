@@ -1,5 +1,3 @@
-// The audit log as operators see it.
-
 import AdminAPI
 import ControllerCore
 import KVBase

@@ -60,7 +60,7 @@ extension ClusterViews {
         return UInt64(cost.leader) + UInt64(followers) * UInt64(cost.follower)
     }
 
-    /// Returns the load of each table, summed over the busiest shards, of which leaders report 64.
+    /// Returns the load of each table, summed over the shards in the load reports. A report lists only the 64 busiest.
     func loadsOfTables() -> SortedRecords<TableID, TopView.TableLine> {
         var loads = SortedRecords<TableID, TopView.TableLine>()
         for load in busyShards {

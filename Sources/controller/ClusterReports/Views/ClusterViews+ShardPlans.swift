@@ -6,7 +6,7 @@ import KVBase
 import ShardCore
 
 extension ClusterViews {
-    /// Returns the document for a split, move or merge. `target` is the one that the request named.
+    /// Returns the dry-run plan of a split, move or merge. `target` is the destination that the request named, if any.
     func document(_ plan: ShardPlan, to target: MoveTarget?) -> PlanDocument {
         var basis = PlanBasis(cluster: hex(controller.cluster))
         basis.shards = [plan.shard, plan.neighbour].compactMap { $0 }.compactMap(state)

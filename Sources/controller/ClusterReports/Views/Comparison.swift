@@ -45,8 +45,8 @@ extension ClusterViews {
             omitted: max(0, found.count - limit))
     }
 
-    /// Returns since when the event log is complete, and why not before, or nil if it is complete.
-    /// `decision` and `command` are the oldest retained entries.
+    /// Returns the time before which the event log is incomplete, with the reason, or nil if it is complete. `decision`
+    /// and `command` are the oldest retained entries, and `auditFirst` is the oldest audit entry's number.
     static func reach(
         _ decision: Decision?, _ command: AuditedCommandView?, auditFirst: UInt64,
         restoredAt: UInt64

@@ -134,7 +134,7 @@ extension ClusterViews {
         guard !tables.isEmpty else { return nil }
         let clock = wallClockNanoseconds
         let seconds = controller.records.secondsToClose(holes, clock: clock)
-        // The next look has to find it closed.
+        // The gap counts as closed only after the next inspection.
         let end = Nanoseconds.seconds(seconds) + DataBackupState.holesInterval
         return DataBackupStatusView.GapLine(
             tables: tables,

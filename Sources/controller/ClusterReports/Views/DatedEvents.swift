@@ -5,11 +5,11 @@ import AdminAPI
 import ControllerCore
 
 public struct DatedEvents {
-    /// Synchronized clocks may differ by this much. This and the next limits are in milliseconds.
+    /// The most by which synchronized clocks are assumed to differ, in milliseconds.
     private static let tolerance: UInt64 = 60_000
-    /// The largest backward step of time that is corrected even if the faulty clock is uncertain.
+    /// If a log's times step back by at most this many milliseconds, the earlier clock is assumed to have been fast.
     private static let smallStep: UInt64 = 3_600_000
-    /// The most by which a clock is assumed to have been fast since the beginning of a log.
+    /// The most milliseconds by which a clock is assumed to have been fast since the beginning of a log.
     private static let leadMax: UInt64 = 30 * 86_400_000
 
     /// The decisions and commands, each in the order of their log, with corrected times.
@@ -40,10 +40,9 @@ public struct DatedEvents {
         self.commands = Self.inOrder(commands, by: \.at, now: now) { _ in false }
     }
 
-    /// Makes the times of a log monotonic. Where time steps back, either the earlier clock was
-    /// fast, which left a gap where it began, or the later one is slow. Entries of the wrong clock
-    /// get the time of the nearest correct entry. `isBackdated` marks entries dated back on
-    /// purpose.
+    /// Makes the times of a log monotonic. Where time steps back, either the earlier clock was fast, which shows as a
+    /// forward jump before it, or the later one is slow. Entries dated by the wrong clock get the time of the nearest
+    /// correct entry. `isBackdated` identifies entries that are deliberately given an earlier time.
     private static func inOrder<Entry>(
         _ log: [Entry], by time: WritableKeyPath<Entry, UInt64>, now: UInt64,
         isBackdated: (Entry) -> Bool

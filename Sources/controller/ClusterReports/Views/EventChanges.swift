@@ -33,7 +33,7 @@ struct EventChanges {
     }
 
     private let since: UInt64
-    /// The change of each item. The order of this and the other dictionaries is never used.
+    /// The value of each item at `since` and now. No result depends on the order of this or the other dictionaries.
     private var changes: [Item: Change] = [:]
     private(set) var cuts: [ShardID: Cut] = [:]
     /// The shards that were merged away after `since`, by the split point at which they began.
@@ -41,7 +41,7 @@ struct EventChanges {
     /// The names of nodes that were removed.
     private(set) var names: [NodeID: String] = [:]
 
-    /// `since` is the start of the comparison, in milliseconds since 1970.
+    /// Replays `decisions` to find what has changed after `since`, which is in Unix milliseconds.
     init(_ decisions: some Sequence<Decision>, since: UInt64) {
         self.since = since
         for decision in decisions where decision.kind == .decision || decision.kind == .daemon {
@@ -52,8 +52,8 @@ struct EventChanges {
     /// The changes whose current value differs from the original one, in no order.
     var net: [Item: Change] { changes.filter { $0.value.then != $0.value.now } }
 
-    /// Records a new value. `before` is used only for an item's first event, because each new
-    /// controller reports a down node again.
+    /// Records that `item` changed to `after` at time `at`. `before` is used only for the item's first event, because
+    /// events can repeat: each new controller reports a down node again.
     private mutating func record(_ item: Item, from before: String, to after: String, at: UInt64) {
         var change = changes[item] ?? Change(then: before, now: before)
         if at < since, change.at == nil {
@@ -128,7 +128,8 @@ struct TableChanges {
     /// The change of each table, by name.
     private(set) var changes: [String: Change] = [:]
 
-    /// `isWhole` means that `commands` is the cluster's entire history.
+    /// Finds the tables created or dropped after `since`. `isWhole` means that `commands` is the cluster's entire
+    /// history.
     init(
         _ commands: [AuditedCommandView], _ decisions: some Sequence<Decision>, since: UInt64,
         isWhole: Bool

@@ -1,5 +1,3 @@
-// The load history as a heat map, with the controller's decisions marked on it.
-
 import AdminAPI
 import ControllerCore
 import KVBase
@@ -8,7 +6,7 @@ import ShardCore
 
 /// The parameters of a requested heat map.
 public struct HeatQuery: Sendable {
-    /// The name of the measure for slow requests, which is not part of the load history.
+    /// The value of `by` that selects the count of slow requests, which does not come from the load history.
     public static let slow = "slow"
 
     public var by: String
@@ -57,7 +55,8 @@ extension ClusterViews {
             }, marks: marks, omitted: omitted)
     }
 
-    /// Returns the newest decisions about keys or their leaders, and the number of earlier ones.
+    /// Returns the newest shard operations and leader changes to mark on the heat map, and the number of older ones
+    /// left out.
     private func marks(
         in map: HeatMap, about subject: EventSubject?, among tables: [String]?
     ) -> (marks: [HeatView.Mark], omitted: Int) {

@@ -121,7 +121,7 @@ extension ClusterViews {
         }
     }
 
-    /// Returns the progress of the oldest running operation of each kind.
+    /// Returns the progress, in percent, of the oldest running operation of each kind.
     public func percents() -> [OperationRecord.Kind: Int] {
         var percents: [OperationRecord.Kind: Int] = [:]
         for open in openOperations where open.record.step != .proposed {
@@ -213,7 +213,7 @@ extension ClusterViews {
         for running in open {
             let part = self.view(running)
             done += part.bytesDone ?? 0
-            // It may have more than was counted.
+            // The copy may already exceed the group's last measured size.
             let held = controller.records.bytes(of: running.record.group)
             total += max(held, part.bytesTotal ?? 0) - held
             if view.note.isEmpty {

@@ -8,11 +8,11 @@ public struct Runbook: Sendable {
 
     public let code: String
     private(set) var title = ""
-    /// The severity from the index, such as `warning and critical`. Empty if it has none.
+    /// The severity that the runbook index lists for this code, such as `warning and critical`. Empty if it lists none.
     public let severity: String
     private(set) var blocks: [Block] = []
-    /// The mitigation's kvctl commands that change the cluster, in order, each with its block index
-    /// and arguments. A placeholder in capitals has the same meaning throughout the runbook.
+    /// The kvctl commands in the runbook's Mitigation section that change the cluster, in order. `place` is the index
+    /// in `blocks`, and `words` are the arguments, in which an uppercase placeholder has the same meaning throughout.
     public private(set) var changes: [(place: Int, words: [String])] = []
 
     public init(_ code: String, page: String, index: String) {

@@ -6,7 +6,8 @@ import KVBase
 import SettingsCore
 import ShardCore
 
-/// A mitigation command whose completion shows in the cluster's state. Others remain plain text.
+/// A runbook command whose completion can be determined from the cluster's state. Other commands are shown as plain
+/// text.
 public enum RunbookStep: Equatable {
     case replace(node: String)
     case replaceReplica(GroupID, node: String)

@@ -18,7 +18,8 @@ public struct AlertState: Sendable {
     var names: [String: String]
     /// The current findings and alerts that concern these names.
     var cases: [Case]
-    /// The names that each case concerns. An alert that the event log lacks concerns all of them.
+    /// For each active finding or alert, the entries of `names` that it concerns. An alert that the event log has not
+    /// recorded is taken to concern all of them.
     public var present: [[String: String]]
     /// For an alert, whether the event log has recorded its resolution.
     var isOver: Bool
@@ -105,8 +106,8 @@ extension RunbookView {
         }
     }
 
-    /// Fills in names only in the diagnosis and the steps. Elsewhere `NODE` may mean the node that
-    /// takes over, and a wrong name would do harm.
+    /// Substitutes `names` for the placeholders in a diagnostic command, and returns other blocks unchanged. In those,
+    /// `NODE` may mean the node that takes over, and a wrong name would do harm.
     private static func filled(_ block: Block, _ names: [String: String]) -> Block {
         guard let template = block.words else { return block }
         var block = block
@@ -137,8 +138,8 @@ extension RunbookView {
 }
 
 extension ClusterViews {
-    /// Returns the state of the finding or alert `code`. `text` is that of the occurrence that was
-    /// asked about, and `findings` holds all findings, most severe first.
+    /// Returns the state of the finding or alert `code`. `text` is the message of the occurrence that the caller asks
+    /// about, and `findings` holds all findings, most severe first.
     public func alertState(
         of code: String, about subject: EventSubject?, told text: String, findings: [Finding]
     ) -> AlertState {
@@ -212,7 +213,7 @@ extension RunbookView.Case {
 }
 
 extension [EventLinks.Link] {
-    /// The first name of each kind.
+    /// The first name of each kind of object, keyed by kind, to substitute for a runbook's placeholders.
     var placeholders: [String: String] {
         let pairs = filter { AlertState.placeholderKinds.contains($0.kind) }.map {
             ($0.kind, $0.name)

@@ -9,7 +9,7 @@ import ShardCore
 /// The object to which `kvctl cluster why` or `kvctl cluster events` is restricted.
 public enum EventSubject {
     case table(String)
-    /// The id is `.none` if neither the cluster nor the log has a node of this name.
+    /// A node's ID and name. The ID is `.none` if neither the cluster nor the event log has a node of this name.
     case node(NodeID, String)
     case group(GroupID)
     case shard(ShardID)
@@ -107,7 +107,7 @@ public struct EventSearch {
         }
     }
 
-    /// Whether the words occur in the entry, in any step of its operation.
+    /// Whether all search words occur in the entry's command or in any of its decisions.
     public func matches(_ entry: EventEntry) -> Bool {
         guard !words.isEmpty else { return true }
         var texts = entry.decisions.flatMap { [$0.text, $0.table] }
@@ -226,8 +226,8 @@ extension ClusterViews {
         }
     }
 
-    /// Returns whether the decision's operation involves `shard`. The decision names only its first
-    /// one.
+    /// Returns whether the decision's operation involves `shard`. A decision itself records only one of the operation's
+    /// shards.
     private func works(_ decision: Decision, on shard: ShardID) -> Bool {
         controller.records.storedOperation(decision.operation)?.record.work?.names(shard) == true
     }
@@ -273,7 +273,7 @@ extension ClusterViews {
         return Set(controller.shards.elements.filter { $0.table == table.id }.map(\.group))
     }
 
-    /// Returns the top-level operation that `id` is part of, as far as it is still known.
+    /// Returns the top-level ancestor of operation `id`, or the highest one that is still known.
     private func root(of id: OperationID) -> OperationID {
         let parent = controller.records.storedOperation(id)?.record.parent ?? .none
         return parent == .none ? id : root(of: parent)

@@ -28,7 +28,7 @@ public struct APIState: Sendable {
         idempotencyKeys = IdempotencyKeys(durable.idempotencyRecords)
     }
 
-    /// Returns the transaction that stores the change.
+    /// Validates the change, applies it in memory, and returns the transaction that stores it.
     mutating func accept(
         _ change: APIChange, formatVersion: FormatVersion, wallClock: UInt64
     ) throws(DatabaseError) -> MetadataTransaction {

@@ -8,7 +8,7 @@ public struct APIToken: Hashable, Sendable {
     public let role: OperatorRole
     /// SHA-256 of the token. The token itself is never stored.
     public let secretHash: Bytes
-    /// In milliseconds since 1970.
+    /// The creation time, in Unix milliseconds.
     public let createdAt: UInt64
     public let expiresAt: UInt64?
 

@@ -6,7 +6,7 @@ public struct IdempotencyRecord: Hashable, Sendable {
     public let key: String
     /// A hash of the call and its arguments.
     public let fingerprint: Bytes
-    /// In milliseconds since 1970.
+    /// When the key was first used, in Unix milliseconds.
     let createdAt: UInt64
     /// The response to repeat for a retry. It is empty while the request runs, and stays empty if
     /// the controller failed before storing it.
@@ -36,7 +36,7 @@ public struct IdempotencyKeys: Sendable {
     /// The most expired keys that are deleted with each new one, so that the changes fit one etcd transaction.
     private static let purgeMax = 16
 
-    /// Oldest first. Includes changes that are not durable yet.
+    /// The keys' records, oldest first, including changes that are not durable yet.
     private var records: [IdempotencyRecord]
 
     init(_ records: [IdempotencyRecord]) {

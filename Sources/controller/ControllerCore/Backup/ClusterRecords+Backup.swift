@@ -6,7 +6,7 @@ import ShardCore
 
 /// A log that the data backup follows: that of a Raft group, or that of one replica of a quorum table.
 struct BackedUpLog {
-    /// The backup knows the log under this ID.
+    /// The log's ID in the backup: `group` for a Raft group, or the replica's stream ID for a quorum table.
     var id: GroupID
     var group: GroupID
     /// The node that appends log entries, if any.
@@ -47,7 +47,8 @@ extension ClusterRecords: BackupCluster {
             )
     }
 
-    /// Estimates the seconds until new copies cover the holes. `clock` is in Unix nanoseconds.
+    /// Estimates the seconds until the key ranges in `holes` are fully restorable again. `clock` is the time in Unix
+    /// nanoseconds.
     public func secondsToClose(_ holes: [BackupHole], clock: UInt64) -> UInt64 {
         var bytes: [NodeID: UInt64] = [:]
         for shard in shards.elements
@@ -71,8 +72,8 @@ extension ClusterRecords: BackupCluster {
         if formatVersion < .dataBackup, let obstacle = dataBackupObstacle { throw obstacle }
     }
 
-    /// How far the groups' logs are committed, by what their leaders have reported since `start`, and the groups without
-    /// such a report. Commands and reports share a connection, so a report includes the commands that ended before it.
+    /// Returns each Raft group's commit position from a leader's report received after `start`, and the groups without
+    /// one. Commands and reports share a connection, so a report includes the commands that ended before it.
     public func commitPositions(reportedAfter start: Instant) -> (
         positions: [GroupID: (term: Term, index: LogIndex)], silent: Set<GroupID>
     ) {
@@ -119,7 +120,7 @@ extension ClusterRecords: BackupCluster {
         dataBackup[GroupID(streamOf: replica)]?.isAway == false
     }
 
-    /// The groups in which fewer owners than a read quorum upload without a gap. Writes to them
+    /// The quorum groups in which fewer replicas than a read quorum upload their logs without a gap. Writes to them
     /// cannot currently be restored.
     var groupsLackingStreams: Set<GroupID> {
         var lacking: Set<GroupID> = []
@@ -137,7 +138,8 @@ extension ClusterRecords: BackupCluster {
         return lacking
     }
 
-    /// The key ranges that the backup must contain for each stream of an uploading replica.
+    /// For each uploading replica of a quorum table, the ID of its stream in the backup and the key ranges it must
+    /// contain.
     public var backedUpStreams: [(stream: TableID, range: KeyRange)] {
         var streams: [(stream: TableID, range: KeyRange)] = []
         for status in owners.elements where !status.isDropped {

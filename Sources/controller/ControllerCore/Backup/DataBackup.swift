@@ -10,32 +10,36 @@ public struct GroupBackup: Sendable {
     public let group: GroupID
     /// The group whose log is uploaded.
     public let source: GroupID
-    /// Whether this is a stream whose replica is not uploading.
+    /// Whether this is the log of a quorum table's replica (a stream), and that replica is down or otherwise not
+    /// uploading.
     public internal(set) var isAway = false
-    /// Whether enough other owners upload to make up for `isAway`.
+    /// Whether this quorum replica is not uploading, but enough others of its group are that the backup misses no
+    /// writes.
     public internal(set) var isCoveredByOtherOwners = false
-    /// For a stream, its replica's latest report and when that arrived.
+    /// For the log of a quorum table's replica: that replica's latest reported commit index and state, and when they
+    /// arrived.
     var replica: (commit: LogIndex, isActive: Bool, at: Instant)?
     /// The uploading node, or `.none` if no node can upload at present.
     public internal(set) var node = NodeID.none
-    /// The number of the upload assignment, or 0 before the first.
+    /// The sequence number of the current assignment of an uploading node, or 0 before the first. A higher one
+    /// supersedes it.
     var number: UInt64 = 0
     /// When the node received the upload assignment.
     var since = Instant.origin
     /// The uploading node's latest report, or nil until it has reported on this assignment.
     public internal(set) var report: UploadReport?
-    /// When the report arrived, and since when the lag has been too high, if it is.
+    /// When the latest upload report arrived.
     var reportedAt = Instant.origin
     var lateSince: Instant?
     /// The highest log index that any report showed as uploaded.
     public internal(set) var stored = LogIndex.none
     var storedTerm = Term.none
-    /// Whether changes were lost before upload, and not all records are known to be copied again. A
-    /// newly assigned node is unaware of this and reports nothing to copy, so the backup must then
-    /// be checked.
+    /// Whether changes were lost before they were uploaded, and the full copy that replaces them is not known to be
+    /// complete. A newly assigned node is unaware of the loss and reports nothing to copy, so the backup must then be
+    /// checked.
     public internal(set) var hasLostChanges = false
-    /// The log index of the last reported gap in the uploaded changes. Its keys may have left the
-    /// group, which then has nothing to copy.
+    /// The log index of the last reported gap in the uploaded changes. It is kept even if the group has nothing left to
+    /// copy, since the affected keys may have moved to another group.
     public internal(set) var gap = LogIndex.none
     /// A committed entry that had not been uploaded, and when that was observed.
     var awaited: (entry: Entry, since: Instant)?
@@ -48,7 +52,7 @@ public struct GroupBackup: Sendable {
         (storedTerm, stored) >= (entry.term ?? storedTerm, entry.index)
     }
 
-    /// Returns how far the backup is behind. Changes younger than this would be lost if all nodes were.
+    /// Returns how far the backup is behind. If all nodes were lost, changes younger than this would be lost too.
     public func lag(now: Instant) -> Nanoseconds {
         guard !isCoveredByOtherOwners else { return .zero }
         guard let report else { return now - since }
@@ -60,7 +64,7 @@ public struct GroupBackup: Sendable {
         return wait > DataBackup.waitMax ? max(reported, wait) : reported
     }
 
-    /// Waits for the upload of `committed`, the leader's latest reported commit.
+    /// Starts timing the upload of `committed`, the latest reported commit, unless an earlier entry is still awaited.
     mutating func expect(_ committed: Entry, now: Instant) {
         if let awaited, !hasStored(awaited.entry) { return }
         awaited = hasStored(committed) ? nil : (entry: committed, since: now)
@@ -70,7 +74,7 @@ public struct GroupBackup: Sendable {
 /// A key range that the backup can restore only up to some earlier time.
 public struct BackupHole: Sendable {
     public var table: TableID
-    /// A range of routed keys, or of a stream's keys.
+    /// The affected keys: routed keys of a table, or keys of a quorum replica's stream if `table` is a stream ID.
     public var range: KeyRange
     /// The latest restorable time, or zero if there is none.
     public var known: Sequencer
@@ -97,14 +101,15 @@ public struct DataBackup: RecordOwner, Sendable {
     static let silenceMax = Nanoseconds.milliseconds(600)
     /// Normally the controller learns of an entry's upload within this time of its commit.
     static let waitMax = Nanoseconds.seconds(5)
-    /// An upload that lags for this long is reassigned to a node that does better.
+    /// A group whose upload has been late for this long is reassigned to a node that keeps up.
     static let latePatience = Nanoseconds.seconds(10)
-    /// How long missing changes may still arrive, in nanoseconds. After an outage, groups catch up
-    /// one by one.
+    /// How long to wait for changes missing from the backup before copying their key range again, in nanoseconds. It is
+    /// long because groups catch up one by one after an outage.
     static let arrivalMax: UInt64 = 600_000_000_000
-    /// Copies reach at least this rate under any client load.
+    /// The copy rate assumed for estimates until one has been measured. Copies reach it under any client load.
     static let copyBytesPerSecondMin: UInt64 = 8 << 20
-    /// How long a node keeps an assignment before it passes to the group's current leader.
+    /// How long a node that has become its group's leader keeps uploading, from its assignment, before a follower takes
+    /// over.
     static let leaderPatience = Nanoseconds.seconds(5)
 
     public private(set) var records = SortedRecords<GroupID, GroupBackup>()
@@ -120,7 +125,8 @@ public struct DataBackup: RecordOwner, Sendable {
         return term.rawValue << 32 | issued
     }
 
-    /// Starts to track a log, unless it is tracked already. `source` defaults to `group`.
+    /// Starts to track the log with backup ID `group`, if it is new. `source` is its replication group, by default the
+    /// same.
     mutating func add(_ group: GroupID, of source: GroupID? = nil, now: Instant) {
         guard records[group] == nil else { return }
         var backup = GroupBackup(group: group, source: source ?? group)

@@ -1,8 +1,7 @@
-// How often nodes upload changes to the data backup.
-
 import KVBase
 
-/// Nodes upload at the configured interval, except while something waits for their changes.
+/// Chooses how often nodes upload changes to the data backup: at the configured interval, or every second while an
+/// operation or a flush waits for them.
 public struct UploadSchedule: Sendable {
     public static let intervalMin = Nanoseconds.seconds(1)
     /// The longest upload interval. It is well below the minute after which nodes move unsent changes to disk.

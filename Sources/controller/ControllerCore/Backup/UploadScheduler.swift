@@ -5,7 +5,7 @@ import ShardCore
 /// spare the leader. Two uploaders do no harm, so a reassignment never waits. Each replica of a quorum table has
 /// its own log, so all of them upload: owners, joining owners and hint replicas.
 enum UploadScheduler {
-    /// How often upload assignments are reviewed, and resent to nodes that may have missed them.
+    /// How often the controller reviews which node uploads each group's changes.
     private static let assignmentInterval = Nanoseconds.milliseconds(250)
     private static let assignmentRepeat = Nanoseconds.seconds(5)
 
@@ -154,8 +154,9 @@ enum UploadScheduler {
         }
     }
 
-    /// Returns whether the hole needs a new copy. Copies in progress may close it, but a busy group always has some
-    /// in progress.
+    /// Returns whether to request a new full copy of a key range that cannot be restored. It first waits a while for
+    /// changes or running copies that may close the gap, but not indefinitely, since a busy group always has some
+    /// running.
     private static func shouldRenew(
         _ hole: BackupHole, _ backup: GroupBackup, _ cluster: ClusterRecords
     ) -> Bool {

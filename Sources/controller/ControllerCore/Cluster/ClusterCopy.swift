@@ -37,23 +37,24 @@ public struct ClusterCopy: Hashable, Sendable {
         StoreKey.cluster, StoreKey.term, StoreKey.ids, StoreKey.restored, StoreKey.nextOperation,
         StoreKey.formatVersion, StoreKey.repairPause,
     ]
-    /// Where `init` looks for records.
+    /// The metadata keys and key prefixes whose records a copy includes.
     public static var places: [Bytes] { keys + prefixes }
 
-    /// Wall clock in milliseconds since 1970.
+    /// When the copy was made, in Unix milliseconds.
     public var at: UInt64
     public var revision: Revision
-    /// Only the settings that come from the configuration file are included.
+    /// The controller's settings. Only those from the configuration file that affect planning are encoded.
     public var settings: ControllerSettings
     public var records: [MetadataRecord]
-    /// In order of their ids.
+    /// The live nodes, in order of their IDs.
     public var members: [Member]
-    /// Bytes per second of the newest copy of a shard, and of a group to a new replica; nil when none was timed.
+    /// The rate of the most recent shard copy in bytes per second; nil if none was timed. Likewise for replica copies
+    /// below.
     public var shardCopyRate: UInt64?
     public var replicaCopyRate: UInt64?
 
-    /// `records` is the metadata, roughly as `controller` knows it. Only the records that `keys`
-    /// and `prefixes` select are copied.
+    /// Copies the controller's state. `records` is the metadata, roughly as `controller` knows it, of which only the
+    /// records that `keys` and `prefixes` select are kept.
     public init(of controller: Controller, _ records: [MetadataRecord], now: Instant) {
         at = controller.records.wallClock(now)
         revision = controller.revision
@@ -90,7 +91,7 @@ public struct ClusterCopy: Hashable, Sendable {
             writer.write(record.value)
         }
         writer.write(list: members) { writer, member in
-            // Each by itself: later versions say more at its end.
+            // Each is length-prefixed, because later versions append fields.
             var one = ByteWriter()
             member.registration.encode(into: &one)
             writer.write(one.take())
@@ -103,7 +104,7 @@ public struct ClusterCopy: Hashable, Sendable {
         return writer.take()
     }
 
-    /// Throws `.newer` when a later version wrote it.
+    /// Decodes a copy. Throws `.newer` if it was written in another version of the encoding.
     public init(_ bytes: Bytes) throws(DatabaseError) {
         self = try ByteReader.decode(bytes) { (reader) throws(DatabaseError) in
             try ClusterCopy(from: &reader)

@@ -29,21 +29,21 @@ extension ClusterRecords {
                 + "quorum; start \(names) first")
     }
 
-    /// Whether most of the group's nodes are down. Only a quorum recovery helps then, and that
-    /// needs the next format version.
+    /// Whether the group has no leader, and at most half of its nodes are not down. Only a quorum recovery helps then.
     func hasLostMajority(_ id: GroupID) -> Bool {
         guard let group = groups[id], !group.hasLeader else { return false }
         let placements = group.record.placements
         return placements.count { nodes[$0.node]?.health != .down } <= placements.count / 2
     }
 
-    /// Whether a joining owner or a hint replica is missing from its node.
+    /// Whether a quorum group's extra replica, which is still joining or only stores hints, is missing from its node.
     func isLost(extra placement: Placement) -> Bool {
         nodes[placement.node]?.lostExtras.replicas.contains(placement.replica) == true
     }
 
-    /// Whether every available replica has the first placement, and these suffice to copy to the
-    /// others. Writes that need more wait for repair, which begins once the table exists.
+    /// Whether a shard of a new quorum table is ready: every live replica has stored its placement or refused it, and
+    /// at least a read quorum of owners has stored it. Writes that need more wait for repair, which begins once the
+    /// table exists.
     func isReady(_ status: OwnerStatus, _ table: Table) -> Bool {
         guard let policy = table.quorum, groups[status.group] != nil else { return false }
         let settled = status.settled
@@ -52,7 +52,7 @@ extension ClusterRecords {
             && status.placement.owners.count(where: settled.contains) >= needed.reads
     }
 
-    /// Whether an available replica has not yet carried out its command for the shard.
+    /// Whether a live replica of a quorum table's shard has neither carried out nor refused its latest command.
     func awaitsLiveReplica(_ status: OwnerStatus) -> Bool {
         status.members.contains { member in
             !member.isSettled && !member.isRefused
@@ -86,10 +86,11 @@ extension ClusterRecords {
     /// The nodes that repair waits for, in order of ids.
     public var repairDelays: [RepairDelay] { rules.repair.delays }
 
-    /// Whether the leader of any of its groups hears a node.
+    /// Whether the leader of any of the node's groups still gets responses from it.
     public func isHeardByLeaders(_ id: NodeID) -> Bool { !placementsHeardByLeaders(on: id).isEmpty }
 
-    /// Whether replicas of the group can be replaced: it has a majority, and no recent search for a node has failed.
+    /// Whether the group's replicas can be replaced: it has a live majority, and no recent search for a target node has
+    /// failed.
     public func canReplace(in id: GroupID) -> Bool {
         hasLiveMajority(id) && !rules.repair.foundNoNode(for: id)
     }
@@ -101,7 +102,8 @@ extension ClusterRecords {
     /// The nodes that announced their shutdown and have not returned.
     public var cleanlyStoppedNodes: [NodeID] { cleanStops.nodes }
 
-    /// The running operation that replaces one of `lost`, in which `.none` stands for a replica to be added.
+    /// Returns the unfinished operation that replaces one of the group's replicas in `lost`. A `.none` in `lost`
+    /// matches an operation that adds a replica.
     public func operation(replacing lost: [ReplicaID], of id: GroupID) -> OperationRecord? {
         storedOperations.first { status in
             let record = status.record

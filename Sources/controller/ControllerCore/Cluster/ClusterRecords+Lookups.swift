@@ -22,14 +22,15 @@ extension ClusterRecords {
         return table.flatMap { tables[$0]?.name } ?? ""
     }
 
-    /// Only stored operations are shown, because one that never reaches the store passes its ID on to another.
+    /// The operations whose records are durable. Only these are shown, since the ID of one that is never stored is
+    /// reused.
     public var storedOperations: [OperationStatus] { operations.elements.filter(\.isStored) }
 
     public func storedOperation(_ id: OperationID) -> OperationStatus? {
         operations[id].flatMap { $0.isStored ? $0 : nil }
     }
 
-    /// Refuses a filter that names something unknown.
+    /// Throws if a given group, shard or operation does not exist.
     public func checkKnown(
         _ group: GroupID?, _ shard: ShardID?, _ operation: OperationID?
     ) throws(DatabaseError) {
@@ -69,8 +70,8 @@ extension ClusterRecords {
         return shard
     }
 
-    /// The shards of dropped tables that the group has yet to remove. A lost group never does, so
-    /// they are dropped with it, and nodes that return delete its replicas.
+    /// Returns the shards of dropped tables that the group has yet to remove. A permanently lost group never removes
+    /// them, so they are dropped with the group, and nodes that return delete its replicas.
     func droppedShards(of id: GroupID) -> [Shard] {
         tables.procedures.elements.filter { $0.isDrop && $0.phase == .commanding }
             .flatMap { $0.shards.filter { $0.group == id } }
@@ -84,8 +85,8 @@ extension ClusterRecords {
         return operations.open.contains { names($0.record) } || isStoring(names)
     }
 
-    /// The number of groups of a kind that are formed at once. Shards cannot move between quorum
-    /// groups, so there is one of those per node, to spread the load.
+    /// Returns how many groups to create when a kind of group is first needed. Shards cannot move between quorum
+    /// groups, so there is at least one of those per node, to spread the load.
     func groupsFormed(of kind: GroupKind) -> Int {
         let eligible = kind.isRaftGroup ? 0 : nodes.elements.count(where: \.isEligible)
         return max(1, settings.groupsInitial, eligible)
@@ -107,7 +108,8 @@ extension ClusterRecords {
     /// The number of distinct machines on which nodes were seen.
     public var machineCount: Int { Set(nodes.elements.compactMap(\.machine)).count }
 
-    /// Returns an error if a replica is being copied to a node that otherwise looks empty.
+    /// Returns an error if the node is receiving a replica or has been chosen for one, although it may still look
+    /// empty.
     func arrival(at node: NodeStatus) -> DatabaseError? {
         let (id, name) = (node.record.id, node.record.name)
         let coming = operations.open.first {
@@ -144,7 +146,7 @@ extension ClusterRecords {
         refusals.list.first { $0.decision == decision }?.repeats ?? 0
     }
 
-    /// Returns the node's load, counting all groups that have a replica on it.
+    /// Returns the size of all replicas on the node, and the requests per second of the groups that it leads.
     public func load(ofNode id: NodeID) -> NodeForecast {
         let bytes = (nodes[id]?.groups ?? []).reduce(0) { $0 + shards.bytes(in: $1) }
         return NodeForecast(node: id, operations: rate(ofNode: id), bytes: bytes)
@@ -158,8 +160,8 @@ extension ClusterRecords {
         }
     }
 
-    /// Predicts the first nominee: of the nodes with a complete replica, the one that leads the
-    /// fewest groups. `chosen` lists the leaders predicted for the plan's other groups.
+    /// Predicts which of the nodes `places` becomes a group's leader: the one that leads the fewest groups, avoiding
+    /// nodes in maintenance. `chosen` lists the leaders already predicted for other groups of the same plan.
     public func likelyLeader(on places: [NodeID], after chosen: [NodeID] = []) -> NodeID? {
         func rank(_ node: NodeID) -> (Int, Int, NodeID) {
             (
@@ -173,7 +175,7 @@ extension ClusterRecords {
     /// The balancer, whose smoothed loads and budget the reports show.
     public var balancer: Balancer { rules.balancing.balancer }
 
-    /// Nodes that stay busy, the busiest first. Unlike the balancer's list, this respects a set `split.rate`.
+    /// The nodes that stay overloaded, busiest first, except those whose load is governed by an explicit `split.rate`.
     public var overloads: [Overload] { rules.balancing.overloads }
 
     /// The groups that exceed `split.rate`. The list is empty unless that is set.

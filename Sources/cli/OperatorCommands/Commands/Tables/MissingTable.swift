@@ -35,8 +35,7 @@ struct MissingTable {
         advice = Suggestion.text(for: name, in: tables)
     }
 
-    /// Returns a message if the table does not exist. Errors are ignored, since this only adds
-    /// advice.
+    /// Returns a message if `name` is neither a table nor a hash. Errors yield nil, since the message is only advice.
     static func report(_ name: String, at router: RouterConnection, deadline: Deadline) -> String? {
         (try? MissingTable(name, at: router, deadline: deadline)).map {
             "there is no table '\($0.name)'\($0.advice)"

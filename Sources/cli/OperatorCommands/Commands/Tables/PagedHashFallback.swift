@@ -7,7 +7,7 @@ import ShardCore
 
 /// Retries a command that found no table, if the name belongs to a large (paged) hash.
 enum PagedHashFallback {
-    /// Runs `forTable`, and `forHash` instead of failing if `name` is not a table but a hash with pages.
+    /// Runs `forTable`. If that finds no table and `name` is a large (paged) hash, runs `forHash` instead.
     static func onTable(
         _ name: String?, _ invocation: Invocation, _ forTable: () throws(Failure) -> ExitCode,
         orHash forHash: () throws(Failure) -> ExitCode

@@ -1,5 +1,3 @@
-// `record get|put|delete|list`: records, through a router.
-
 import FoundationEssentials
 import KVBase
 import OperatorClient
@@ -125,7 +123,7 @@ enum RecordCommands {
         let command =
             try ["KV.PUT", words[0], words[1]].map(bytes) + [value] + conditions(invocation)
         var connection = try RecordConnection(invocation)
-        // Scripts are spared the extra requests, which a user who may only write would have refused.
+        // Skip the check in scripts: it costs extra requests, which are refused for a write-only user.
         let missing = Terminal.errorIsTTY ? try connection.checkBeforeWriting(to: words[0]) : nil
         let reply = try connection.call(command)
         guard case .bulk(let sequencer) = reply else { throw unexpected(reply) }
@@ -233,7 +231,8 @@ private struct RecordConnection {
         try TableDescription(of: Bytes(name.utf8), at: router, deadline: cluster.deadline)?.id
     }
 
-    /// Returns a message if the table is missing. Call it last, since a reply may remain unread.
+    /// Returns a message if the table is missing. Make this the connection's last call: after a timeout, its reply
+    /// remains unread.
     func missing(_ name: String) -> String? {
         MissingTable.report(name, at: router, deadline: checkDeadline)
     }

@@ -1,5 +1,3 @@
-// `table`: creating, inspecting, swapping and dropping tables.
-
 import KVBase
 import OperatorClient
 
@@ -152,7 +150,7 @@ enum TableCommands {
     private static func swapTables(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let request = API.SwapTables(
             table: invocation.positionals[0], with: invocation.positionals[1])
-        // Scripts wait too: their next command may drop what they take for the old table.
+        // Scripts wait too, since their next command may drop the name that should hold the old table.
         return invocation.has("dry-run")
             ? try OperationLauncher(invocation).startOrPlan(request)
             : try OperationLauncher(invocation).start(request, waitsByDefault: true)

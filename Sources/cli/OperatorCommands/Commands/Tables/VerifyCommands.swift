@@ -1,5 +1,3 @@
-// `table verify` and `keys salvage`: finding defects in live data, and saving what is left of a damaged key.
-
 import AdminAPI
 import ControllerCore
 import Quantities

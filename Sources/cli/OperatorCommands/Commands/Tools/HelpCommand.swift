@@ -1,5 +1,3 @@
-// `help`: the commands with their arguments and flags, for people and for programs.
-
 import AdminAPI
 
 /// Prints the help, as text or as a JSON description of all commands.

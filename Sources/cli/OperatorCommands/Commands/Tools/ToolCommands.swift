@@ -1,5 +1,3 @@
-// `version` and `completion`.
-
 import BuildInfo
 import OperatorClient
 import Threads

@@ -1,8 +1,6 @@
-// The FILE argument of `table export` and `keys export`.
-
 import FoundationEssentials
 
-/// Where an export goes. It can be validated before anything is read or written.
+/// The output file of `table export` or `keys export`. It can be validated before anything is read or written.
 struct ExportDestination {
     /// The path that was given, or nil for standard output.
     private let path: String?
@@ -23,7 +21,7 @@ struct ExportDestination {
         }
     }
 
-    /// Opens the output, and keeps the first `kept` bytes of an interrupted export.
+    /// Opens the output. To resume an interrupted export, `kept` is the number of its bytes to keep.
     func open(keeping kept: Int = 0) throws(Failure) -> OutputFile {
         try OutputFile(path, packer: kind.packing?.packer, keeping: kept)
     }

@@ -21,7 +21,7 @@ struct FileKind {
     /// The compression that the file extension implies, if any.
     let packing: Packing?
 
-    /// For example, `stocks.csv.gz` means CSV and gzip.
+    /// Derives the format and compression from the file name's extensions: `stocks.csv.gz` means CSV and gzip.
     init(name: String) {
         var words = name.lowercased().split(separator: ".")
         packing = words.last.flatMap { Packing(rawValue: String($0)) }

@@ -9,7 +9,7 @@ final class InputFile {
 
     /// The path, or `standard input`, for messages.
     let name: String
-    /// The number of bytes to read, or nil for a pipe, which can be read only once.
+    /// The total size of the input in bytes, before decompression. Nil for a pipe, which can be read only once.
     let size: Int?
     /// The number of bytes read so far, before decompression.
     private(set) var bytesRead = 0

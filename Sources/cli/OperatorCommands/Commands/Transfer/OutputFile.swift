@@ -49,7 +49,7 @@ final class OutputFile {
         let partial = partial(of: target)
         let descriptor = open(partial, O_WRONLY | O_CREAT | O_CLOEXEC, 0o666)
         guard descriptor >= 0 else { throw failure(partial) }
-        // Two at once would mix what they write. The other one may also have given the file its name since.
+        // Concurrent exports would mix their output. Another export may also have renamed the file since `open`.
         var (opened, named) = (stat(), stat())
         guard flock(descriptor, LOCK_EX | LOCK_NB) == 0, fstat(descriptor, &opened) == 0,
             stat(partial, &named) == 0, opened.st_ino == named.st_ino

@@ -1,5 +1,3 @@
-// A connection to any of the cluster's routers, for idempotent calls.
-
 import KVBase
 import OperatorClient
 import RESP
@@ -18,7 +16,7 @@ final class RouterSession {
     private let signals = SignalWatch()
     private var hasReportedQuota = false
 
-    /// `verify` runs after each call, and after each wait for a quota.
+    /// `connect` opens a connection. `verify` runs after each successful call and each quota wait, and may throw.
     init(
         _ cluster: Cluster, connect: @escaping () throws(Failure) -> RouterConnection,
         verify: @escaping (RouterConnection) throws(Failure) -> Void = { _ in }
@@ -37,8 +35,9 @@ final class RouterSession {
         return new
     }
 
-    /// Returns the result of `body`, which is called again on a new connection after a transient error.
-    /// A quota is waited for without a time limit, on the same connection: `body` must have read all its replies.
+    /// Returns the result of `body`, which is retried on a new connection after a transient error. After a quota
+    /// refusal it is retried without a time limit on the same connection, so `body` must read all its replies before it
+    /// throws.
     func call<Result>(
         _ body: (RouterConnection) throws(ClientError) -> Result
     ) throws(Failure) -> Result {
@@ -79,7 +78,8 @@ final class RouterSession {
         }
     }
 
-    /// Sends `commands` as one pipeline. A permanent error is a reply, and only a transient one is a failure.
+    /// Sends `commands` as one pipeline, and returns a result for each. Transient errors are `.failure`, and permanent
+    /// errors are `.success` with an error reply.
     func exchange(
         _ commands: [[Bytes]], _ router: RouterConnection
     ) throws(ClientError) -> [Result<RESPReply, ClientError>] {
@@ -110,8 +110,8 @@ final class RouterSession {
         try exchange(commands, router).map { (result) throws(ClientError) in try result.get() }
     }
 
-    /// Queues `writes` in a transaction and discards it, because routers check permissions when they queue a
-    /// command. Returns the replies to the writes, or none if the router has no transactions, and so no users.
+    /// Tests write permissions without writing: queues `writes` in a transaction, which checks them, and discards it.
+    /// Returns the replies to the writes, or none if the router is too old for transactions, and so has no users.
     func queueAndDiscard(
         _ writes: [[Bytes]], _ router: RouterConnection
     ) throws(ClientError) -> [Result<RESPReply, ClientError>] {

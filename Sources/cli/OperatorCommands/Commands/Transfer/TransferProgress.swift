@@ -10,10 +10,10 @@ struct TransferProgress {
     private let isShown: Bool
     private let signals = SignalWatch()
     private let began = Deadline.now()
-    /// Messages are frequent on a terminal, where each replaces the last.
+    /// Paces progress messages: frequent on a terminal, where each replaces the last, and rare otherwise.
     private var timer = IntervalTimer(Terminal.errorIsTTY ? .milliseconds(200) : .seconds(30))
 
-    /// `verb` begins each message, such as `reads`.
+    /// Creates a progress display whose messages begin with `verb`, such as `reads`. It prints only if `isShown`.
     init(_ verb: String, isShown: Bool = true) {
         self.verb = verb
         self.isShown = isShown

@@ -1,5 +1,3 @@
-// `keys export|import|restore`: Redis keys, by pattern.
-
 import KVBase
 import RecordFiles
 

@@ -5,8 +5,8 @@ import RESP
 import RecordFiles
 import ShardCore
 
-/// Writes keys to the cluster, batched into transactions. A hash that needs several steps has the
-/// field `KeyWrites.marker` until the last one. Other large collections use `StagedCollection`.
+/// Writes keys to the cluster, batched into transactions. A hash that needs several transactions is marked as
+/// incomplete, by the field `KeyWrites.marker`, until the last one. Other large collections use `StagedCollection`.
 final class KeyLoader {
     struct Counts {
         var created = 0
@@ -38,13 +38,13 @@ final class KeyLoader {
         case skip
     }
 
-    /// A batch stays well within the limits of a transaction.
+    /// The most keys in one batch. The batch limits are well below those of a transaction.
     private static let batchKeysMax = 128
     private static let batchCommandsMax = 2_048
     private static let batchBytesMax = 1 << 20
     private static let batchElementsMax = 2 * CollectionWrites.chunkElementsMax
     private static let attemptsMax = 10
-    /// The number of tables from which the controller no longer converts hashes to tables.
+    /// Once the cluster has this many tables, the controller no longer converts hashes to tables.
     private static let tablesMax = Limits.tablesMax / 2
 
     private(set) var counts = Counts()
@@ -56,13 +56,13 @@ final class KeyLoader {
     private let replaces: Bool
     private let isDryRun: Bool
     private let isSharded: Bool
-    /// The router's clock after the last batch, in Unix milliseconds. A key that expires between
-    /// then and its write is deleted by that write.
+    /// The router's clock after the last batch, in Unix milliseconds. Keys that have expired by then are skipped. For a
+    /// key that expires later but before it is written, the write acts as a delete.
     private var now: UInt64
     private var batch: [Write] = []
     private var batchKeys: Set<Bytes> = []
     private var (batchCommands, batchBytes, batchElements) = (0, 0, 0)
-    /// The action for a key with several parts, until its last part has been added.
+    /// The action chosen for a large key whose parts are still being added; nil between keys.
     private var openAction: Action?
     private var staged: StagedCollection?
     /// The number of tables that the caller can see, plus those that this run adds.
@@ -112,7 +112,7 @@ final class KeyLoader {
         if !write.isAtomic { try flush() }
     }
 
-    /// Forgets the key whose remaining parts will not come.
+    /// Abandons a large key of which only the first parts were added. This is allowed only in a dry run.
     func withdraw() {
         precondition(isDryRun, "internal error: a key was withdrawn after a write")
         openAction = nil
@@ -212,7 +212,7 @@ final class KeyLoader {
         }
     }
 
-    /// Throws if `key` would exceed the table limit. It runs before the live key is deleted.
+    /// Counts one more table for `key`, or throws at the table limit. Call it before deleting the existing key.
     private func reserveTable(for key: Bytes) throws(Failure) {
         if tableCount == nil {
             let names = try connection.run([redis("KV.TABLES")], on: key)[0].elements ?? []
@@ -228,7 +228,8 @@ final class KeyLoader {
         tableCount = count + 1
     }
 
-    /// In a sharded database, a batch cannot be one transaction. Strings need none, and are pipelined.
+    /// Writes a batch to a sharded database, where it cannot be one transaction. Strings are pipelined, and every other
+    /// key is written separately.
     private func applyEach(_ writes: [Write]) throws(Failure) {
         let strings = writes.filter(\.isString)
         let replies = try connection.replies(
@@ -285,7 +286,7 @@ final class KeyLoader {
         }
     }
 
-    /// Writes what the batch's transaction left out of one key, and counts the key.
+    /// Finishes a key after its batch was committed: writes any data that needs further steps, and counts the key.
     private func complete(_ write: Write, _ action: Action) throws(Failure) {
         let (key, writes) = (write.entry.key, action != .keep && !isDryRun)
         if write.isStaged { return try stage(write, action) }
@@ -342,7 +343,7 @@ final class KeyLoader {
         } while cursor != nil
     }
 
-    /// Writes one part of a table or hash that has the marker.
+    /// Writes one part of a large table or hash, and removes its incomplete-import marker after the last part.
     private func fill(_ write: Write, _ action: Action) throws(Failure) {
         guard action != .keep, !isDryRun else { return count(write, action) }
         let (entry, key) = (write.entry, write.entry.key)
@@ -367,12 +368,12 @@ final class KeyLoader {
     }
 
     private func unmark(_ key: Bytes) throws(Failure) {
-        // The reply to HDEL would not tell, because it may be a retry.
+        // Check first: HDEL may be retried, so its reply does not show whether the marker was still there.
         try checkMarker(of: key)
         try connection.run([redis("HDEL") + [key, KeyWrites.marker]], on: key)
     }
 
-    /// Throws if the marker is gone, as when a drop or swap has given the name to another table.
+    /// Throws if the hash `key` has lost its incomplete-import marker field, as when it was dropped or swapped.
     private func checkMarker(of key: Bytes) throws(Failure) {
         let found = try connection.run([redis("HEXISTS") + [key, KeyWrites.marker]], on: key)
         guard found == [.integer(1)] else {

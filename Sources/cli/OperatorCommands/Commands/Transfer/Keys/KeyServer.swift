@@ -7,9 +7,9 @@ import RecordFiles
 enum KeyKind: Equatable {
     case missing
     case value(KeyType)
-    /// A hash that is a table.
+    /// The key names a Rangekeeper table, which Redis clients see as a hash.
     case table
-    /// The type of a Redis module.
+    /// The key has a type that kvctl does not know, such as that of a Redis module. The value is the type's name.
     case foreign(String)
 }
 
@@ -20,7 +20,7 @@ protocol KeyServer: AnyObject {
 }
 
 extension KeyServer {
-    /// Like `replies`, but throws if a command on `key` is refused.
+    /// Runs idempotent `commands` and returns their replies. Throws an error that names `key` if one is refused.
     @discardableResult
     func run(_ commands: [[Bytes]], on key: Bytes) throws(Failure) -> [RESPReply] {
         let replies = try replies(to: commands)
@@ -31,7 +31,7 @@ extension KeyServer {
     /// The server's clock, in Unix milliseconds.
     func time() throws(Failure) -> UInt64 { try replies(to: [redis("TIME")])[0].time() }
 
-    /// Returns the result of TYPE for each key. That reports a table as a hash, never as `.table`.
+    /// Returns the result of TYPE for each key. TYPE reports a table as a hash, so the result is never `.table`.
     func types(of keys: [Bytes]) throws(Failure) -> [KeyKind] {
         let command = redis("TYPE")
         return try zip(keys, try replies(to: keys.map { command + [$0] })).map {
@@ -64,7 +64,7 @@ extension RESPReply {
         return parts[0] * 1_000 + parts[1] / 1_000
     }
 
-    /// Reads a flat array in which each `stride` elements begin with a field's name and value.
+    /// Parses a flat array of groups of `stride` elements, each starting with a field's name and value.
     func fields(stride: Int) -> [KeyEntry.Field]? {
         guard let elements, elements.count % stride == 0 else { return nil }
         var fields: [KeyEntry.Field] = []

@@ -8,13 +8,13 @@ import ShardCore
 
 enum KeyItem {
     case entry(KeyEntry)
-    /// A table with options, which it would lose as a Redis hash.
+    /// A table that is left out because it has non-default options, which it would lose as a Redis hash.
     case omitted(table: String)
-    /// A key with the type of a Redis module. No entry follows.
+    /// A key that cannot be read because its type belongs to a Redis module. No `entry` is emitted for it.
     case foreign(key: Bytes, type: String)
-    /// The stream whose entries follow has consumer groups, which they do not include.
+    /// Announces that the next stream, `key`, has consumer groups, which are not copied.
     case consumerGroups(key: Bytes)
-    /// The partly emitted key is left out after all. This occurs only in a dry run.
+    /// Cancels the key whose first parts were just emitted, because it cannot be copied. Occurs only in a dry run.
     case withdrawn
 }
 
@@ -67,7 +67,8 @@ final class BackedUpKeys: KeySource {
     private let pattern: String
     private let database: DatabaseID
     private let at: String
-    /// The recovery point as a sequencer, or the name of a flush or drop. The first read fixes it, since `at` may be relative.
+    /// The point in the backup that is read: a sequencer, or the name of a flush or drop. The first read sets it, so
+    /// that later reads use the same point even if `at` is relative, such as `10m`.
     private(set) var recoveryPoint: String?
 
     init(matching pattern: String, in database: DatabaseID, at: String, _ cluster: Cluster) {

@@ -24,7 +24,7 @@ struct KeyTransfer {
         self.invocation = invocation
     }
 
-    /// Writes all keys to `file`. With `isNamed` it is a regular file, so a summary can be printed.
+    /// Writes all keys to `file`. `isNamed` means that it is a regular file, so standard output is free for a summary.
     func export(to file: OutputFile, isNamed: Bool) throws(Failure) -> ExitCode {
         var buffer: Bytes = []
         var isReaderGone = false
@@ -73,8 +73,8 @@ struct KeyTransfer {
         return .unhealthy
     }
 
-    /// Writes all keys to the cluster, after a dry run if `checksFirst` is set. `recoveryPoint`
-    /// returns that of the source, if it is a backup.
+    /// Writes all keys to the cluster, after a dry run if `checksFirst` is set. `recoveryPoint` returns the point in
+    /// time that is being restored, or nil if the source is not a backup.
     func load(checksFirst: Bool, recoveryPoint: () -> String?) throws(Failure) -> ExitCode {
         let connection = try KeyspaceConnection(Cluster(invocation), invocation.keyDatabase())
         func run(isDryRun: Bool) throws(Failure) -> (Pass, KeyLoader.Counts) {
@@ -124,7 +124,8 @@ struct KeyTransfer {
         }
     }
 
-    /// Reads the source once, and shows the progress.
+    /// Passes each entry of the source to `consume`, with a progress line labeled `verb` if `isShown`. `withdraw` is
+    /// called when the source cancels a partly read key.
     @discardableResult
     func read(
         _ verb: String, isShown: Bool, withdraw: () -> Void = {},

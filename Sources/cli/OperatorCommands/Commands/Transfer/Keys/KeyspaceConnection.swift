@@ -9,7 +9,7 @@ import ShardCore
 final class KeyspaceConnection: KeyServer {
     enum Commit {
         case done
-        /// A key that had to be missing exists, or may have existed meanwhile.
+        /// The transaction did not run: a key that had to be absent exists, or changed while it was watched.
         case conflict
         case refused(String)
     }
@@ -18,8 +18,8 @@ final class KeyspaceConnection: KeyServer {
     private let cluster: Cluster
     private let session: RouterSession
     private let signals = SignalWatch()
-    /// The pause between the steps of a transaction. A quota refusal discards the watches, so each
-    /// step must wait until the quota has recovered from the previous one.
+    /// The pause between the WATCH, EXISTS and MULTI steps of a transaction, which lets the rate quota recover. It
+    /// grows after each quota refusal, because a refusal discards the watches and restarts the transaction.
     private var quotaPauseMilliseconds = 0
     private var knownCommands: Set<String>?
 
@@ -136,10 +136,10 @@ final class KeyspaceConnection: KeyServer {
         return try commandNames().contains(CollectionWrites.commandName(for: type))
     }
 
-    /// Returns whether a hash may exceed one record, which the release that added lists allows.
+    /// Returns whether the routers can store a hash larger than one record. That came in the same release as lists.
     func hasLargeHashes() throws(Failure) -> Bool { try supports(.list) }
 
-    /// Whether the cluster has format version 7, from which routers list XINFO.
+    /// Returns whether the cluster allows the larger hash fields of format version 7. Routers list XINFO from then on.
     func hasLargeFields() throws(Failure) -> Bool { try commandNames().contains("xinfo") }
 
     /// Describes the size limit that a field of `hash` exceeds. Returns nil if the cluster can
@@ -150,7 +150,7 @@ final class KeyspaceConnection: KeyServer {
         if database.hasTables {
             // From format version 7, pages hold every value. The names of fields may be longer in a table.
             guard !allowsLargeFields else { return nil }
-            // Pages came with the other databases.
+            // Paged hashes came in the same release as multiple databases.
             let databases = try replies(to: [redis("CONFIG", "GET", "databases")])[0]
             guard databases.member("databases")?.text ?? "1" != "1" else { return nil }
         }
@@ -192,7 +192,8 @@ final class KeyspaceConnection: KeyServer {
         return description.isPagedHash ? nil : description
     }
 
-    /// Returns a page of records without TTLs. `cursor` is nil before the first and after the last.
+    /// Returns the page of records at `cursor`, without their TTLs, and advances `cursor`. A nil cursor starts the
+    /// listing, and marks its end.
     func list(table: Bytes, cursor: inout Bytes?) throws(Failure) -> [KeyEntry.Field] {
         let command = RecordPage.command(table: table, limit: 1_000, cursor: cursor)
         guard let page = RecordPage(try run([command], on: table)[0]) else {

@@ -4,8 +4,8 @@ import KVBase
 import RESP
 import RecordFiles
 
-/// Reads live keys. Like SCAN, it is no snapshot: it returns every key that exists throughout, and
-/// from Redis perhaps twice.
+/// Reads the current keys of a server. Like SCAN, it is not a snapshot: it returns every key that exists throughout the
+/// read, and a Redis server may return a key twice.
 final class LiveKeys: KeySource {
     /// The first page and the TTLs of a key, which one pipeline reads for many keys.
     private struct Beginning {
@@ -201,7 +201,7 @@ final class LiveKeys: KeySource {
         return true
     }
 
-    /// Emits all records of a table. Returns false if the table does not exist.
+    /// Emits all records of a table, or `.omitted` if it has non-default options. Returns false if it does not exist.
     private func readTable(
         _ key: Bytes, _ emit: (KeyItem) throws(Failure) -> Void
     ) throws(Failure) -> Bool {

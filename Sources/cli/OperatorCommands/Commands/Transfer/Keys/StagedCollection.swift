@@ -1,5 +1,3 @@
-// Builds a large list, set, sorted set or stream under a temporary key, and renames it when it is complete.
-
 import KVBase
 import RESP
 import RecordFiles
@@ -19,7 +17,7 @@ struct StagedCollection {
     private let key: Bytes
     private let type: KeyType
     private let staging: Bytes
-    /// The length of the temporary key; nil before the first step.
+    /// The number of elements under the temporary key; nil before the first write to it.
     private var length: Int64?
 
     init(_ entry: KeyEntry, isSharded: Bool, _ connection: KeyspaceConnection) {
@@ -29,8 +27,8 @@ struct StagedCollection {
         staging = Self.stagingKey(for: key, isSharded: isSharded)
     }
 
-    /// Returns the temporary key. It is deterministic, so a repeated import replaces what an
-    /// interrupted one left. It begins with `key` if possible, so the same permissions apply.
+    /// Returns the temporary key under which the collection `key` is built. It is deterministic, so a repeated import
+    /// replaces what an interrupted one left. It begins with `key` if possible, so the same permissions apply.
     static func stagingKey(for key: Bytes, isSharded: Bool) -> Bytes {
         func slot(_ key: Bytes) -> UInt16 { key.withUnsafeBytes { HashSlot.of($0) } }
         let (plain, wanted) = (key + CollectionWrites.stagingSuffix, slot(key))

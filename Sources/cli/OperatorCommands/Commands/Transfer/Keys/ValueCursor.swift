@@ -5,7 +5,7 @@ import RESP
 import RecordFiles
 
 struct ValueCursor {
-    /// Pages are sized to about this many bytes, judging by the previous one.
+    /// The target size of a page in bytes. The element count to request is estimated from the previous page.
     private static let pageBytes = 256 << 10
 
     let key: Bytes

@@ -1,5 +1,3 @@
-// The import of one database of a Redis server, in three passes over its keys.
-
 import AdminAPI
 import Quantities
 import RecordFiles
@@ -73,8 +71,8 @@ final class DatabaseImport {
             + verifier.mismatches.lines("mismatch")
     }
 
-    /// Reports keys that disappeared between passes, or that only the source's own `count`
-    /// includes. Call it after `verify`.
+    /// Returns messages about keys that disappeared between passes, and about keys that no pass found although the
+    /// source's INFO reports them in `count`. Call it after `verify`.
     func discrepancies(with count: SourceStatus.KeyCount?) throws(Failure) -> [String] {
         let time = max((try? source.time()) ?? 0, try target.time()) + KeyVerifier.expiryMargin
         let vanished = keys.census.vanishedCount(at: time)

@@ -12,7 +12,7 @@ struct KeyFindings {
 
     private static let examplesMax = 5
 
-    /// The groups of keys, by their code and text.
+    /// The count and example keys of each finding, indexed by the pair `[code, text]`.
     private var groups: [[String]: Group] = [:]
 
     var count: Int { groups.values.reduce(0) { $0 + $1.keys } }

@@ -7,8 +7,8 @@ final class KeyVerifier {
     private static let batchKeys = 256
     /// Milliseconds by which an expiry time may differ if it was computed from a TTL.
     private static let ttlTolerance: UInt64 = 1_000
-    /// The second comparison ignores keys that expire within this many milliseconds, since they may
-    /// expire between its two reads.
+    /// When mismatched keys are read again from both servers, those that expire within this many milliseconds are
+    /// ignored, since they may expire between the two reads.
     static let expiryMargin: UInt64 = 2_000
 
     /// The number of keys whose copy is equal.
@@ -22,7 +22,7 @@ final class KeyVerifier {
     private var builder = KeyDigest.Builder()
     private var batch: [(key: Bytes, digest: KeyDigest)] = []
 
-    /// `originals` must read its keys from `source`.
+    /// Creates a verifier that compares `source` with `target`. `originals` must be a reader of `source`.
     init(_ originals: LiveKeys, of source: RedisSource, _ target: KeyspaceConnection) {
         self.originals = originals
         self.source = source

@@ -104,7 +104,7 @@ struct RedisImport {
         throw Failure(.failure, lines.joined(separator: "\n"))
     }
 
-    /// Returns the source's changes that comparing its present keys with their copies cannot find.
+    /// Describes changes to the source during the import that comparing values misses, such as deleted keys.
     private func sourceChanges(since beforeVerification: SourceStatus) throws(Failure) -> [String] {
         var counts = try source.keyCounts() ?? [:]
         let status = try monitor.confirm()

@@ -1,5 +1,3 @@
-// The keys of one database of a Redis server, without those that the cluster cannot hold.
-
 import KVBase
 import RecordFiles
 import ShardCore
@@ -13,7 +11,7 @@ final class RedisKeys: KeySource {
         var bytes = 0
         /// Keys that cannot be copied, and streams that would lose their consumer groups.
         var obstacles = KeyFindings()
-        /// Keys that are copied, but behave differently here.
+        /// Keys that are copied, but behave differently in Rangekeeper than in Redis.
         var warnings = KeyFindings()
     }
 
@@ -27,7 +25,7 @@ final class RedisKeys: KeySource {
 
     private let target: KeyspaceConnection
     private var hasSurveyed = false
-    /// The size of the current key's earlier parts; nil between keys.
+    /// The bytes read so far of a large key that arrives in several parts; nil between keys.
     private var openBytes: Int?
 
     init(_ source: RedisSource, for target: KeyspaceConnection) {

@@ -18,9 +18,9 @@ struct RedisUsage {
     let databases: [Int]?
     private(set) var notes: [String] = []
 
-    /// `supported` holds the command names from the routers' COMMAND LIST.
+    /// Reads the usage statistics of `source`. `supported` holds the command names from the routers' COMMAND LIST.
     init(of source: RedisSource, supported: Set<String>) throws(Failure) {
-        // With --replace, a router of the same cluster would be written to after all.
+        // The source might be a router of the target cluster, and --replace would then write to the source.
         guard try source.info("server")?["rangekeeper_version"] == nil else {
             throw Failure(
                 .refused,

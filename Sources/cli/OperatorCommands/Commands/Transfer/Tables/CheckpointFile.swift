@@ -1,5 +1,3 @@
-// Checkpoints for resuming imports and exports.
-
 import FoundationEssentials
 import RecordFiles
 
@@ -22,7 +20,7 @@ struct ExportCheckpoint: Codable {
     /// The values of the flags that affect the file's content, which a resumed export must repeat.
     var form: [String]
     var records: Int
-    /// The size of the output file up to the last of `records`.
+    /// The size in bytes of the output file after `records` records, to which a resumed export truncates it.
     var bytes: Int
     /// The cursor of the next page.
     var cursor: Data

@@ -1,5 +1,3 @@
-// `table import` and `table export` for the files of other programs, and `database import` for a Redis server.
-
 import KVBase
 import RecordFiles
 
@@ -120,7 +118,7 @@ enum FileCommands {
             mayContainPassword: true, run: importDatabase),
     ]
 
-    /// Adds `--from` to the former command `import`, which then copies a Redis server.
+    /// Extends the deprecated command `kvctl import` with `--from`, which copies a Redis server instead of a file.
     static func addDatabaseImport(to command: inout Command) {
         for index in command.positionals.indices { command.positionals[index].isRequired = false }
         command.flags += RedisImport.flags

@@ -1,5 +1,3 @@
-// A connection to one table through any router, for idempotent calls.
-
 import AdminAPI
 import KVBase
 import OperatorClient
@@ -8,7 +6,7 @@ import RESP
 /// A retrying connection to one table. Commands address tables by name, and a missing table reads
 /// as empty. So a result counts only if the router still has the same table afterwards.
 final class TableConnection {
-    /// The value of `number` for a paged hash, which has no table ID.
+    /// The placeholder table ID, stored in `number`, for a large (paged) hash, which has no ID of its own.
     private static let pagedHash = "0"
 
     let cluster: Cluster
@@ -23,14 +21,14 @@ final class TableConnection {
         cluster, connect: { [unowned self] () throws(Failure) in try connect() },
         verify: { [unowned self] (router) throws(Failure) in try identifyTable(at: router) })
 
-    /// Throws at once when no router answers, or there is no such table.
+    /// Connects to the table. Throws without retrying if no router answers or there is no such table.
     init(_ table: String, _ cluster: Cluster) throws(Failure) {
         self.table = Bytes(table.utf8)
         self.cluster = cluster
         try session.reach()
     }
 
-    /// Retries as `RouterSession.call` does.
+    /// Runs `body` on a router, retrying transient errors. Throws if the table has been dropped or replaced.
     func call<Result>(
         _ body: (RouterConnection) throws(ClientError) -> Result
     ) throws(Failure) -> Result {

@@ -186,8 +186,8 @@ struct TableExport {
         return (records, page.cursor)
     }
 
-    /// Reads expiry times in slices, because every key counts against a quota and a whole page
-    /// would exceed it by far. Returns nil if the router refuses and they are not required.
+    /// Returns each record's expiry time in Unix milliseconds (negative if none), or nil if the router refuses and
+    /// `areRequired` is false. It asks in small batches, because a whole page of keys would far exceed a rate quota.
     private func deadlines(of records: [FileRecord], areRequired: Bool) throws(Failure)
         -> [Int64]?
     {

@@ -55,7 +55,7 @@ private struct RecordSource {
         ]
     }
 
-    /// Starts over. Precondition: the file can be read again.
+    /// Restarts reading at the first record. The input must not be a pipe.
     mutating func rewind() {
         file.rewind()
         self = RecordSource(file, options)
@@ -71,7 +71,7 @@ extension FileRecord {
 
 /// The encoded commands that write a batch of records in one pipeline.
 private struct WriteBatch {
-    /// A router accepts this many pending commands from one client, or a few of the largest records.
+    /// The most records in a batch: a router accepts this many pending commands from one client, unless they are large.
     static let recordsMax = 512
     private static let bytesMax = 1 << 20
 
