@@ -30,14 +30,14 @@ extension Controller {
     public var heartbeatCount: UInt64 { liveness.heartbeatCount }
     public var heartbeatsIgnoredCount: UInt64 { liveness.heartbeatsIgnoredCount }
 
-    /// Returns how many of the balancer's predictions this controller has checked with that verdict.
+    /// Returns how many of the balancer's load predictions got this verdict under this controller.
     public func checkCount(_ verdict: DecisionCheck.Verdict) -> UInt64 {
         outbox.log.verdicts[verdict] ?? 0
     }
 
     // MARK: Logs
 
-    /// Only durable decisions may be shown, since the numbers of the others can be reused.
+    /// The durable entries of the decision log. Only these may be shown, since the numbers of the others can be reused.
     public var storedDecisions: ArraySlice<Decision> { outbox.log.stored }
     public var auditHead: AuditHead { outbox.log.auditHead }
 

@@ -32,9 +32,9 @@ public struct Controller: Sendable {
     /// When the work that is done once a second is next due.
     private var upkeepAt = Instant.origin
 
-    /// Reads everything durable from `snapshot`, which holds all keys, except those of shards when
-    /// `standby` has them, of the same revision. `lease` is a fresh lease of this process;
-    /// `clusterCandidate` (not zero) and `newCluster` define the cluster when the store is empty.
+    /// Loads the durable state from `snapshot`. If `standby` is given, it supplies the shards instead, and must be of
+    /// the same revision. `lease` is a fresh lease of this process. `clusterCandidate` (a nonzero cluster ID) and
+    /// `newCluster` define the cluster if the store is empty.
     public init(
         settings: ControllerSettings, snapshot: MetadataSnapshot, standby: StandbyShards? = nil,
         lease: LeaseID, clusterCandidate: UInt64, newCluster: NewCluster = NewCluster(),
@@ -189,7 +189,7 @@ public struct Controller: Sendable {
         DeletionSweeper.releaseFormerShards(&records, &outbox)
     }
 
-    /// Runs the procedures and operations that the event has woken, and sends what the step has collected.
+    /// Advances the table creations, table drops and operations that the event has woken, and flushes the outbox.
     private mutating func endStep() {
         for table in records.tables.takeWoken() {
             TableProcedureRunner.advance(table, &records, &outbox)
@@ -203,7 +203,7 @@ public struct Controller: Sendable {
 
     // MARK: Resignation
 
-    /// Fails every request that still waits, so that its client retries at the next controller.
+    /// Gives up being active, and fails every pending request, so that its client retries at the next controller.
     private mutating func resign(_ error: DatabaseError) {
         activation.resign()
         let waiters =

@@ -23,7 +23,7 @@ public enum ControllerEffect: Hashable, Sendable {
     case publish(MapUpdate)
     /// Responds to a table request, with nil for success.
     case response(RequestID, DatabaseError?)
-    /// Responds to `TableRequest.number`.
+    /// Responds to `TableRequest.number` with the unique ID that a router puts into the sequencers that it issues.
     case number(RequestID, NodeID)
     /// Responds to an operation request, with the ID of the stored operation or the refusal.
     case operationResponse(RequestID, Result<OperationID, DatabaseError>)
@@ -37,7 +37,7 @@ public enum ControllerEffect: Hashable, Sendable {
     /// Reads every object of the data backup. The runtime responds with `.backupEnded`.
     case verifyData(OperationID)
     case verifyNoMore(OperationID)
-    /// Announce the cluster format version again, whether a newer one is being finalized, and `copy.rate`.
+    /// Sends daemons the cluster's format version again, along with `copy.rate` and whether an upgrade is finalizing.
     case formatVersions
     /// Send the cluster's new security state to every daemon.
     case security(SecurityState)

@@ -44,7 +44,7 @@ public enum ControllerEvent: Sendable {
     case register(ConnectionID, NodeRegistration)
     case heartbeat(ConnectionID, NodeHeartbeat)
     case outcomes(ConnectionID, [CommandOutcome])
-    /// `node` has refused or reset a connection from the node that reports this.
+    /// The node on this connection reports that `node` has refused or reset a connection from it.
     case unreachable(ConnectionID, node: NodeID)
     /// A router reports the load that its clients caused in the last few seconds.
     case clientHeat([ClientHeat])
@@ -58,12 +58,12 @@ public enum ControllerEvent: Sendable {
     /// A job that `.backUp`, `.verifyBackup`, `.storeCatalogue` or `.verifyData` started has ended,
     /// with a summary or an error.
     case backupEnded(OperationID, Result<String, DatabaseError>)
-    /// Asks all groups to log a watermark, so that the data backup soon covers the present.
+    /// Asks all groups to append a watermark entry to their logs, so that the data backup soon covers the present.
     case markLogs
     case restoreSource(RestoreSources.Event)
     /// The gaps that the latest check of the data backup found. The runtime sends this every few minutes.
     case backupHoles([BackupHole])
-    /// An audit entry, built on the current `auditHead`, to store before subsequent events.
+    /// Stores an entry in the audit log, before subsequent events take effect. It must follow the current `auditHead`.
     case audit(AuditEntry)
     /// Attributes subsequent decisions to this audit log entry, or to none if it is 0.
     case commanded(UInt64)
@@ -76,13 +76,13 @@ public enum ControllerEvent: Sendable {
     case routers(RouterEvent)
     /// The wall clock in milliseconds since 1970, for records that operators read. The runtime sends it once a second.
     case clock(UInt64)
-    /// The controller responds to this event and to `securityRequest` with `.securityResponse`.
+    /// A request for a certificate. Like `securityRequest`, it is answered with the effect `.securityResponse`.
     case certificateRequest(RequestID, CertificateRequest)
     case securityRequest(RequestID, SecurityRequest)
     /// The security status of all daemons. Sent twice a second.
     case securityMembers([SecurityMember])
-    /// Daemons already use this security state, but the metadata lacks it. Its number is 1 in a
-    /// cluster that was created with it.
+    /// Daemons already use this security state, but the metadata lacks it, so the controller must store it. Its
+    /// `number` is 1 in a cluster that was created with it.
     case foundSecurity(SecurityState)
     /// The connections whose wall clock is too far ahead of this controller's. Sent twice a second.
     case clocksAhead([ConnectionID])

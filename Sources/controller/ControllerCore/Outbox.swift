@@ -17,7 +17,7 @@ struct Outbox: Sendable {
         case nominated([(group: GroupID, nomination: Nomination)])
         case table(TableID)
         case operation(OperationChange)
-        /// A node is no longer held. Carries the request and the operation to respond with.
+        /// A drained node may receive replicas again. Carries the request, and the operation to respond with.
         case released(NodeID, RequestID, OperationID)
         case configured(RuntimeSettings, RequestID)
         case api([APIToken], RequestID)
@@ -27,9 +27,9 @@ struct Outbox: Sendable {
         case nodeChanged(NodeChange, RequestID?)
         case dissolved(GroupID, [RetiredReplica], leader: NodeID)
         case formatUpgrade(FormatUpgrade, RequestID?)
-        /// A quorum group has new hint replicas, with these owner records and retired replica.
+        /// A quorum group's hint replicas changed. Carries its record, the changed owners, and any removed replica.
         case hintReplicas(GroupRecord, [OwnerRecord], RetiredReplica?)
-        /// A number for a router's clock has been allocated.
+        /// A unique ID for a router's sequencers has been allocated, and answers this request.
         case numbered(NodeID, RequestID)
         /// Retired replicas that may now be deleted.
         case retiredReleased([RetiredReplica], RequestID)
@@ -59,9 +59,9 @@ struct Outbox: Sendable {
         case nominate(GroupID, Term)
         case transfer(GroupID)
         case shard(TableID, ShardID)
-        /// A replica's role in a shard of a quorum table.
+        /// The command tells a replica its role in a shard of a quorum table, or to drop that shard.
         case owner(ShardID, ReplicaID)
-        /// The name of the second table, as part of the procedure of the first.
+        /// The command concerns the second table's name in `_keys`, and is part of creating or dropping the first.
         case name(TableID, TableID)
         case operation(OperationID)
         case handoverCheck(OperationID)
@@ -118,12 +118,12 @@ struct Outbox: Sendable {
 
     mutating func beginNextTerm() { term = term.next() }
 
-    /// Stores the transaction that claims the term, which brings its own comparisons.
+    /// Stores the transaction that claims a new controller term. Unlike `store`, this does not check the current term.
     mutating func storeTakeOver(_ transaction: MetadataTransaction) {
         issue(transaction, then: .takenOver)
     }
 
-    /// Call when the transaction that claims the term has just become durable.
+    /// Marks this controller as active. Call this as soon as the transaction that claims the term is durable.
     mutating func activate() {
         (isActive, termRevision) = (true, revision)
         map.begin(term: term)
@@ -241,7 +241,7 @@ struct Outbox: Sendable {
         respond(heartbeatOf: node)
     }
 
-    /// Every heartbeat is answered, if only with its sequence.
+    /// Ensures that the node is sent a message in this step. Even without commands, that acknowledges its heartbeat.
     mutating func respond(heartbeatOf node: NodeID) {
         if commands[node] == nil { commands.set((node, []), for: node) }
     }

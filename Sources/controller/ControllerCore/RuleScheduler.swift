@@ -12,8 +12,9 @@ enum RuleScheduler {
         }
     }
 
-    /// Evaluates rules until one proposes something. They share one view, because it is a copy of the records. The
-    /// view is released before anything is executed, so that nothing is copied on write.
+    /// Evaluates the due rules in `remaining` until one proposes something, and returns its proposals, or nil at the
+    /// end. The rules share one copy of the records, which is released before anything is executed, to avoid a copy on
+    /// write.
     private static func nextProposals(
         of remaining: inout Range<Int>, _ cluster: inout ClusterRecords
     ) -> [Proposal]? {

@@ -31,8 +31,8 @@ extension ClusterRecords {
 
     public func mode(of rule: RuleName) -> RuleMode { runtime.mode(rule) }
 
-    /// Loads the stored settings, and returns messages for the decision log. A setting that this
-    /// release does not know or allow keeps its default.
+    /// Loads the stored settings. A setting that this release does not know or allow keeps its default, and the result
+    /// has a message about it for the decision log.
     mutating func adopt(_ settings: [(name: String, value: String)]) -> [String] {
         var objections: [String] = []
         var left = settings
@@ -89,6 +89,7 @@ extension ClusterRecords {
             } + otherDaemons.filter { $0.kind == .router }
     }
 
-    /// Whether the map shows tables being created, so that a name claim can be resolved.
+    /// Whether the cluster map includes tables that are still being created. A table's name is reserved by a record in
+    /// `_keys`, and readers of that record must be able to look up the table.
     var showsNewTables: Bool { formatVersion >= .loggedUpdates }
 }

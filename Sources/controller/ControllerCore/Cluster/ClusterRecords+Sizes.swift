@@ -35,7 +35,7 @@ extension ClusterRecords {
         return max(bytes(of: id), parts.min() ?? 0)
     }
 
-    /// The result of `bytes(of:)` for all groups. For look-up only.
+    /// Returns `bytes(of:)` for every group. The dictionary's iteration order must not be used.
     func bytesOfGroups() -> [GroupID: UInt64] {
         var totals: [GroupID: UInt64] = [:]
         for group in groups.elements {
@@ -45,7 +45,8 @@ extension ClusterRecords {
         return totals
     }
 
-    /// Reports the bytes that groups hold of shards which other groups own.
+    /// Calls `take` with the group and size of each copy of a shard that another group owns: the copies that moves have
+    /// left behind, and those of moves in progress.
     private func addUpFormer(_ take: (GroupID, UInt64) -> Void) {
         for status in pendingDeletions.former.elements {
             take(status.record.group, status.record.bytes)
@@ -59,7 +60,8 @@ extension ClusterRecords {
         }
     }
 
-    /// The group that a moving shard is leaving, or is being rolled back to.
+    /// Returns the group that has a copy of a moving shard without owning it, or nil: the group that the shard is
+    /// leaving, or is being rolled back to.
     private func secondHolder(of shard: Shard, _ work: ShardWork) -> GroupID? {
         if shard.group == work.target { return work.source }
         return work.isReversed ? work.target : nil
@@ -76,7 +78,7 @@ extension ClusterRecords {
         }
         guard let work = status.record.work else { return 0 }
         if shards.copies[work.moving]?.isWhole == true { return copied.bytes }
-        // The plan of a split only estimates the part. The source reports it after the cut.
+        // The plan of a split only estimates the size of the moving half. The source reports it after the split.
         return shards.size(of: work.moving)?.bytes ?? work.bytes
     }
 

@@ -22,7 +22,7 @@ public struct ClusterRecords: ClusterView, Sendable {
     var now = Instant.origin
     /// When this controller became active, or `.origin` before that.
     var activeSince = Instant.origin
-    /// The wall clock as the runtime last reported it.
+    /// The last wall-clock reading, in milliseconds since 1970, and the monotonic time at which it arrived.
     var clock: (at: Instant, milliseconds: UInt64)?
 
     public internal(set) var nodes = Nodes()
@@ -35,7 +35,7 @@ public struct ClusterRecords: ClusterView, Sendable {
     var leaderTransfers = LeaderTransfers()
     public internal(set) var tables: Tables
     public internal(set) var shards: Shards
-    /// Every shard that an operation has worked on has a history.
+    /// When each shard was last split, moved or merged. Only shards that an operation has worked on have an entry.
     var histories = SortedRecords<ShardID, ShardHistory>()
     public internal(set) var owners = Owners()
     public internal(set) var loads = Loads()
@@ -51,11 +51,11 @@ public struct ClusterRecords: ClusterView, Sendable {
     /// The state of the rules, which includes what they have concluded, such as which replicas lag.
     var rules = RuleSet()
     var refusals = Refusals()
-    /// The last decision of an earlier controller that made or checked a prediction of the balancer.
+    /// The newest entry that an earlier controller logged about a prediction of the balancer, or about its outcome.
     let inheritedCheck: Decision?
 
-    /// Loads everything except the stored settings, for which there is `adopt`. `clusterCandidate` becomes the
-    /// cluster's ID if the store is empty.
+    /// Loads the stored records, except the runtime settings, which the caller passes to `adopt`. `clusterCandidate`
+    /// becomes the cluster's ID if the store is empty.
     init(
         _ durable: DurableState = DurableState(), standby: StandbyShards? = nil,
         settings: ControllerSettings,

@@ -1,8 +1,8 @@
-// The numbering and the recent history of the cluster map that followers hold.
+// The revisions and recent changes of the cluster map, for its subscribers.
 //
-// The map has a sequence of its own in each controller term: revision = term * 2^32 + sequence. It
-// increases across controllers because terms do, and changes of leaders need no durable revision. A
-// subscriber with a revision of another term, or of too long ago, gets the whole map.
+// The map has a sequence of its own in each controller term: revision = term * 2^32 + sequence. It increases across
+// controllers because terms do, and changes of leaders need no durable revision. A subscriber with a revision of
+// another term, or of too long ago, gets the whole map.
 
 import KVBase
 import QuorumCore

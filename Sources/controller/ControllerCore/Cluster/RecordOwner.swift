@@ -1,5 +1,3 @@
-// The common interface of the controller's state components.
-
 import KVBase
 import ShardCore
 

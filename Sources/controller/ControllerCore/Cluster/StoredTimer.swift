@@ -1,5 +1,3 @@
-// Measures a duration across controller failovers.
-
 import KVBase
 
 /// A timer that survives a failover. Its start is stored as wall-clock milliseconds since 1970, and
@@ -41,8 +39,8 @@ struct StoredTimer: Sendable {
 
     var deletion: MetadataChange? { storedAt == nil ? nil : .delete(key: key) }
 
-    /// Returns how long the timer has run. A wall clock that is behind the earlier controller's
-    /// cannot halt the age, so a wait always ends.
+    /// Returns how long the timer has run, including under earlier controllers. The result is at least the time since
+    /// this controller learned of the timer, so a wait ends even if the wall clock is behind.
     func age(at time: Reading) -> Nanoseconds {
         let known = time.now - knownSince
         guard isInherited, let storedAt, let wallClock = time.wallClock else { return known }

@@ -1,10 +1,8 @@
-// The sets of tables that stay together (docs/internals/rules.md#colocation).
-
 import KVBase
 import ShardCore
 
-/// An index over the `colocation` of all table records, and the changes that keep it consistent. A change returns the
-/// records to store, and takes effect when they are passed to `update`.
+/// Indexes the sets of colocated tables, whose shards must stay in one group (docs/internals/rules.md#colocation). A
+/// method that changes sets only returns the table records to store; they take effect when passed to `update`.
 public struct ColocatedSets: Sendable {
     /// The tables of each set, in order of ID. Keys are only looked up.
     private var members: [UInt32: [TableID]] = [:]
@@ -79,8 +77,8 @@ public struct ColocatedSets: Sendable {
 
     // MARK: Changes
 
-    /// Unites the sets of these tables, and applies `mark` to the colocation of each. `client` is recorded for those
-    /// that were in no set.
+    /// Returns the table records that change when these tables and their sets are merged into one set. `mark` edits the
+    /// colocation of each of `joined`. Those that were in no set record `client` as the cause.
     func joining(_ joined: [Table], client: String, mark: (inout Colocation) -> Void) -> [Table] {
         // The largest set keeps its number, so that the fewest records change.
         let largest = joined.max { memberIDs(with: $0.id).count < memberIDs(with: $1.id).count }

@@ -10,12 +10,14 @@ public enum ColocationChange: Hashable, Sendable {
 
 /// Stores which tables must stay in one group, as routers report it and as operators declare it.
 enum ColocationChanges {
-    /// A router's report may be this much older than a release, and must not undo it.
+    /// For this long after an operator releases a table from colocation, routers' reports of its transactions are
+    /// ignored. They may predate the release, and must not undo it.
     private static let reportDelayMax = Nanoseconds.seconds(3)
-    /// A report may name hundreds of new tables, which would displace other decisions.
+    /// The most log entries for one router report, which may name hundreds of tables and would displace other entries.
     private static let decisionsPerReportMax = 4
 
-    /// Keeps the tables of each link together from now on. If a rule had separated them, `ReunionRule` moves them back.
+    /// Colocates the tables that a router saw in one transaction (a link). If a rule had put their shards into
+    /// different groups, `ReunionRule` moves them back.
     static func observe(
         _ links: [TransactionLink], _ cluster: inout ClusterRecords, _ outbox: inout Outbox
     ) {
@@ -115,7 +117,8 @@ enum ColocationChanges {
         storeColocation(of: records, then: .nothing, &outbox)
     }
 
-    /// A swap stores copies of the table records that it made at its start, so these must not change meanwhile.
+    /// Whether a running swap includes this table or one colocated with it. A swap stores copies of the table records
+    /// that it made at its start, so these must not change meanwhile.
     private static func isSwapping(setOf id: TableID, _ cluster: ClusterRecords) -> Bool {
         let set = cluster.tables.colocated.set(of: id)
         return cluster.operations.open.contains { status in

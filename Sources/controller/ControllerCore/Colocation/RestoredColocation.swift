@@ -1,5 +1,3 @@
-// The set that a restored table joins, and the group that it should share with its partners.
-
 import KVBase
 import ShardCore
 
@@ -13,8 +11,8 @@ struct RestoredColocation {
     let bytes: UInt64
     /// The partners that exist or are being restored. For a copy, this is the original table.
     let presentPartners: [TableID]
-    /// Whether the set must share one group. It need not if no operator declared it and it spans
-    /// several groups, or did so in the backup.
+    /// Whether the colocated tables must share one group. They need not if no operator declared the colocation and they
+    /// span several groups, or did so in the backup.
     let needsOneGroup: Bool
     /// The group of the partners or, for a copy, of the table that it may be swapped with.
     private(set) var preferredGroup: GroupID?

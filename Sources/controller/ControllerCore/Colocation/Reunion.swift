@@ -7,7 +7,7 @@ enum Reunion {
     struct Part {
         var shard: ShardID
         var group: GroupID
-        /// The groups that held the shard before rules moved it. Shards that share one go together.
+        /// The groups that held the shard before rules moved it. Shards that share one of them belong together.
         var homes: [GroupID]
         var bytes: UInt64
     }

@@ -4,7 +4,7 @@ import KVBase
 import ShardCore
 
 struct ReunionRule: Rule {
-    /// Limits the work, because examining a set scans all shards.
+    /// The most colocated sets that one evaluation examines, because examining a set scans all shards.
     private static let setsPerEvaluation = 4
 
     /// The table whose set was examined last.
@@ -27,8 +27,8 @@ struct ReunionRule: Rule {
             ? nil : "its table no longer needs to be reunited"
     }
 
-    /// Cancels an automatic move that began before its table was colocated. Reversing the move
-    /// restores transactions at once, whereas finishing it may take hours.
+    /// Returns a proposal to cancel an automatic move that separates tables which were colocated after it began.
+    /// Reversing the move restores transactions at once, whereas finishing it may take hours.
     private func cancellation(in cluster: any ClusterView) -> Proposal? {
         guard cluster.mode(of: .repair) == .auto else { return nil }
         let sets = cluster.tables.colocated

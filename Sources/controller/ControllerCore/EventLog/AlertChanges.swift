@@ -1,7 +1,7 @@
 // Logs each Prometheus alert from Alertmanager once when it fires, and once when it resolves.
 
 public struct Alert: Hashable, Sendable {
-    /// The name includes the labels, so it identifies the alert.
+    /// The alert's name followed by its labels, which together identify it.
     public var name: String
     public var summary: String
     public var isFiring: Bool
@@ -37,7 +37,7 @@ struct AlertChanges: Sendable {
         }
     }
 
-    /// Returns the changes to log, in the order of `alerts`, numbered consecutively from `next`.
+    /// Returns the alerts that began or stopped firing, in order. The caller logs them as entries `next`, `next` + 1...
     mutating func changesToLog(of alerts: [Alert], next: UInt64) -> [FindingChanges.News] {
         var news: [FindingChanges.News] = []
         for alert in alerts {

@@ -14,10 +14,10 @@ struct DecisionLog: Sendable {
     private var storedNumber: UInt64
     /// The decisions that are not part of a transaction yet.
     private var new: [Decision] = []
-    /// The audit log entry that causes the current decisions, or 0.
+    /// The number of the audit log entry whose request causes the current decisions, or 0.
     var command: UInt64 = 0
     private(set) var auditHead: AuditHead
-    /// Counts verdicts since this controller became active. For look-up only.
+    /// How many of the balancer's predictions got each verdict since this controller became active.
     private(set) var verdicts: [DecisionCheck.Verdict: UInt64] = [:]
 
     /// Resumes from the stored decisions and audit head.
@@ -35,7 +35,7 @@ struct DecisionLog: Sendable {
     var hasNew: Bool { !new.isEmpty }
     var stored: ArraySlice<Decision> { decisions.prefix { $0.number <= storedNumber } }
 
-    /// `decision` has the next number.
+    /// Queues a decision for the next transaction. Its number must be `next`.
     mutating func add(_ decision: Decision) { new.append(decision) }
 
     mutating func count(_ check: DecisionCheck) {

@@ -25,7 +25,7 @@ struct FindingChanges: Sendable {
 
     private enum Identity: Hashable, Sendable {
         case linked(code: String, [EventLinks.Link])
-        /// Identifies by its text a finding that an earlier controller logged without links.
+        /// A finding that an earlier controller logged without its subjects (links). Its text identifies it.
         case legacy(code: String, String)
     }
 
@@ -71,7 +71,8 @@ struct FindingChanges: Sendable {
         }
     }
 
-    /// Returns the changes to log, given all current findings, numbered consecutively from `next`.
+    /// Returns the findings that have appeared or been resolved for long enough to be logged. `findings` must list all
+    /// current ones. The caller logs the results as consecutive entries, starting at number `next`.
     mutating func changesToLog(of findings: [ObservedFinding], next: UInt64, now: Instant) -> [News]
     {
         // For look-up only.

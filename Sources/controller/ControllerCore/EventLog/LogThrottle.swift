@@ -1,5 +1,3 @@
-// Limits how often the decision log reports something that keeps changing.
-
 import KVBase
 
 /// Rate-limits a recurring log entry with growing pauses, so that it cannot flood the log.

@@ -3,7 +3,7 @@
 import KVBase
 
 extension ClusterEvent {
-    /// The text to store at a format version. Callers may append details.
+    /// Returns the event's text for the log, in the wording that this format version requires. Callers may append more.
     func text(at formatVersion: FormatVersion) -> String {
         formatVersion >= .typedEvents ? text : LegacyEvents.sentence(for: self) ?? text
     }

@@ -13,9 +13,9 @@ public enum ClusterEvent: Hashable, Sendable {
     case maintenanceEnded(node: String, reason: String)
     case weightChanged(node: String, from: UInt8, to: UInt8)
     case settingChanged(name: String, from: String, to: String, isDefault: Bool)
-    /// `from` is empty if the previous leader is unknown or leads again. `reason` may be empty.
+    /// Groups have new leaders. `from` names the old one, or is empty if unknown or re-elected. `reason` may be empty.
     case leadersChanged(from: String, reason: String)
-    /// `key` is printable, and shortened if long.
+    /// `shard` was split at `key`, where the new shard `upper` begins. `key` is printable, and shortened if long.
     case shardSplit(shard: ShardID, upper: ShardID, key: String)
     case shardsMerged(shard: ShardID, upper: ShardID, key: String)
     case shardHandedOver(shard: ShardID, from: GroupID, to: GroupID, epoch: Epoch, isRollback: Bool)
@@ -24,7 +24,7 @@ public enum ClusterEvent: Hashable, Sendable {
     case quorumRecovered(group: GroupID, left: Int, wanted: Int, isQuorumTable: Bool)
     case tableRestored(table: String)
     case finding(code: String, message: String)
-    /// `name` includes the labels: `KVNodeDown (instance a:1)`.
+    /// A Prometheus alert is firing. `name` includes the labels, as in `KVNodeDown (instance a:1)`.
     case alert(name: String, summary: String)
     /// An event without fields beyond the nodes, group, shard and operation that every entry has.
     case plain(Plain)

@@ -1,5 +1,3 @@
-// What a finding or an alert in the event log is about.
-
 /// The subjects of an event. They are given by name, because routers, zones and clients have no id,
 /// and an entry outlives its nodes and tables.
 public struct EventLinks: Hashable, Sendable {
@@ -27,12 +25,13 @@ public struct EventLinks: Hashable, Sendable {
 
     // MARK: Stored form
 
-    /// Distinguishes an entry about the whole cluster from one that was stored without links.
+    /// A field that every entry with links has. It distinguishes an entry about the whole cluster, whose links are
+    /// empty, from one that was stored before links existed.
     private static let marker = EventRecord.Field(name: "linked", value: .bool(true))
     private static let primaryPrefix = "about."
     private static let relatedPrefix = "related."
 
-    /// Extra fields of the event's record, which a reader without links ignores.
+    /// The links, encoded as extra fields of the event's record. Releases that do not know links ignore them.
     var fields: [EventRecord.Field] {
         func encode(_ links: [Link], _ prefix: String) -> [EventRecord.Field] {
             links.map { EventRecord.Field(name: prefix + $0.kind, value: .string($0.name)) }

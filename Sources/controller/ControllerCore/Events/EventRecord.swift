@@ -1,8 +1,7 @@
-// An event as a type name and named fields: its stored format, and the source of its JSON.
-
 import KVBase
 
-/// An event as stored. It is self-describing, so new types and fields need no format version.
+/// An event as it is stored and shown in JSON: a type name and named fields. It is self-describing, so new types and
+/// fields need no format version.
 public struct EventRecord: Hashable, Sendable {
     public enum Value: Hashable, Sendable {
         case string(String)

@@ -17,6 +17,6 @@ extension DecisionCheck {
         return "\(hundredths / 100).\(hundredths / 10 % 10)" + (last == 0 ? "" : "\(last)")
     }
 
-    /// The text of a decision, followed by the summary.
+    /// Returns `text`, the message of a log entry, followed by `summary`.
     public func appended(to text: String) -> String { "\(text); \(summary)" }
 }

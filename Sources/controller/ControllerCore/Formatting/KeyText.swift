@@ -1,9 +1,7 @@
-// Keys as operators read and write them: printable ASCII as it is, everything else as \xNN.
-
 import KVBase
 import ShardCore
 
-/// Converts keys to printable text for operators, and back.
+/// Converts keys to text for operators, and back. Printable ASCII stays as it is, and other bytes become `\xNN`.
 public enum KeyText {
     public static func text(_ key: some Sequence<UInt8>) -> String { EscapedText.text(key) }
 
@@ -26,14 +24,14 @@ public enum KeyText {
         return key
     }
 
-    /// A bound of a shard: `hash:N` for HASH tables.
+    /// Formats the routed key at which a shard begins or ends. In a HASH table that is `hash:N`, for virtual range N.
     public static func bound(_ routed: Bytes, of partitioning: Partitioning) -> String {
         guard case .hash = partitioning else { return text(routed) }
         let range = routed.count >= 2 ? UInt16(routed[0]) << 8 | UInt16(routed[1]) : 0
         return "hash:\(range)"
     }
 
-    /// Reads what `bound` writes: the routed key of a cut.
+    /// Parses a split key in the format of `bound`, and returns it as a routed key.
     public static func cut(_ text: String, of partitioning: Partitioning) throws(DatabaseError)
         -> Bytes
     {
@@ -67,7 +65,7 @@ extension Tables {
         return KeyText.text(key.prefix(64)) + (key.count > 64 ? "..." : "")
     }
 
-    /// Returns the whole key, so that it can be used in a command. A very long key is shortened, because the
+    /// Formats a split key in full, so that it can be used in a command. A key above 1 KiB is shortened, because the
     /// texts of operations are stored, and hundreds of them are listed.
     func cutText(_ key: Bytes, of table: TableID) -> String {
         guard key.count <= Self.printedKeyBytesMax else { return keyText(key, of: table) }
@@ -79,7 +77,7 @@ extension Tables {
             "split", self[table]?.name ?? "", flags: ["--at", cutText(key, of: table)] + flags)
     }
 
-    /// A command with a shortened key would split elsewhere, so a long key gets none.
+    /// Returns advice on splitting again at `key`. A long key gets no command, as it would have to be shortened.
     func adviceToUndoMerge(at key: Bytes, of table: TableID) -> String {
         key.count <= Self.printedKeyBytesMax
             ? "to undo: " + splitAdvice(key, of: table, flags: ["--to", "none"])

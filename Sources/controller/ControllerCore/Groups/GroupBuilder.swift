@@ -22,9 +22,8 @@ enum GroupBuilder {
             && cluster.now - cluster.nodes.lastAdmittedAt < cluster.settings.formationQuiet
     }
 
-    /// Plans the first groups of a kind and allocates their ids, which the caller stores with
-    /// `ids`. With too few nodes, Raft groups shrink, down to `replicas.min`. Quorum groups never
-    /// do.
+    /// Plans the first groups of a kind and allocates their IDs; the caller must store `cluster.ids` with them. With
+    /// too few nodes, Raft groups get fewer replicas, down to `replicas.min`, and quorum groups are refused.
     static func planGroups(_ kind: GroupKind, _ cluster: inout ClusterRecords) -> Result<
         [GroupRecord], DatabaseError
     > {

@@ -1,5 +1,3 @@
-// The nodes that a rule chose for the group that an operation forms.
-
 import KVBase
 
 /// Remembers the nodes chosen for groups that operations will form. This is not stored: a new
@@ -18,7 +16,7 @@ struct GroupFormations: Sendable {
         choices.first { operations[$0.operation]?.record.work?.target == group }?.nodes.first
     }
 
-    /// Where a proposed operation would move its shard.
+    /// Returns where a proposed operation would move its shard: to its planned group, a new one, or any.
     func target(of proposed: OperationRecord) -> MoveTarget {
         if let group = proposed.work?.target, group != .none { return .found(group) }
         return choices.first { $0.operation == proposed.id }.map { .newOn($0.nodes) } ?? .any

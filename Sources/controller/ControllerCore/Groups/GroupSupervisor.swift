@@ -50,7 +50,7 @@ enum GroupSupervisor {
         supervise(id, &cluster, &outbox)
     }
 
-    /// Applies stored placements to the group's status.
+    /// Applies a stored group record whose replicas have changed, and publishes it in the cluster map.
     static func adopt(
         placementsOf record: GroupRecord, _ cluster: inout ClusterRecords, _ outbox: inout Outbox
     ) {
@@ -92,8 +92,8 @@ enum GroupSupervisor {
         return placements.filter { $0.node == node }.map(\.replica)
     }
 
-    /// Handles the replicas that are placed on the node but missing from its heartbeat. If one led, its group loses
-    /// its leader.
+    /// Handles the groups in `placed`, which should have a replica on the node, whose replica is missing from the
+    /// node's heartbeat (`reports`). If that replica led, its group loses its leader.
     static func observeAbsent(
         _ reports: [ReplicaReport], _ placed: [GroupID], of node: NodeID,
         _ cluster: inout ClusterRecords, _ outbox: inout Outbox

@@ -36,7 +36,7 @@ public struct GroupStatus: Sendable {
     /// The previous leader. It is nil once the group is served again and the change was recorded.
     var former: FormerLeader?
     fileprivate(set) var attempt: Attempt?
-    /// The number of nominations since the last leader, excluding those whose nominee was behind.
+    /// The number of failed nominations in a row. A new leader resets it, as does a nominee whose log was behind.
     var attempts = 0
     /// The latest nomination that is stored or being stored.
     var nomination: Nomination?
@@ -44,7 +44,7 @@ public struct GroupStatus: Sendable {
     var createAgainAt: [Instant]
     /// The id of the latest `createReplica` command for each placement, or 0.
     var createCommands: [UInt64]
-    /// The replicas known to be created. This may be ahead of the stored mask.
+    /// Bit i is set if the replica at index i is known to be created. This may be ahead of the stored mask.
     var createdMask: UInt8
     /// Whether the record is being stored.
     var isStoring = false
@@ -60,7 +60,7 @@ public struct GroupStatus: Sendable {
         leader = GroupLeader(group: record.group.id, term: .none, node: .none)
     }
 
-    /// The number of replicas that the group should have, and how many of them are not placed yet.
+    /// The number of replicas that the group should have.
     public var wanted: Int { Int(stored.wanted) }
     var kind: GroupKind { stored.kind }
     /// The record, updated with all replicas that have been created so far.
@@ -73,7 +73,7 @@ public struct GroupStatus: Sendable {
 
     public var hasLeader: Bool { leader.node != .none }
     var wantsLeader: Bool { record.isRaftGroup && !hasLeader }
-    /// Whether the group needs no leader, replicas or activation.
+    /// Whether the group is active, has all its replicas created, and has a leader if it needs one.
     var isSettled: Bool { !wantsLeader && record.state == .active && stored.isComplete }
 
     var lacksReport: Bool {
@@ -108,7 +108,7 @@ public struct GroupStatus: Sendable {
         stored.others.filter { stored.hintReplicas.contains($0.replica) }
     }
 
-    /// The joining owners and hint replicas that were created, even if that is not stored yet.
+    /// A quorum group's future owners and hint stores that were created, even if their creation is not stored yet.
     var createdOthers: [Placement] { stored.others.filter { isCreated($0.replica) } }
 
     /// Finds any replica of the group, whether or not it is an owner.
@@ -126,7 +126,7 @@ public struct Groups: RecordOwner, Sendable {
     public private(set) var records = SortedRecords<GroupID, GroupStatus>()
     /// The new groups that are being stored.
     private(set) var planned: [GroupRecord] = []
-    /// The groups that need a leader, replicas or an activation, sorted.
+    /// The groups that `GroupSupervisor` checks on each tick, sorted. They may need a leader, replicas or activation.
     private(set) var attention: [GroupID] = []
     /// The reports of replicas that operations are adding.
     public private(set) var joiningReplicas = SortedRecords<ReplicaID, ReplicaReport>()
@@ -218,7 +218,7 @@ public struct Groups: RecordOwner, Sendable {
         nodes.count(leaders: -1, on: leader)
     }
 
-    /// Moves a replica, for a forecast.
+    /// Moves the replica `old` to another node and disk. This is only for simulating a plan on a copy of the records.
     mutating func move(
         _ old: Placement, of id: GroupID, to node: NodeID, _ disk: UInt8, on nodes: inout Nodes
     ) {

@@ -53,7 +53,7 @@ enum LeaderElection {
         outbox.publish(.leader(GroupLeader(group: id, term: group.leader.term, node: .none)))
     }
 
-    /// Whether a leaderless group without an attempt should get a nominee now.
+    /// Whether to nominate a leader now for a group that has neither a leader nor a nomination in progress.
     static func isDue(_ group: GroupStatus, _ cluster: ClusterRecords) -> Bool {
         if group.isLeaderLost { return true }
         let leaderless = cluster.now - (group.leaderlessSince ?? cluster.now)

@@ -33,7 +33,7 @@ struct LeaderTracker: Sendable {
                 groups: [report.group], in: cluster)
         }
         let leads = report.role == .leader && report.state == .active
-        // Older nodes would take the reminder for that of a group with a leader.
+        // Older nodes would mistake a quorum replica's `LogReminder` for that of a Raft group.
         let isWitnessedOwner =
             report.role == .leaderless && cluster.formatVersion >= .quorumRollbackDetection
         // Read before the update, which would copy the group's arrays if `group` were still in use.
@@ -215,7 +215,7 @@ struct LeaderTracker: Sendable {
             + (from == .none ? "\(time) or longer" : "up to \(time)")
     }
 
-    /// `group 3`, `groups 1, 2`.
+    /// Formats groups for a message, such as `group 3` or `groups 1, 2`.
     private static func named(_ groups: [GroupID]) -> String {
         let names = groups.prefix(Self.namesMax).map { "\($0)" }.joined(separator: ", ")
         return "group\(groups.count == 1 ? "" : "s") \(names)"

@@ -1,5 +1,3 @@
-// Distinguishes the leader changes that the controller requested from unplanned ones.
-
 import KVBase
 import ShardCore
 

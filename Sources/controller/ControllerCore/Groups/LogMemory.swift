@@ -1,10 +1,8 @@
-// How far the logs of a group's replicas have been, according to its leader. In memory only.
-
 import KVBase
 import ShardCore
 
-/// Remembers how far a group's log is committed. Each leader report renews this for a majority,
-/// which suffices to block a candidate that lacks entries.
+/// Remembers, in memory only, how far a group's log is committed and how much of it each replica had, to detect
+/// replicas that lose entries. Each leader report renews this for a majority, which suffices to block such a candidate.
 struct LogMemory: Sendable {
     /// The newest entry that is known to be committed.
     private(set) var committed = LogEnd(term: .none, index: .none)
@@ -19,7 +17,8 @@ struct LogMemory: Sendable {
         return (report.lastTerm, report.lastIndex) < (held.term, held.index)
     }
 
-    /// Precondition: the report is from a serving leader, whose last applied entry is of its term.
+    /// Records the committed position, and the members that have reached it. The report must be from a serving leader,
+    /// whose last applied entry is of its own term.
     mutating func observe(_ leader: ReplicaReport) {
         let applied = LogEnd(term: leader.term, index: leader.applied)
         guard applied >= committed else { return }
@@ -33,8 +32,9 @@ struct LogMemory: Sendable {
         }
     }
 
-    /// An owner of a quorum table has a log of its own. Its node compares the reminder before its
-    /// first report and records a rollback itself, so the latest report always counts.
+    /// Records how far a replica of a quorum table has applied its own log. The latest report always counts, even if it
+    /// is lower, because the node compares its log with the remembered position before its first report, and records a
+    /// rollback itself.
     mutating func hear(owner: ReplicaReport, among placements: [Placement]) {
         reminders.removeAll { known in
             known.replica == owner.replica || !placements.contains { $0.replica == known.replica }

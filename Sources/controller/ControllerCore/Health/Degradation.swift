@@ -15,7 +15,7 @@ public struct Degradation: Hashable, Sendable {
     /// The times of the latest report that showed the symptom, and of the latest report overall.
     var shownAt: Instant
     var judgedAt: Instant
-    /// The time in which reports showed the symptom, minus the time in which they did not.
+    /// The time in which reports showed the symptom, minus the time in which they did not, but at least zero.
     var lasted = Nanoseconds.zero
     /// The symptom, with the figures from the latest report that showed it.
     public var reason: String
@@ -24,12 +24,12 @@ public struct Degradation: Hashable, Sendable {
     /// Whether the symptom exceeds no fixed limit, and shows only in comparison with the node's peers.
     var isRelative = false
 
-    /// Whether the latest report no longer shows a relative degradation. Its symptoms are already
-    /// smoothed over seconds, so the node can be expected to respond in time.
+    /// Whether the node was only slower than its peers, and the latest report no longer shows that. The comparison is
+    /// already smoothed over seconds, so the node can be expected to respond in time.
     var isFading: Bool { isRelative && shownAt < judgedAt }
 
-    /// Returns the degradation after another report. `overLimit` and `relative` are the symptoms
-    /// that the report shows.
+    /// Returns the degradation after another report, or nil once there has been no symptom for `wellAfter`. `overLimit`
+    /// describes a symptom in the report that exceeds a fixed limit, and `relative` one found by comparison with peers.
     static func after(
         _ before: Degradation?, overLimit: String?, relative: String?, wellAfter: Nanoseconds,
         now: Instant
@@ -93,8 +93,8 @@ extension NodeStatus {
         Int(disk) < disks.count && disks[Int(disk)].state == .slow
     }
 
-    /// Slow disks to report: degraded ones, and those that have been slow for `patience` along with
-    /// the rest of the cluster.
+    /// Returns the slow disks to report: degraded ones (`isIll`), and those that have been slow for `patience` but are
+    /// not degraded, because the rest of the cluster is slow too.
     public func slowDisks(patience: Nanoseconds) -> [(path: String, isIll: Bool)] {
         // A process that is being stalled measures slow writes on any disk.
         guard loopDegradation?.isRelative != true else { return [] }

@@ -11,7 +11,7 @@ struct DelayHistory: Sendable {
     static let visibleStall = Nanoseconds.milliseconds(1_500)
     /// How long a disk must be slow to rule out a single short stall, whose measurement an idle node repeats.
     private static let confirmationTime = Nanoseconds.seconds(2)
-    /// Good reports for less than this do not end a slow period.
+    /// A disk's slow period ends only after it has not been reported as slow for this long.
     private static let gapMax = Nanoseconds.seconds(1)
     /// The shortest silence or loop delay that counts: four heartbeats. Shorter pauses are normal on a busy node.
     private static let pauseMin = Nanoseconds.milliseconds(600)
@@ -24,7 +24,8 @@ struct DelayHistory: Sendable {
     /// The stall history of each disk, by disk index.
     var stalls: [StallHistory] = []
 
-    /// The longest delay of the last one to two windows. Nodes do not recover from a stall at the same moment.
+    /// The longest delay of the last 3 to 6 seconds. It is kept that long because nodes do not recover from a shared
+    /// stall at the same moment.
     var peak: Nanoseconds { max(peaks.previous, peaks.current) }
 
     /// Records the delays of a heartbeat. `silence` is the time since the previous one.
@@ -52,7 +53,8 @@ struct DelayHistory: Sendable {
         return period.last - period.first
     }
 
-    /// Whether other nodes would have reported by now if they were as slow as this disk.
+    /// Whether the disk's delay is so large, or has lasted so long, that other nodes would have reported it by now if
+    /// they had it too.
     func isConfirmed(_ disk: DiskReport, index: Int) -> Bool {
         Self.delay(of: disk) >= Self.visibleStall
             || slowTime(ofDisk: index) >= Self.confirmationTime
@@ -63,7 +65,8 @@ struct DelayHistory: Sendable {
         peak < Self.similar(to: stall.length) && stalls.contains { $0.hasWritten(during: stall) }
     }
 
-    /// The shortest delay that may have the same cause. A stall can reach another node a second later.
+    /// Returns the shortest delay on another node that may have the same cause as `delay`. It is much lower, because a
+    /// stall can reach that node a second later.
     fileprivate static func similar(to delay: Nanoseconds) -> Nanoseconds {
         max(.milliseconds(100), Nanoseconds(delay.count / 10))
     }

@@ -127,7 +127,8 @@ struct GrayFailureDetector: Sendable {
 
     }
 
-    /// Records the disk's latest stall once it is due. Returns the symptom if that stall is one too many.
+    /// Records the disk's latest stall once peers have had time to report it too. Returns a description if the disk
+    /// stalls on its own much more often than the disks of its peers, and otherwise nil.
     private func judgeStall(ofDisk index: Int, on node: NodeStatus, _ cluster: inout ClusterRecords)
         -> String?
     {

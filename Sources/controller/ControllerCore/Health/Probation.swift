@@ -1,12 +1,10 @@
-// The recent failures of one node, and the probation that follows from them.
-
 import KVBase
 
 /// Tracks a node's failures to decide on probation. A failure is counted only when the node is
 /// back, once it is known whether it restarted and whether others failed too.
 public struct Probation: Sendable {
     enum Change: Equatable, Sendable {
-        /// Probation was begun or extended, for this long.
+        /// Probation was begun or extended, and lasts this long from now.
         case imposed(Nanoseconds)
         case ended
     }
@@ -17,8 +15,8 @@ public struct Probation: Sendable {
     static let coincidence = Nanoseconds.seconds(2)
     /// Failures are forgotten after this long without a failure or a probation.
     private static let memory = Nanoseconds.seconds(600)
-    /// Interruptions within this time after a network fault are attributed to it. With slow flapping, the
-    /// fault ends between interruptions, and the links report each one only after it has been counted.
+    /// Interruptions within this time after a network fault are attributed to it, and not counted. It is long because a
+    /// slowly flapping link recovers between interruptions, and is reported as faulty only after each one.
     private static let networkFaultReach = Nanoseconds.seconds(300)
     private static let firstTerm = Nanoseconds.seconds(60)
     private static let termMax = Nanoseconds.seconds(32 * 60)
@@ -74,8 +72,8 @@ public struct Probation: Sendable {
     /// Keeps the latest failure from counting, because it was planned or shared with other nodes.
     mutating func excuse(now: Instant) { pending = (.excused, now) }
 
-    /// Imposes or extends probation. Call this for as long as the node's links are bad, because the
-    /// probation runs from the last call.
+    /// Puts the node on probation for a network fault, or extends its probation; returns a change only if it is new.
+    /// Call this for as long as the node's links are bad, because the probation runs from the last call.
     mutating func recordNetworkFault(now: Instant) -> Change? {
         defer { end = now + term }
         networkFaultAt = now
@@ -143,8 +141,8 @@ extension Probation {
         fileprivate var term = Nanoseconds.zero
         fileprivate var isActive = false
         fileprivate var isReplacementDue = false
-        /// This is encoded only if it is not zero. Nodes report their links from format version 7,
-        /// so older readers never see it.
+        /// The number of probations for network faults. It is encoded only if it is not zero, and older readers never
+        /// see it, because nodes report their links only from format version 7.
         fileprivate var networkFaults: UInt32 = 0
 
         var isEmpty: Bool { crashes == 0 && interruptions == 0 && networkFaults == 0 }

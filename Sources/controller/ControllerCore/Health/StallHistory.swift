@@ -20,7 +20,7 @@ struct StallHistory: Sendable {
     private static let reportTime = Nanoseconds.seconds(1)
     /// A write that began this close to the end of a shared stall would hardly have been delayed.
     private static let endMargin = Nanoseconds.milliseconds(200)
-    /// Covers a short stall and the wait until it is judged.
+    /// How long completed log writes are remembered: long enough for a short stall and the wait until it is judged.
     private static let writeRetention = Nanoseconds.seconds(4)
 
     private var pending: Stall?
@@ -28,7 +28,7 @@ struct StallHistory: Sendable {
     private var lastReport: (at: Instant, logDelay: Nanoseconds, isSlow: Bool)?
     /// The intervals between heartbeats in which the log was written.
     private var writes: [(from: Instant, to: Instant)] = []
-    /// The stall that is to be judged with the latest heartbeat.
+    /// A finished stall that peers have had time to report too. It is set only until the next heartbeat.
     private(set) var due: Stall?
 
     mutating func add(_ disk: DiskReport, now: Instant) {
@@ -72,7 +72,8 @@ struct StallHistory: Sendable {
     /// The stalls within the window, shared ones included.
     func count(now: Instant) -> Int { judged.count { now - $0.at <= Self.window } }
 
-    /// Call after `record`. Busy disks may all stall now and then, each at its own time.
+    /// Whether the disk stalled on its own at least 3 times plus twice `peerCount`, the typical stall count of its
+    /// peers. Busy disks may all stall now and then, each at its own time. Call this after `record`.
     func standsOut(peerCount: Int) -> Bool {
         judged.count(where: \.isIsolated) >= Self.isolatedMin + 2 * peerCount
     }

@@ -45,12 +45,12 @@ enum LegacyEvents {
         }
     }
 
-    /// Precedes the sentence of a split that was cancelled too late.
+    /// The prefix of the log text for a split that was cancelled too late to prevent it.
     static let cancelledSplit = "stopped by the operator; the cut stays: "
 
     // MARK: Reading
 
-    /// Identifies a finding that was stored without links.
+    /// Returns a finding's text without its figures, which identifies a finding that was stored without its subjects.
     static func identity(ofFinding text: String) -> String { Refusals.fingerprint(of: text) }
 
     /// Parses the event from the text of an entry that was stored without a typed event.
@@ -113,7 +113,7 @@ enum LegacyEvents {
         }
     }
 
-    /// Parses the event of an operation. `text` is what follows the operation's ID.
+    /// Parses the event of a log entry about an operation. `text` is the part of its text after `operation ID`.
     private static func operation(_ text: Sentence, _ entry: Decision) -> ClusterEvent? {
         if let event = entry.shard == .none ? outcome(text, entry) : shards(text, entry.shard) {
             return event

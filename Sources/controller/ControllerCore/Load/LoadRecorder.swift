@@ -79,7 +79,7 @@ struct LoadRecorder: Sendable {
         cluster.rules.largeShards.observe(report, bytesMax: cluster.runtime[.splitBytes])
     }
 
-    /// Counts a node's recent load, including that of shards which it no longer leads.
+    /// Adds a node's recent load to the load history, including that of shards which it no longer leads.
     private mutating func countHeat(_ heat: [ShardHeat], of node: NodeID, _ cluster: ClusterRecords)
     {
         for report in heat {

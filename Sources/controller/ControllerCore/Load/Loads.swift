@@ -13,7 +13,7 @@ public struct Loads: Sendable {
 
     /// Reports older than this are ignored. Nodes send one about once a second.
     private static let ageMax = Nanoseconds.seconds(5)
-    /// How long an estimate is kept. By then a leader has reported on a shard that it received,
+    /// How long the estimated load of a split or moved shard is kept. By then its leader has reported the real load,
     /// unless the shard is idle.
     private static let patience = Nanoseconds.seconds(3)
 
@@ -37,7 +37,7 @@ public struct Loads: Sendable {
     /// The shards that a node named in its newest report, busiest first.
     func shards(namedBy node: NodeID) -> [ShardID] { reports[node]?.shards ?? [] }
 
-    /// The shards that these nodes named, and all whose load is an estimate; in order of ids.
+    /// Returns the shards in these nodes' newest load reports, and all shards whose load is an estimate, sorted by ID.
     func shards(knownOn nodes: [NodeID]) -> [ShardID] {
         Set(nodes.flatMap(shards(namedBy:)) + estimates.map(\.shard)).sorted()
     }
@@ -48,8 +48,8 @@ public struct Loads: Sendable {
         return load.median == cut ? KeySpread.whole / 2 : load.spread.below(cut)
     }
 
-    /// Records a node's load report. Shards that it no longer lists have no load, unless another
-    /// node leads them now.
+    /// Records a node's load report. Shards that it no longer lists have no load, unless `isElsewhere` says that
+    /// another node leads them now.
     mutating func observe(
         _ report: LoadReport, of node: NodeID, now: Instant, isElsewhere: (ShardID) -> Bool
     ) {
@@ -66,7 +66,8 @@ public struct Loads: Sendable {
         reports.set(Report(at: now, shards: named), for: node)
     }
 
-    /// Adds one node's part of a quorum group's load to the totals. Call this after recording the node's report.
+    /// Adds one node's part of a quorum group's load to the totals of the group and its shards. `named` is the load
+    /// that the node reported for those shards. Call this after `observe`.
     mutating func share(
         _ group: GroupLoad, _ named: [ShardLoad], of node: NodeID, now: Instant
     ) {
@@ -82,8 +83,8 @@ public struct Loads: Sendable {
         for load in present { shards.set(load, for: load.shard) }
     }
 
-    /// Estimates the load of changed shards before they enter `known`. Until leaders report, a
-    /// group that has just received load must not look idle.
+    /// Updates the load estimates for shards that were split or moved. Call this before `known` has the change. Until
+    /// leaders report, a group that has just received load must not look idle.
     mutating func follow(_ changed: [Shard], in known: Shards, now: Instant) {
         if changed.count == 2, known[changed[1].id] == nil {
             cut(changed[0], changed[1], now: now)

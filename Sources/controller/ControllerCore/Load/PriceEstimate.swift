@@ -1,5 +1,3 @@
-// The cluster's current price of untimed requests.
-
 import KVBase
 import ShardCore
 
@@ -9,14 +7,14 @@ struct PriceEstimate: Sendable {
     /// The time constant with which older reports fade.
     private static let memory = Nanoseconds.seconds(20)
 
-    /// The decaying sum of the CPU time of untimed requests, in nanoseconds.
+    /// The decaying sum of the CPU time, in nanoseconds, of the requests that nodes do not time individually.
     private var cpuTime: UInt64 = 0
     private var weight: UInt64 = 0
     private var updatedAt = Instant.origin
 
     var price: RequestPrice { RequestPrice(cpuTime: cpuTime, weight: weight, over: Self.memory) }
 
-    /// The number of small reads per second that would cost a leader as much, at the present price.
+    /// Converts a load to the number of small reads per second that would cost a leader as much CPU time.
     func smallReads(costing cost: LoadCost) -> UInt64 {
         let nominal = UInt64(LoadCost(reads: 1, writes: 0).leader)
         return UInt64(cost.leader) * 1_000 / (nominal * price.permille)

@@ -1,5 +1,3 @@
-// The load of the current minute, gathered from the reports of nodes and routers.
-
 import KVBase
 import LoadHistory
 import ShardCore
@@ -13,7 +11,7 @@ public struct HeatCount: Hashable, Sendable {
         public var cells: [HeatCell]
     }
 
-    /// In minutes since 1970.
+    /// The start of the minute, in minutes since 1970.
     public var minute: UInt32
     /// How many seconds of the minute were measured.
     public var seconds: UInt32
@@ -47,7 +45,8 @@ struct HeatMinute: Sendable {
         private var indexes: [HeatPart: Int] = [:]
         private var cellCount = 0
 
-        /// A shard that was split or merged during this minute is counted with its new bounds.
+        /// Adds load that `part`, a node or client, reported for a shard. A shard that was split or merged during this
+        /// minute is counted with its new bounds.
         mutating func add(_ heat: Heat, to shard: Shard?, of part: HeatPart) {
             let index = indexes[part] ?? shares.count
             if index == shares.count {
@@ -87,10 +86,10 @@ struct HeatMinute: Sendable {
     private var clients = Tally()
     private var minute: UInt64 = 0
     private var begin = Instant.origin
-    /// The number of the current interval, or 0 before the first.
+    /// The wall clock divided by `interval` at the last call of `advance`, or 0 before the first.
     private var number: UInt64 = 0
 
-    /// `shard` is nil if it is unknown.
+    /// Adds load that `part`, a node or client, reported for a shard. `shard` is nil if it is unknown.
     mutating func add(_ heat: Heat, to shard: Shard?, of part: HeatPart) {
         switch part {
         case .node: nodes.add(heat, to: shard, of: part)

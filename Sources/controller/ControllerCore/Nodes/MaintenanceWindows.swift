@@ -4,9 +4,9 @@ import ShardCore
 /// Keeps nodes in maintenance until an operator ends that or its time expires. Meanwhile leaders leave the node,
 /// no replica is placed there, and repair leaves its replicas alone.
 struct MaintenanceWindows: Sendable {
-    /// The end times by the previous controller's clock. Empty once this one knows its own clock.
+    /// When each stored maintenance ends, in Unix milliseconds by the previous controller's clock. `resume` empties it.
     private var inherited: [(node: NodeID, until: UInt64)]
-    /// The last reading of that clock, or nil if it is unknown.
+    /// The previous controller's last stored wall-clock reading, in Unix milliseconds, or nil if it is unknown.
     private let clockBefore: UInt64?
     private var storeAt = Instant.origin
 
@@ -84,7 +84,8 @@ struct MaintenanceWindows: Sendable {
 
     // MARK: The remaining time
 
-    /// Stores the ends as wall-clock times, which the first release reads, with a clock checkpoint.
+    /// Adds the end times of all maintenance windows to the transaction, with a `ClockCheckpoint`. They are wall-clock
+    /// times, because the first release reads them as such.
     private mutating func putEndTimes(
         into transaction: inout MetadataTransaction, _ cluster: ClusterRecords, _ outbox: Outbox
     ) {
@@ -150,7 +151,7 @@ struct MaintenanceWindows: Sendable {
                     : "first " + remedies.joined(separator: " and ")))
     }
 
-    /// Returns what must happen before the replica can support its group, or nil if it already can.
+    /// Returns what an operator must do before the replica at `index` counts as available, or nil if it does already.
     private func remedy(
         for index: Int, in group: GroupStatus, unreached: [NodeID], _ cluster: ClusterRecords
     ) -> String? {

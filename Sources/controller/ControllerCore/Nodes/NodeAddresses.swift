@@ -10,7 +10,7 @@ struct Unreached: Sendable {
 
 /// Works out the address at which others reach a node, and tracks reports that they cannot.
 enum NodeAddresses {
-    /// A daemon that keeps failing to connect reports that more often than this, so older reports are outdated.
+    /// A report that a node is unreachable expires after this time. A daemon that keeps failing reports more often.
     static let complaintPause = Nanoseconds.seconds(5)
     /// Failures must last this long, so that connections being established are not reported.
     static let complaintPatience = Nanoseconds.seconds(3)
@@ -35,7 +35,7 @@ enum NodeAddresses {
         return placed
     }
 
-    /// Refuses an address that only the node's own machine can reach, if there are other machines.
+    /// Returns an error if the node registers a new loopback address although other nodes run on other machines.
     static func unreachability(of registration: NodeRegistration, _ cluster: ClusterRecords)
         -> DatabaseError?
     {
@@ -62,7 +62,7 @@ enum NodeAddresses {
                 + "external address: listen.rpc = :\(address.port)")
     }
 
-    /// Refuses a node that listens in one address family but connects from the other.
+    /// Returns an error if the node listens on IPv4 only, but connects to the controller over IPv6.
     static func wrongFamily(of request: NodeRegistration) -> DatabaseError? {
         guard let address = try? SocketAddress.parse(request.rpcAddress), address.host == "0.0.0.0",
             let host = request.origin?.host, host.contains(":")

@@ -90,7 +90,7 @@ enum NodeChanges {
             request, &cluster, &outbox)
     }
 
-    /// Does nothing if the node has just been chosen for a replica.
+    /// Puts an empty node into the spare pool. Does nothing if the node holds a replica or was just chosen for one.
     static func makeSpare(
         _ id: NodeID, because reason: String, _ cluster: inout ClusterRecords,
         _ outbox: inout Outbox

@@ -376,17 +376,18 @@ struct NodeRegistry: Sendable {
 }
 
 extension NodeStatus {
-    /// Whether a node with other data directories took its name. It may return; see `Readmission`.
+    /// Whether another node, started with other data directories, has taken this node's name. This node is then called
+    /// `NAME~ID`, and may still return; see `Readmission`.
     public var wasWiped: Bool {
         record.name.contains("~") && record.name != Node.placeholderName(record.id)
     }
 
-    /// The name in its settings and its certificate.
+    /// The name in the node's settings and certificate, without the `~ID` that it gets on losing that name.
     public var configuredName: String {
         wasWiped ? String(record.name.prefix { $0 != "~" }) : record.name
     }
 
-    /// What an operator has to start to bring it back.
+    /// What an operator must start to bring the node back: its name and, if that is ambiguous, its data directories.
     public var startTarget: String {
         wasWiped ? "\(configuredName) on the data directories of node \(record.id)" : record.name
     }

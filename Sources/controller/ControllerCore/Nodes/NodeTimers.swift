@@ -1,5 +1,3 @@
-// A `StoredTimer` for each of some nodes.
-
 import KVBase
 
 /// A stored timer for each node. The caller stores the change that each mutation returns.

@@ -27,9 +27,9 @@ public struct NodeStatus: Sendable {
     /// The format versions that it supports, or nil if this controller has not heard from it.
     public internal(set) var formatVersions: FormatVersionRange?
     public internal(set) var version = ""
-    /// The upgrade finalization for which its disks are marked.
+    /// The ID of the upgrade finalization for which the node has written the new version marker to its disks, or 0.
     var marked: UInt64 = 0
-    /// When it was last heard of (registration or heartbeat).
+    /// When the node last registered or sent a heartbeat.
     public internal(set) var lastHeard: Instant
     public internal(set) var sequence: UInt64 = 0
     public internal(set) var mapRevision: Revision = .none
@@ -42,7 +42,8 @@ public struct NodeStatus: Sendable {
     fileprivate(set) var pendingNominations = 0
     /// Whether a heartbeat has arrived since it registered, so that its replicas are known.
     public internal(set) var hasReported = false
-    /// The joining owners and hint replicas that were created on the node, but are missing from its heartbeats.
+    /// The replicas of quorum groups (future owners and hint stores) that were created on the node but missing when it
+    /// last reconnected, and when that was noticed.
     var lostExtras: (replicas: [ReplicaID], since: Instant) = ([], .origin)
     /// Whether it gets no replicas because an operator drains or replaces it.
     public internal(set) var isHeld = false
@@ -53,7 +54,7 @@ public struct NodeStatus: Sendable {
     /// When its maintenance ends, in monotonic time, or nil. An inherited maintenance has
     /// `.distantFuture` until the wall clock is known.
     public internal(set) var maintenanceEnd: Instant?
-    /// Since when it reports a disk or a replica that failed; nil while it reports none.
+    /// Since when the node has reported a failed disk or replica, or nil if it reports none.
     var failedSince: Instant?
     /// The degradation of its event loop, and of each of its disks.
     public internal(set) var loopDegradation: Degradation?
@@ -104,7 +105,7 @@ public struct NodeStatus: Sendable {
             && !probation.isActive
     }
 
-    /// Whether its health, good or bad, has not changed for `duration`.
+    /// Whether the node has not connected, fallen silent, become degraded or recovered within `duration`.
     public func isSettled(for duration: Nanoseconds, now: Instant) -> Bool {
         now - unsettledAt >= duration
     }
@@ -125,7 +126,7 @@ public struct NodeStatus: Sendable {
     /// The number of groups that the node leads or is nominated to lead.
     var expectedLeaders: Int { leaders + pendingNominations }
 
-    /// Why the node gets no replica of any group, or nil. `now` affects only the message.
+    /// Returns why the node should get no new replica, or nil if it may. `now` affects only the message.
     func objection(now: Instant) -> String? {
         firmObjection(now: now) ?? degradation.map { "is degraded: \($0.reason)" }
             ?? (probation.isActive ? "is on probation" : nil)

@@ -40,8 +40,9 @@ extension ClusterState {
 
     func keyText(_ key: Bytes, of table: TableID) -> String { tables.keyText(key, of: table) }
 
-    /// Returns a handover that relies on the group's replicas staying where they are. Only a target
-    /// without a leader keeps it undecided for long, and a repair does not wait for that.
+    /// Returns an operation that is handing a shard over to or from the group without a copy, and is neither complete
+    /// nor safely aborted. The group's replicas must stay in place until then. Only a target without a leader keeps an
+    /// abort open for long, and a repair (`isRepair`) does not wait for that.
     func undecidedHandover(in group: GroupID, forRepair isRepair: Bool, now: Instant)
         -> OperationID?
     {
@@ -121,7 +122,7 @@ extension Nodes {
         return node
     }
 
-    /// Returns the node's record for a change that gives it a replica, which ends its time as a spare.
+    /// Returns a copy of the node's record that is not marked as a spare, to store when the node receives a replica.
     func recordInUse(_ id: NodeID) -> Node {
         guard var record = self[id]?.record else {
             preconditionFailure("internal error: the chosen replacement node does not exist")
@@ -138,7 +139,7 @@ extension DatabaseError {
 }
 
 extension Placement {
-    /// The placement in the record of an operation that replaces no replica.
+    /// Stands for no replica, as in the record of an operation that replaces none.
     static let nowhere = Placement(replica: .none, node: .none, disk: 0)
 
     func sharesDisk(with other: Placement) -> Bool { node == other.node && disk == other.disk }

@@ -10,9 +10,9 @@ enum DigestComparison {
 }
 
 extension ClusterState {
-    /// Returns how long to wait for digests before requesting them again. A new request cancels the
-    /// running ones, so the wait grows with the shard. It assumes 8 MiB/s in `CopyCost`, the rate
-    /// under client latency, or `copy.rate` if that is lower.
+    /// Returns how long to wait for a shard's digests before requesting them again. A new request cancels the running
+    /// ones, so the wait grows with the shard's size. It assumes 8 MiB/s (in units of `CopyCost`), the rate of a digest
+    /// that is throttled for client latency, or `copy.rate` if that is lower.
     func digestPatience(for shard: Shard) -> Nanoseconds {
         let bytes = max(shards.reports[shard.id]?.bytes ?? 0, shards.copies[shard.id]?.bytes ?? 0)
         let records = max(

@@ -12,7 +12,7 @@ struct OperationSnapshot {
     var mayHaveSent: Bool
     /// Whether the command that pauses the copy must be repeated. Nodes honour it only for a short time.
     var isHoldDue: Bool
-    /// The progress that this step last recorded with `.reached`. In a move, it is the leader's last byte count.
+    /// The progress that this step last recorded, in its own unit. In a move, it is the leader's last byte count.
     var reportedBytes: UInt64
     /// When the stored step began, last made progress, or last had a reason to make none.
     var progressedAt: Instant
@@ -61,7 +61,7 @@ enum OperationAction {
     /// Sends the step's command to a node, if the node is live. A step returns this while
     /// `OperationSnapshot.isDue` is set, and learns of the success through `isConfirmed`.
     case sendToNode(NodeCommand.Action, NodeID)
-    /// Sends a command once. The target says where its outcome goes, and `.hold` ignores it.
+    /// Sends a command once. The `Outbox.Target` says which part receives its outcome; with `.hold`, none does.
     case command(NodeCommand.Action, to: NodeID, Outbox.Target)
     /// The operation is not due again before this time.
     case wait(until: Instant)
@@ -77,7 +77,7 @@ enum OperationAction {
     case holdCopy(ShardID, in: GroupID, leader: NodeID)
     /// Pauses the copy, and cancels the digests of all live replicas.
     case holdAllReplicas(ShardID, in: GroupID)
-    /// Restarts the timer for repeating a pause command, although none had to be sent.
+    /// Restarts the timer behind `OperationSnapshot.isHoldDue`, as sending a command that pauses the copy would.
     case scheduleHold
     /// Pauses the copy to a new replica, on the nodes that may drive it.
     case holdSnapshot(ReplicaID, in: GroupID, on: [NodeID])
@@ -89,7 +89,7 @@ enum OperationAction {
     case store(OperationChange)
     /// Stores the change, and logs that the operation continues with the step of its record.
     case advance(OperationChange)
-    /// Ends the operation. The event replaces the generic one in the event log.
+    /// Stores the change and ends the operation in the given final step. `event` replaces the generic log event.
     case finish(
         OperationChange, as: OperationRecord.Step, outcome: String, event: ClusterEvent? = nil)
     /// Adopts the cluster's ID counters, after the step has taken IDs from a copy of them. The change that
@@ -133,8 +133,8 @@ enum OperationAction {
     case abandonTable(TableID)
     /// Drops a hidden table, and stores its shards as given.
     case dropTable(Table, [Shard])
-    /// Records which table's claim on the name in `_keys` the next claim of `underNameOf` must
-    /// replace; see `StaleClaims`.
+    /// Records that the name of table `underNameOf` is reserved in `_keys` for table `of` (nil for none), so that its
+    /// next claim of the name replaces that reservation; see `StaleClaims`.
     case expectClaim(of: TableID?, underNameOf: TableID)
     /// Tells a node which backup to read a shard from; see `RestoreSources`.
     case assignRestoreSource(ShardID, to: NodeID, RestoreRecord)
@@ -147,7 +147,7 @@ enum OperationAction {
     case begin(NewOperation)
     /// Starts a replacement as a part of this operation.
     case startReplacement(Replacement, origin: String, reason: String)
-    /// Starts the step as a part of this operation.
+    /// Starts one step of a rebalance as a child operation of this one.
     case beginRebalanceStep(RebalanceStep)
     /// Makes a running reconciliation check a group that was just recovered.
     case extendReconciliation(OperationID, to: GroupID)

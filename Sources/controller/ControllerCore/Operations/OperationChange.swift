@@ -11,7 +11,7 @@ struct OperationChange: Sendable {
     var retired: [RetiredReplica] = []
     /// What a finished move leaves in the group that the shard came from.
     var former: FormerShard?
-    /// A held node receives no replicas until it is released.
+    /// The node to mark as held, or `.none`. A held node receives no replicas until it is released.
     var held: NodeID = .none
     var released: [NodeID] = []
     var weights: [(node: NodeID, weight: UInt8)] = []
@@ -51,7 +51,7 @@ struct OperationChange: Sendable {
 }
 
 extension MetadataTransaction {
-    /// The default weight is stored as the absence of a record.
+    /// Adds the change that stores a node's weight. The default weight is stored as the absence of a record.
     mutating func put(weight: UInt8, of node: NodeID) {
         if weight == NodeStatus.defaultWeight {
             changes.append(.delete(key: StoreKey.weight(node)))

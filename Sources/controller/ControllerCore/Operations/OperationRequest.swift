@@ -1,5 +1,3 @@
-// What operators ask for, and how it reads in the decision log.
-
 import KVBase
 import ShardCore
 
@@ -32,7 +30,7 @@ public enum OperationRequest: Hashable, Sendable {
     case verifyData
     /// Restores a table from the data backup.
     case restoreTable(RestoreRequest)
-    /// Compares a table's backup with the live table. Without a name, it is the table that was tried longest ago.
+    /// Restores a table's backup and compares it with the live table. Nil selects the table whose last drill is oldest.
     case drill(table: String?)
     /// The two tables exchange their names.
     case swapTables(String, String)

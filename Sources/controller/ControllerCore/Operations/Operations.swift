@@ -8,7 +8,7 @@ public struct OperationStatus: Sendable {
     fileprivate(set) var isStoring = true
     /// Whether any record of the operation has been stored.
     fileprivate(set) var isStored = false
-    /// The step in the record that is being stored.
+    /// The step in the record that is being stored. It is meaningful only while `isStoring` is set.
     fileprivate var storing = OperationRecord.Step.forming
     fileprivate var storingNew: Placement?
     /// The id of the latest command, or 0.
@@ -36,7 +36,7 @@ public struct OperationStatus: Sendable {
     var pauses: [(request: RequestID, isPaused: Bool)] = []
     /// The shard commands whose success counts, the newest last. They are repetitions of one command.
     var shardCommands: [UInt64] = []
-    /// When a paused operation next tells nodes to hold its copy.
+    /// When a paused operation next tells nodes to keep its copy paused. They honour that only for a short time.
     var holdAgainAt: Instant = .origin
     /// The state of the stored step. It is nil until that step first runs.
     var machine: (any OperationMachine)?
@@ -45,7 +45,7 @@ public struct OperationStatus: Sendable {
     /// The stored step, or the one that is being stored.
     var latestStep: OperationRecord.Step { isStoring ? storing : record.step }
 
-    /// Whether an operation on shards has left its first step, or is leaving it.
+    /// Whether an operation on shards is past the step `forming` and has not ended. A record being stored counts.
     var hasBegun: Bool {
         switch latestStep {
         case .proposed, .forming, .done, .cancelled, .failed: false
@@ -61,7 +61,7 @@ public struct OperationStatus: Sendable {
 
     var isProposed: Bool { record.step == .proposed }
 
-    /// Whether it takes all replicas off the node.
+    /// Whether the operation is a drain or replacement of this node, which takes all replicas off it.
     func empties(_ node: NodeID) -> Bool {
         (record.kind == .drain || record.kind == .replaceNode) && record.old.node == node
     }
@@ -71,8 +71,8 @@ public struct OperationStatus: Sendable {
 struct Operations: RecordOwner, Sendable {
     /// The number of finished operations that are kept for operators.
     private static let finishedMax = 200
-    /// How long the operations of a site restore are kept, in milliseconds. It has an operation per
-    /// table, by which kvctl awaits and resumes it.
+    /// How long finished restores from another cluster's backup are kept, in milliseconds. Restoring a whole cluster
+    /// takes one operation per table, which kvctl needs in order to await or resume the restore.
     private static let siteRestoreMemory: UInt64 = 7 * 86_400_000
 
     /// All operations, including those that have not been stored yet.
@@ -167,7 +167,7 @@ struct Operations: RecordOwner, Sendable {
         return pausedOperation(holding: parent.record)
     }
 
-    /// Whether its parent was cancelled, but it has not been cancelled yet.
+    /// Whether the operation is part of one that was cancelled, but has not been cancelled itself yet.
     func losesParent(_ record: OperationRecord) -> Bool {
         !record.isCancelled && record.parent != .none
             && records[record.parent]?.record.isCancelled == true
@@ -256,7 +256,8 @@ struct Operations: RecordOwner, Sendable {
         return ended
     }
 
-    /// Forgets the oldest finished operations, to make space for one more.
+    /// Forgets the oldest finished operations to make space for one more, and returns their IDs. Recent restores from a
+    /// cluster other than `cluster` are kept longer. `wallClock` is in milliseconds since 1970.
     mutating func removeOldest(cluster: UInt64, wallClock: UInt64) -> [OperationID] {
         var (finished, siteRestores) = ([OperationID](), [OperationID]())
         for status in elements where status.record.isFinished {

@@ -1,14 +1,13 @@
-// Whether the cluster can do without a set of nodes, and where their replicas would go.
-
 import KVBase
 import ShardCore
 
-/// A forecast: each drain chooses its targets again, by the same rules, when it runs.
+/// A forecast of where the replicas of a set of nodes would go if those were decommissioned. Each drain chooses its
+/// targets again, by the same rules, when it runs.
 public struct DecommissionPlan: Sendable {
-    /// In the order in which to drain them. Dead nodes come first, because their groups lack redundancy.
+    /// The nodes in the order in which to drain them. Dead nodes come first, because their groups lack redundancy.
     public let nodes: [NodeID]
     public private(set) var moves: [Replacement] = []
-    /// Set if one zone or host would hold a majority of a group.
+    /// A warning if one zone or host would hold a majority of a group's replicas, or nil.
     public private(set) var warning: String?
     private var placer: ReplicaPlacer
 

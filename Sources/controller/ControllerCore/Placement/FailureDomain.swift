@@ -1,5 +1,3 @@
-// What fails together with a node: its zone and its host.
-
 import KVBase
 import ShardCore
 

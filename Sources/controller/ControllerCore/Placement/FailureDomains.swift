@@ -1,5 +1,3 @@
-// Which groups would lose their quorum with a single zone or host.
-
 import KVBase
 import ShardCore
 
@@ -22,7 +20,7 @@ public struct DomainRisk: Hashable, Sendable {
     }
 }
 
-/// The zones and hosts of a cluster, numbered. Building it visits every node; no query does.
+/// Finds the zones and hosts whose loss would cost a group its quorum. Building it visits every node; no query does.
 public struct FailureDomains: Sendable {
     public typealias Layout = (group: GroupID, nodes: [NodeID])
 
@@ -76,7 +74,8 @@ public struct FailureDomains: Sendable {
             })
     }
 
-    /// Returns a number from 1 that is equal for two nodes exactly if they share the domain, or 0 for an unknown node.
+    /// Returns a number for the node's zone or host, starting at 1. Nodes that share the domain get the same number,
+    /// and an unknown node gets 0.
     func id(of kind: FailureDomain.Kind, at node: NodeID) -> Int {
         guard let zone = zones.indices[node], let host = hosts.indices[node] else { return 0 }
         if kind == .host { return host + 1 }
@@ -84,7 +83,7 @@ public struct FailureDomains: Sendable {
         return zones.parts[zone].domain == nil ? zones.parts.count + host + 1 : zone + 1
     }
 
-    /// Returns the risks of these layouts: zones before hosts, each in the order of their first group.
+    /// Returns the zones, and then the hosts, whose loss would stop some of these groups, placed as given.
     public func risks(of layouts: [Layout]) -> [DomainRisk] {
         var risks: [DomainRisk] = []
         // For look-up only.

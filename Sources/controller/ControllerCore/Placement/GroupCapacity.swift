@@ -1,18 +1,16 @@
-// How large a group may grow and still be replaced.
-
 import KVBase
 import ShardCore
 
 /// Compares a group's size with its disks. A replica must fit on one disk, and creating one needs
 /// more space than its records.
 public struct GroupCapacity: Sendable {
-    /// Smaller disks have next to no room for any new replica, so moving shards would not help.
+    /// The smallest disk for which a capacity is computed. Smaller ones barely fit any replica, so moves cannot help.
     private static let diskBytesMin = 2 * ReplicaPlacer.bytesNeeded(for: 0)
 
     public let group: GroupID
     /// The size of the shards that the group owns. Former copies are deleted automatically.
     let bytes: UInt64
-    /// The most that an empty disk could take over, if it is like the largest of the group's own.
+    /// The largest group that would fit on an empty disk as large as the largest of this group's disks.
     private let bytesMax: UInt64
 
     init?(group: GroupID, bytes: UInt64, diskBytes: UInt64, reservedPercent: UInt64) {
@@ -23,7 +21,8 @@ public struct GroupCapacity: Sendable {
             onEmptyDiskOf: diskBytes, reservedPercent: reservedPercent)
     }
 
-    /// Leaves time to move shards away while the group keeps growing.
+    /// The size above which the group counts as large: three quarters of `bytesMax`. That leaves time to move shards
+    /// away while the group keeps growing.
     var bytesAllowed: UInt64 { bytesMax / 4 * 3 }
 
     var freeSpace: UInt64 { bytesAllowed - min(bytes, bytesAllowed) }
@@ -32,7 +31,7 @@ public struct GroupCapacity: Sendable {
 
     var isLarge: Bool { !hasSpace(for: 0) }
 
-    /// Completes a sentence that begins with the name of the group.
+    /// Text about the group's size and limit, to follow `group N` in a message.
     public var predicate: String {
         "holds \(quantity(bytes)); above \(quantity(bytesMax)), a replacement replica would "
             + "not fit on a disk of the same size"
@@ -40,7 +39,7 @@ public struct GroupCapacity: Sendable {
 }
 
 extension ClusterRecords {
-    /// Nil while the sizes of its disks are not known.
+    /// Returns how large the group is and may grow, or nil if its disks are very small or their sizes are not known.
     func capacity(of id: GroupID) -> GroupCapacity? {
         let disks = (groups[id]?.record.placements ?? []).compactMap { placement in
             nodes[placement.node]?.disks.dropFirst(Int(placement.disk)).first?.totalBytes

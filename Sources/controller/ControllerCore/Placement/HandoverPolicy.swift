@@ -1,9 +1,7 @@
-// Decides whether a move can be a handover, which copies nothing (docs/internals/operations.md).
-
 import KVBase
 import ShardCore
 
-/// Decides whether a move out of one group can be a handover, which copies no data.
+/// Decides whether a move out of one group can be a handover, which copies no data (docs/internals/operations.md).
 struct HandoverPolicy {
     private let cluster: ClusterRecords
     private let source: GroupID
@@ -97,8 +95,8 @@ struct HandoverPolicy {
         }
     }
 
-    /// Returns a new group on the source's disks, or nil if a move to it would not be a handover.
-    /// By default, it is led from another node than the source.
+    /// Plans a new group on the source's disks, or returns nil if a move to it would not be a handover. Its leader is
+    /// `wanted`, or by default on a node other than the source's leader.
     func newGroup(ledBy wanted: NodeID? = nil, in placer: ReplicaPlacer) -> TargetChoice? {
         let placements = sourceDisks.map { Placement(replica: .none, node: $0.node, disk: $0.disk) }
         guard cluster.groups[source]?.lacking == 0, objection(toNewGroupOn: placements) == nil

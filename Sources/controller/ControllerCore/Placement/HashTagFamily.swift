@@ -1,5 +1,3 @@
-// Valid split points in the table of Redis keys.
-
 import KVBase
 
 /// Redis keys with the same prefix up to the first `}`, such as `{cart:7}:items` and

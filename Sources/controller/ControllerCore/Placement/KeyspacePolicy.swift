@@ -5,8 +5,8 @@ import BalanceCore
 import KVBase
 import ShardCore
 
-/// Transactions, `RENAME` and `MSETNX` need their keys in one group. A rule that separated keys would
-/// make working applications fail, so none does unless the operator sets `split.keys`.
+/// Decides which shards rules may split or move. Transactions, `RENAME` and `MSETNX` need their keys in one group, so
+/// separating keys would make working applications fail. For `_keys`, an operator can allow it with `split.keys`.
 public struct KeyspacePolicy {
     static let indivisible =
         "a database is not split unless it was declared sharded: see kvctl database create --help"
@@ -43,7 +43,7 @@ public struct KeyspacePolicy {
     /// Whether a rule may cut the shard if both halves stay. A transaction may span the shards of a group.
     func allowsCut(of shard: Shard) -> Bool { !isKeptWhole(shard.table) }
 
-    /// Why `allowsSplit` is false.
+    /// Returns the reason why rules do not split the table, for a table for which `allowsSplit` is false.
     func reason(keeping id: TableID) -> String {
         guard tables[id]?.database != nil, isKeptWhole(id) else {
             let client = tables[id]?.colocation?.client ?? ""
@@ -67,7 +67,7 @@ public struct KeyspacePolicy {
 
     func allowsMove(of shard: Shard) -> Bool { allowsSplit(of: shard) || !hasSibling(shard) }
 
-    /// Why a rule may not do this, or nil.
+    /// Returns why a rule may not carry out the work, which would separate keys that must stay together, or nil.
     func objection(to work: ShardWork) -> String? {
         guard keepsTogether(work.table), separatesKeys(work) else { return nil }
         return reason(keeping: work.table)
@@ -130,8 +130,9 @@ public struct KeyspacePolicy {
 }
 
 extension ClusterView {
-    /// Below format version 7, no colocation can be stored. Balancing then spares the tables that leaders have seen in
-    /// recent transactions, whereas rules that enforce a limit (`split.rate`, `split.bytes`) use `keyspace`.
+    /// The policy for optional balancing. Below format version 7, no colocation can be stored, so it also keeps
+    /// together the tables that leaders have seen in recent transactions. Rules that enforce a limit (`split.rate`,
+    /// `split.bytes`) use `keyspace` instead.
     var balancingKeyspace: KeyspacePolicy {
         var policy = keyspace
         guard formatVersion < .colocation else { return policy }
@@ -149,7 +150,8 @@ extension ClusterRecords {
             shards: shards)
     }
 
-    /// The limits that a database exceeds by itself, where the rules may not split it.
+    /// Describes each load or size limit that a Redis database exceeds, and that stays exceeded because rules may not
+    /// split it.
     public func keyspaceExcesses(now: Instant) -> [(database: DatabaseID, excess: String)] {
         let policy = keyspace
         var excesses: [(database: DatabaseID, excess: String)] = []

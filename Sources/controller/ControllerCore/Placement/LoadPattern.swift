@@ -15,7 +15,7 @@ public enum LoadPattern: Hashable, Sendable {
 extension ShardLoad {
     private static let hotKeyPercent: UInt8 = 50
 
-    /// Returns nil if a split would help, or if nothing is known about the keys.
+    /// Returns the access pattern that a split cannot relieve, or nil if a split would help or the keys are unknown.
     func pattern(in partitioning: Partitioning) -> LoadPattern? {
         if hottestPercent > Self.hotKeyPercent, let hottest {
             return .oneKey(hottest, percent: hottestPercent)
@@ -31,14 +31,14 @@ public struct ShardPattern: Hashable, Sendable {
     public var shard: Shard
     public var load: ShardLoad
     public var pattern: LoadPattern
-    /// Other shards of its group have a tenth of the requests or more, and it could go elsewhere.
+    /// Whether other shards of its group get at least a tenth of the group's requests, so that a move would help.
     public var hasCompany: Bool
 }
 
 extension ClusterRecords {
     private static let patternsMax = 8
 
-    /// The busiest shards that no split would relieve, from a tenth of a group's rated load up.
+    /// The busiest shards that no split would relieve, among those with at least a tenth of `split.rate`.
     public var patterns: [ShardPattern] {
         let least = max(settings.splitLoadMin, runtime[.splitRate] / 10)
         let found = loads.shards.elements.compactMap { load -> ShardPattern? in

@@ -49,8 +49,9 @@ struct MoveLimits {
         return busyDiskOrNode(for: work, beside: moving.compactMap(\.record.work))
     }
 
-    /// A replica that installs a snapshot keeps the frozen records of only one shard for its neighbour. A handover
-    /// therefore excludes other changes of owner out of its source, from its fence until its release.
+    /// Returns another operation that must finish first because it or `work` is a handover out of the same source. A
+    /// replica that installs a snapshot keeps the frozen records of only one shard for the target's replica on its
+    /// disk, so a handover excludes other moves out of its source, from its fence until its release.
     private func rivalHandover(of id: OperationID, _ work: ShardWork) -> OperationID? {
         let unreleased = cluster.pendingDeletions.former.elements.first {
             $0.record.group == work.source && $0.record.departure == .handedOver

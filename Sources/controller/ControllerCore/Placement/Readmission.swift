@@ -1,10 +1,8 @@
-// Whether a node gets its name back after a start on other data directories took it over.
-
 import KVBase
 import ShardCore
 
-/// Decides whether a displaced node may get its name back. A start on empty directories may mean a
-/// lost disk, or just a wrong path, so the new node's claim to the name is reversible.
+/// Decides whether a node may get its name back after a process with other data directories took it. A start on empty
+/// directories may mean a lost disk, or just a wrong path, so the new node's claim to the name is reversible.
 struct Readmission {
     /// The registration of the displaced node, with the name that it asks for.
     let returning: NodeRegistration

@@ -50,7 +50,8 @@ struct RepairLimits: Sendable {
         }
     }
 
-    /// Slows or stops repair if `lost` of `count` is too large a share. A single loss never does.
+    /// Slows repair if `lost` of `count` exceeds half of `lostMax` percent, and stops it above `lostMax`. A single loss
+    /// does neither. `words` turns the lost percentage into the reason.
     private mutating func limit(
         _ lost: Int, of count: Int, _ lostMax: UInt64, _ words: (Int) -> String
     ) {

@@ -1,5 +1,3 @@
-// Chooses the node that takes over a replica, and describes that choice.
-
 import KVBase
 import ShardCore
 

@@ -14,7 +14,8 @@ public struct ReplacementPlanner {
             among: cluster.placer(now: now))
     }
 
-    /// `last` is the plan for the previous group of the same node.
+    /// Plans a replacement among the candidates in `placer`, or refuses it. `last` is the plan for the same node's
+    /// previous group, whose spare is preferred.
     func planReplacement(
         of name: String, in id: GroupID, with wanted: String?, isNamed: Bool = true,
         after last: Replacement?, among placer: ReplicaPlacer
@@ -174,7 +175,8 @@ public struct ReplacementPlanner {
         return group.reports[index].map { $0.state == .failed } ?? true
     }
 
-    /// An added replica, or one that leaves a node which stays in the cluster, avoids spares.
+    /// Returns how the operation ranks spares. They are preferred for replacing a node, and avoided for an added
+    /// replica or one that a drain or rebalance moves.
     func preference(of record: OperationRecord) -> ReplicaPlacer.Preference {
         switch record.kind {
         case .replaceNode: .standIn

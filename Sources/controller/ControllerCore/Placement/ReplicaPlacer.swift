@@ -13,7 +13,7 @@ struct ReplicaPlacer: Sendable {
         case standIn
         /// For moved or added replicas: a spare is the last resort.
         case share
-        /// For a new group, spares rank like other nodes, but `sparesKept` of them stay unused.
+        /// For a new group: spares rank like other nodes, but `sparesKept` of them stay unused.
         case newGroup(sparesKept: Int)
     }
 
@@ -127,8 +127,8 @@ struct ReplicaPlacer: Sendable {
     private(set) var sites = SortedRecords<NodeID, Site>()
     /// The part of each disk that copies leave free, in percent.
     private let reservedPercent: UInt64
-    /// The nodes whose hint stores or cancelled copies are disregarded. A quorum group lists a new
-    /// replica among its hint stores.
+    /// The nodes that are treated as holding no hint store of the group, because that store or a cancelled copy is
+    /// about to be removed. A quorum group lists a new replica among its hint stores.
     private var vacated: [NodeID] = []
 
     init(_ sites: [Site], reservedPercent: UInt64) {
@@ -262,8 +262,8 @@ struct ReplicaPlacer: Sendable {
         sites.elements.filter { $0.isSpare && $0.objection == nil }.map(\.node)
     }
 
-    /// The candidates for non-urgent moves: spares stay unused, and no node exceeds its weighted
-    /// share plus one. The extra one lets groups swap nodes to resolve zone conflicts.
+    /// Returns a placer for non-urgent moves: spares stay unused, and so do nodes that exceed their weighted share of
+    /// replicas by one or more. The extra one lets groups swap nodes to resolve zone conflicts.
     func withinShares() -> ReplicaPlacer {
         let usual = sites.elements.filter { !$0.isSpare && $0.objection == nil }
         let replicas = usual.reduce(0) { $0 + $1.replicas - $1.extras }
@@ -282,7 +282,7 @@ struct ReplicaPlacer: Sendable {
         return placer
     }
 
-    /// Excludes degraded nodes, from which repair would move a working replica away again.
+    /// Returns a placer that never uses degraded nodes, from which repair would move a working replica away again.
     func withoutDegraded() -> ReplicaPlacer {
         var placer = self
         for site in sites.elements where site.isSlow || site.isReplacementDue {
@@ -291,8 +291,8 @@ struct ReplicaPlacer: Sendable {
         return placer
     }
 
-    /// The candidates once a copy of `bytes` to `placement` is rolled back. Valid only for the group of
-    /// that copy.
+    /// Returns a placer that assumes that a copy of `bytes` to `placement` was rolled back. It is valid only for the
+    /// group of that copy.
     func withoutCopy(of bytes: UInt64, to placement: Placement) -> ReplicaPlacer {
         var placer = self
         placer.vacated.append(placement.node)
@@ -302,7 +302,7 @@ struct ReplicaPlacer: Sendable {
         return placer
     }
 
-    /// The candidates once these hint stores are removed. Valid only for their group.
+    /// Returns a placer that assumes that these hint stores were removed. It is valid only for their group.
     func withoutHintStores(_ stores: [Placement]) -> ReplicaPlacer {
         var placer = self
         placer.vacated += stores.map(\.node)
@@ -311,7 +311,7 @@ struct ReplicaPlacer: Sendable {
 
     // MARK: Failure domains
 
-    /// How much `node` shares with `others`, as `Location.overlap` measures it.
+    /// Scores how many zones and hosts `node` shares with `others`, with 0 for none; see `Location.overlap`.
     func overlap(of node: NodeID, among others: [NodeID]) -> Int {
         sites[node]?.location.overlap(with: others.compactMap { sites[$0]?.location }) ?? 0
     }

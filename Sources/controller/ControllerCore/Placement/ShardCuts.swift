@@ -26,7 +26,8 @@ struct ShardCuts {
         virtualRanges.flatMap { boundary(($0.lowerBound + $0.upperBound) / 2) }
     }
 
-    /// Converts a key to a split key. In a HASH table that is the nearest virtual range boundary.
+    /// Returns a valid split key near `key`, or nil if the shard has none there. In a HASH table it is a boundary
+    /// between virtual ranges, and in `_keys` it separates no keys with the same hash tag.
     func cut(near key: Bytes) -> Bytes? {
         guard table.partitioning == .range else {
             return Self.virtualRange(of: key).flatMap { boundary($0) ?? boundary($0 + 1) }
@@ -100,8 +101,8 @@ struct ShardCuts {
         return ShardCuts(shard: rest, table: table).cut(near: key + [0])
     }
 
-    /// Estimates the share of the shard's bytes below a split key. Keys between the same two marks
-    /// divide those bytes evenly, so that no part seems free to move.
+    /// Estimates the thousandths of the shard's bytes below `cuts[index]`. Cuts between the same two quantiles
+    /// (`marks`) are spaced evenly, so no piece is estimated as empty.
     private func bytesBelow(_ index: Int, of cuts: [KeyProfile.Cut], _ marks: [KeySpread.Mark])
         -> Int
     {

@@ -192,7 +192,7 @@ public struct ShardOperationPlanner {
                 + "give one with: " + Shell.kvctl("split", table.name, flags: ["--at", "KEY"]))
     }
 
-    /// Describes what lies above a split key that an operator requested.
+    /// Describes the shares of the shard's bytes and requests that lie above a split key, for the text of a plan.
     private func whatLies(above cut: Bytes, in shard: Shard) -> String {
         func percent(_ below: UInt64?, of what: String) -> String? {
             below.map { "about \((KeySpread.whole - $0) * 100 / KeySpread.whole) % of the \(what)" }
@@ -304,7 +304,7 @@ public struct ShardOperationPlanner {
         plan.work.method = storable(method)
     }
 
-    /// Returns nil unless handovers are enabled, so that records keep their older format.
+    /// Returns the method to store in the operation: nil while handovers are off, to keep the older record format.
     func storable(_ method: MoveMethod) -> MoveMethod? {
         cluster.formatVersion >= .handovers && cluster.settings.allowsHandovers ? method : nil
     }

@@ -1,5 +1,3 @@
-// What an operation on a shard would do, before it is started.
-
 import KVBase
 import ShardCore
 
@@ -50,7 +48,7 @@ public struct SkippedGroup: Hashable, Sendable {
 public struct ShardPlan: Hashable, Sendable {
     /// The kind of operation: `split`, `move` or `merge`.
     public var kind: OperationRecord.Kind
-    /// The ids of a new shard and a new group are `.none` until the operation starts.
+    /// The shards and groups involved. The IDs of a new shard and a new group are `.none` until the operation starts.
     public var work: ShardWork
     /// Whether the upper half of a split moves. It is the new shard, whose ID is not known yet.
     public var movesUpper: Bool

@@ -1,10 +1,8 @@
-// Which groups take the shards of a new table.
-
 import KVBase
 
 /// Spreads the shards of a table over groups.
 enum ShardPlanner {
-    /// The group of each of `count` shards of a RANGE table: the one with the fewest shards so far.
+    /// Returns a group for each of `count` shards of a RANGE table, each time the one with the fewest shards so far.
     static func spread(count: Int, over groups: [(id: GroupID, shards: Int)]) -> [GroupID] {
         precondition(!groups.isEmpty)
         var loads = groups

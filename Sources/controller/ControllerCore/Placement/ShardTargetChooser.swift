@@ -16,8 +16,8 @@ struct TargetChoice {
 struct ShardTargetChooser {
     let cluster: ClusterRecords
 
-    /// Chooses a group for a shard of `bytes` records and `operations` requests/s that leaves
-    /// `source`. `isForRelief` rules out groups that would become as busy as the source is now.
+    /// Chooses a group for a shard that leaves `source`, with a size of `bytes` and `operations` requests per second.
+    /// `isForRelief` rules out groups that would become as busy as the source is now.
     func choose(
         _ target: MoveTarget, for table: Table, from source: GroupID, bytes: UInt64,
         operations: UInt64, isForRelief: Bool = false, forcesCopy: Bool = false, now: Instant
@@ -40,7 +40,8 @@ struct ShardTargetChooser {
         }
     }
 
-    /// Forms the group on the source's disks, unless a copy has room and would spread the data.
+    /// Chooses the disks of a new target group, on the `named` nodes if given. The source's own disks are preferred,
+    /// because they allow a handover, unless a copy has room elsewhere and would spread the data.
     private func chooseNew(
         for table: Table, on named: [NodeID]?, bytes: UInt64, _ handover: HandoverPolicy,
         in placer: ReplicaPlacer
@@ -265,7 +266,7 @@ struct ShardTargetChooser {
         return lackOfSpace(group, bytes: bytes, .beyondReserve, handover, in: placer)
     }
 
-    /// Nodes and disks for a group on the named nodes, completed without spares if possible.
+    /// Chooses the disks of a new group on the named nodes. If it needs more nodes, spares are avoided where possible.
     private func placementsOfNewGroup(
         for table: Table, on named: [NodeID], bytes: UInt64, in placer: ReplicaPlacer
     ) throws(DatabaseError) -> [Placement] {

@@ -1,5 +1,3 @@
-// Narrows the candidates for a replica by rank, and then by how full their disks are.
-
 /// Collects the best-ranked candidates whose disks are about as empty as the emptiest. Disks report
 /// at different times, so even those of one file system differ slightly, and rounding their
 /// fullness would let that noise decide.
@@ -12,7 +10,7 @@ struct Shortlist<Rank: Comparable, Candidate> {
     private var rank: Rank?
     private var entries: [(candidate: Candidate, fullness: UInt64)] = []
 
-    /// Only the candidates with the lowest rank are kept. `fullness` is in thousandths.
+    /// Adds a candidate, keeping only those with the lowest rank. `fullness` is its disk's used share, in thousandths.
     mutating func add(_ candidate: Candidate, rank: Rank, fullness: UInt64) {
         if let best = self.rank, best < rank { return }
         if self.rank != rank { entries.removeAll(keepingCapacity: true) }

@@ -21,7 +21,8 @@ enum HintReplicaChanges {
         }
     }
 
-    /// Stores the group's replicas, and lists every created hint replica in its shards.
+    /// Stores the group's record, and updates the shards whose lists of hint replicas differ from it. `old` is a hint
+    /// replica to retire, and `reason` the text to log.
     private static func store(
         _ next: GroupRecord, without old: Placement?, _ reason: String?,
         _ cluster: inout ClusterRecords, _ outbox: inout Outbox

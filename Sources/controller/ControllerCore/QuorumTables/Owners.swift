@@ -5,7 +5,7 @@ import QuorumCore
 import ShardCore
 
 public struct OwnerStatus: Sendable {
-    /// One replica that the placement names.
+    /// The state of one owner or hint replica of the shard.
     public struct Member: Sendable {
         public let replica: ReplicaID
         /// Whether the replica has stored the placement, or has deleted the shard of a dropped table.
@@ -42,7 +42,7 @@ public struct OwnerStatus: Sendable {
 
     var settled: [ReplicaID] { members.filter(\.isSettled).map(\.replica) }
 
-    /// The replicas that last confirmed that the joining owner has all data and may serve reads.
+    /// The replicas whose latest report confirms that the owner being added has all data and may serve reads.
     var copyConfirmers: [ReplicaID] {
         members.filter { $0.report?.isFilled == true && $0.report?.epoch == placement.epoch }
             .map(\.replica)
@@ -51,7 +51,7 @@ public struct OwnerStatus: Sendable {
     /// The number of hints that wait on hint replicas for their owners.
     public var hintCount: UInt64 { members.reduce(0) { $0 + UInt64($1.report?.hintCount ?? 0) } }
 
-    /// Since when any hint replica has held hints.
+    /// The earliest time since which one of the shard's hint replicas has held hints, or nil if none holds any.
     public var hintsSince: Instant? { members.compactMap(\.hintsSince).min() }
 
     /// The time of the oldest tombstone that cannot be purged yet, in nanoseconds since 1970.

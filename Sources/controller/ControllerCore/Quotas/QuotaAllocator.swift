@@ -1,5 +1,3 @@
-// Divides each quota among the routers by their demand.
-
 import KVBase
 import ShardCore
 
@@ -9,8 +7,8 @@ import ShardCore
 public struct QuotaAllocator: Sendable {
     /// Routers report twice a second. One that is silent for this long counts as idle.
     private static let reportLifetime = Nanoseconds.seconds(5)
-    /// The fraction of a quota that is reserved equally for all routers, so that an idle one can
-    /// admit its first commands.
+    /// The part of a quota, in millionths, that is divided equally among all routers, so that an idle one can admit its
+    /// first commands.
     private static let reservedParts = QuotaShare.whole / 20
 
     private struct Demand {

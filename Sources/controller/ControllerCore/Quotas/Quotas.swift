@@ -6,7 +6,7 @@ import SettingsCore
 import ShardCore
 
 public enum QuotaChange: Hashable, Sendable {
-    /// Nil keeps a limit as it is, and 0 lifts it.
+    /// Sets the subject's limits per second. Nil keeps a limit as it is, and 0 lifts it.
     case set(QuotaSubject, requests: UInt64?, bytes: UInt64?)
     case remove(QuotaSubject)
 
@@ -31,7 +31,7 @@ public struct Quotas: Sendable {
         accepted = stored
     }
 
-    /// Returns the subject's quota after the change, or nil if it is removed.
+    /// Validates the change and applies it to `accepted`. Returns the subject's new quota, or nil if it is removed.
     mutating func accept(_ change: QuotaChange) throws(DatabaseError) -> Quota? {
         let subject = change.subject
         try Self.checkName(of: subject)

@@ -6,7 +6,7 @@ import KVBase
 /// One record of the audit log. Each command leaves two: its request, and then its result.
 public struct AuditEntry: Hashable, Sendable {
     public enum Event: Hashable, Sendable {
-        /// The arguments, as JSON.
+        /// A request arrived with these arguments, as JSON.
         case requested(arguments: String)
         /// The result of the request with this number. Unless `isDone`, `text` says why it failed.
         case answered(request: UInt64, isDone: Bool, text: String)
@@ -21,9 +21,9 @@ public struct AuditEntry: Hashable, Sendable {
     /// The length of an entry's hash.
     public static let hashBytes = 32
 
-    /// Entries are numbered consecutively.
+    /// The entry's position in the audit log. Entries are numbered consecutively.
     public var number: UInt64
-    /// Wall clock in milliseconds since 1970.
+    /// When the entry was made, in milliseconds since 1970.
     public var at: UInt64
     /// The caller's self-reported name, such as `alice@host` or the name of a router.
     public var caller: String
@@ -37,7 +37,7 @@ public struct AuditEntry: Hashable, Sendable {
     public var event: Event
     /// The hash of the previous entry, or empty for the first.
     public var previous: Bytes
-    /// The hash of everything above.
+    /// The SHA-256 hash of all other fields, including `previous`.
     public private(set) var chainHash: Bytes
 
     /// Creates the entry that follows `head`. `hash` must be SHA-256, and is passed in because core

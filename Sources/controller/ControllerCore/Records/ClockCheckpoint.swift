@@ -1,5 +1,3 @@
-// A recent wall-clock reading of the active controller, for its successor.
-
 import KVBase
 
 /// A reading of the wall clock. It is stored every few seconds while a node is in maintenance, so
@@ -13,8 +11,8 @@ struct ClockCheckpoint: Hashable, Sendable {
 
     /// The wall clock in milliseconds since 1970.
     var shown: UInt64
-    /// The term of the controller that stored it. A later controller of the first release leaves
-    /// the checkpoint unchanged.
+    /// The term of the controller that stored the checkpoint. It reveals an outdated checkpoint, because a controller
+    /// of the first release becomes active without updating it.
     var term: Term
 
     init(shown: UInt64, term: Term) {

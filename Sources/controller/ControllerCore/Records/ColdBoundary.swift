@@ -1,5 +1,3 @@
-// The stored state of the rule that merges cold shards.
-
 import KVBase
 
 /// The boundary between two cold shards. Stored every few minutes, so that the timer survives a

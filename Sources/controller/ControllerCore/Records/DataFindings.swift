@@ -1,5 +1,3 @@
-// The defects that an operation has found in the data: damaged collections, and replicas that differ.
-
 import KVBase
 import ShardCore
 
@@ -112,7 +110,7 @@ public struct DataFindings: Hashable, Sendable {
 /// The damaged collections in the shards of a restore or drill.
 public struct RestoredDamage: Hashable, Sendable {
     public private(set) var findings = DataFindings()
-    /// The shards that `findings` covers. A new controller may check them again.
+    /// The shards that `findings` covers, so that they are not counted twice if a new controller checks them again.
     private var shards: [ShardID] = []
 
     init() {}

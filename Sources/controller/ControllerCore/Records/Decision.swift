@@ -1,5 +1,3 @@
-// The entries of the decision log: what the controller decided, and what it noticed.
-
 import BalanceCore
 import KVBase
 
@@ -22,10 +20,10 @@ public struct Decision: Hashable, Sendable {
     }
 
     public var number: UInt64
-    /// Wall clock in milliseconds since 1970.
+    /// When the event happened, in milliseconds since 1970.
     public var at: UInt64
     public var nodes: [NodeID]
-    /// This id and the following ones are `.none` where they do not apply.
+    /// The group that the entry is about. Like `operation` and `shard`, it is `.none` if there is none.
     public var group: GroupID
     public var operation: OperationID
     public var shard: ShardID
@@ -41,8 +39,8 @@ public struct Decision: Hashable, Sendable {
     /// The number of the audit entry that caused this one or, for `.relief`, of the decision that
     /// logged the finding. It is usually 0.
     public var cause: UInt64 = 0
-    /// The prediction that starts a round of load balancing, or the verdict in a later entry with
-    /// the same check ID. It is stored from format version 6 on.
+    /// The balancer's prediction for a round of load balancing or, in a later entry with the same check ID, whether it
+    /// came true. It is stored from format version 6 on.
     public var check: DecisionCheck?
 
     /// The typed event, which is stored from format version 6 on.

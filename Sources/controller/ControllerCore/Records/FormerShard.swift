@@ -1,5 +1,3 @@
-// What a group still holds of a shard that has moved to another group.
-
 import KVBase
 import ShardCore
 
@@ -24,7 +22,7 @@ public struct FormerShard: Hashable, Sendable {
     public var range: KeyRange
     /// The group that still holds the records.
     public var group: GroupID
-    /// The epoch at which the new owner finished the move. The release uses it too.
+    /// The shard's epoch in its new group when the move ended. The command that deletes this copy must name it.
     public var epoch: Epoch
     /// When the move ended, in milliseconds since 1970.
     public var since: UInt64

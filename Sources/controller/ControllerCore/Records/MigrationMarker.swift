@@ -1,9 +1,7 @@
-// The last transaction in the source store of a metadata migration.
-
 import KVBase
 
-/// The migration marker and its audit entry. They share one revision, so each store has both or
-/// neither.
+/// Builds the last transaction in the old store of a metadata migration: the record of where the metadata moved, and
+/// its audit entry. They share one revision, so each store has both or neither.
 public enum MigrationMarker {
     /// The audit log's description of the request to migrate the metadata.
     public struct Request: Hashable, Sendable {
@@ -25,8 +23,9 @@ public enum MigrationMarker {
         }
     }
 
-    /// `get` reads the state to migrate, and `move` is the migration record. The transaction fails
-    /// if another controller has become active since, because that raises the term.
+    /// Returns the transaction that stores `move`, the encoded migration record, with an audit entry that answers
+    /// `request`. `get` reads a record of the state to migrate. The transaction fails if another controller has become
+    /// active since, because that raises the term.
     public static func transaction(
         _ get: (Bytes) -> MetadataRecord?, move: Bytes, request: Request, said text: String,
         at: UInt64, hash: (Bytes) -> Bytes

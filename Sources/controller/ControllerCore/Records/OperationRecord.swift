@@ -1,5 +1,3 @@
-// Operations as the metadata store holds them.
-
 import KVBase
 import ShardCore
 
@@ -39,11 +37,11 @@ public struct LogEnd: Hashable, Comparable, Sendable {
 public struct OperationRecord: Hashable, Sendable {
     /// What an operation does. The raw values are stored, so they never change.
     public enum Kind: UInt8, CaseIterable, Sendable {
-        /// Replaces one replica of a group with a new one on another node.
+        /// Replaces one replica of a group with a new one, usually on another node.
         case replaceReplica = 1
-        /// Moves all replicas of a node to a spare, one at a time.
+        /// Moves all replicas of a node to a spare, with one `replaceReplica` operation for each.
         case replaceNode = 2
-        /// Moves all replicas of a node to any nodes with free space, one at a time.
+        /// Moves all replicas of a node to any nodes with free space, with one `replaceReplica` operation for each.
         case drain = 3
         /// Transfers a group's leadership to another of its nodes.
         case transfer = 4
@@ -106,7 +104,7 @@ public struct OperationRecord: Hashable, Sendable {
     /// `replaceReplica` and `addReplica` run from `creating` to `swapping`, and shard operations from `forming` to
     /// `merging`, skipping what they do not need. A backup has only `writing`, and its verification `reading`. A table
     /// restore runs `copying`, `naming` and `writing`; a drill runs `reading` (of the live table) and `copying`. Both
-    /// enter `declining` when abandoned. Every other kind has `moving`.
+    /// enter `declining` when abandoned. Every other kind has only `moving`, unless its `Kind` names other steps.
     public enum Step: UInt8, CaseIterable, Sendable {
         /// The new replica is being created, empty.
         case creating = 1
@@ -126,16 +124,16 @@ public struct OperationRecord: Hashable, Sendable {
         case proposed = 20
         /// The operation is queued, or waits for its target group to form.
         case forming = 21
-        /// The owner splits the shard.
+        /// The group that owns the shard splits it.
         case splitting = 22
         /// The source is fenced, and the target is activated or takes over. Only here do clients wait.
         case switching = 23
-        /// The move was aborted in `switching`. The target promises to refuse the shard, and then
-        /// the source serves it again.
+        /// The operation is being aborted. In a move, the target promises to refuse the shard, and the source serves it
+        /// again. Restores and table swaps also roll back in this step.
         case declining = 24
         /// The target copies the records, and serves requests with the help of the source.
         case copying = 25
-        /// The target's replicas digest what they hold.
+        /// The target's replicas compute digests of the shard's records, which must agree.
         case verifying = 26
         /// The target is told that it owns the shard alone.
         case finishing = 27
@@ -145,7 +143,7 @@ public struct OperationRecord: Hashable, Sendable {
         case writing = 30
         /// The backup's objects are read, one after the other.
         case reading = 31
-        /// The restored table gets its name, and appears.
+        /// A restored table gets its name and appears in the map, or swapped tables reserve their new names in `_keys`.
         case naming = 32
     }
 
@@ -155,7 +153,7 @@ public struct OperationRecord: Hashable, Sendable {
     /// Who started the operation: `operator`, or the name of a rule.
     public var origin: String
     public var reason: String
-    /// The node-wide operation that this one is part of, or `.none`.
+    /// The operation that started this one as a part of itself, such as a drain or a rebalance, or `.none`.
     public var parent: OperationID
     /// The group that the operation changes, or `.none` for operations on a node.
     public var group: GroupID

@@ -1,12 +1,10 @@
-// The process to which a new node id was issued.
-
 import KVBase
 
 /// Records which process was given a new node ID, until its first heartbeat. A node that missed the response registers
 /// again without an ID, perhaps at another controller, which would otherwise take it for a wiped node.
 struct PendingAdmission: Hashable, Sendable {
-    /// The keys are among the settings, where older controllers ignore them, because nodes join a
-    /// cluster at any format version.
+    /// The key prefix of these records. It is among the settings, where older controllers ignore it, because nodes join
+    /// a cluster at any format version.
     private static let prefix = StoreKey.setting("admission.")
 
     let node: NodeID

@@ -1,5 +1,3 @@
-// Table restores from a data backup: requests and operation state.
-
 import KVBase
 import ShardCore
 
@@ -27,7 +25,7 @@ public struct RestoreRequest: Hashable, Sendable {
     public var tableBytes: UInt64 {
         (uncompressedBytes ?? bytes) / UInt64(source.quorum == nil ? 1 : max(1, source.replicas))
     }
-    /// The backup to read from, as in `RestoreSource`.
+    /// The location of the backup to read from, or empty for the cluster's own; see `RestoreSource`.
     public var location = ""
     public var secrets = RestoreSource.Secrets.empty
     public var skipsGaps = false
@@ -35,7 +33,7 @@ public struct RestoreRequest: Hashable, Sendable {
     public var replaces: TableID?
     /// The names of the tables in the colocated set of `source`, which may include its own.
     public var setMembers: [String] = []
-    /// The `tableBytes` of all members, if they are restored together.
+    /// The total `tableBytes` of the colocated tables that are restored together with this one, including itself.
     public var setBytes: UInt64 = 0
     /// Whether the shards of `source`, or of a table that is restored with it, were in several groups.
     public var wasSpread = false
@@ -95,8 +93,8 @@ public struct RestoreRecord: Hashable, Sendable {
     public var bytes: UInt64
     /// The restore point of each hidden shard, in order. Empty if they all share one.
     var restorePoints: [ShardRestorePoint] = []
-    /// The backup to read from, as in `RestoreSource`. It is stored from format version 6 on, but
-    /// its secrets never are.
+    /// The location of the backup to read from, or empty for the cluster's own; see `RestoreSource`. It is stored from
+    /// format version 6 on, but its secrets never are.
     var location = ""
     var needsSecrets = false
     var skipsGaps = false

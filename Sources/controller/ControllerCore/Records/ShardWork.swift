@@ -1,5 +1,3 @@
-// What operations on shards are asked to do, and what they do.
-
 import KVBase
 
 /// Where a shard is to go.
@@ -8,7 +6,7 @@ public enum MoveTarget: Hashable, Sendable {
     case any
     /// A new group that is formed for the shard.
     case new
-    /// A group formed on these nodes and led by the first. Any further nodes are spares only if they must be.
+    /// A new group on these nodes, led by the first. If it needs more nodes, spares are avoided where possible.
     case newOn([NodeID])
     /// A group that an operator named. The move may use the space that `disks.reserved` keeps free.
     case group(GroupID)
@@ -19,7 +17,7 @@ public enum MoveTarget: Hashable, Sendable {
 /// The parameters of a requested split.
 public struct SplitRequest: Hashable, Sendable {
     public var table: String
-    /// Nil selects the shard that contains `at`, or else the busiest, or else the largest.
+    /// The shard to split. Nil selects the one that contains `at`, or else the busiest, or else the largest.
     public var shard: ShardID?
     /// The routed split key. Nil halves the load, or else the bytes.
     public var at: Bytes?
@@ -54,7 +52,7 @@ public struct ShardWork: Hashable, Sendable {
     public var moving: ShardID
     /// The group that owns the moving shard at the start.
     public var source: GroupID
-    /// The group that owns it at the end. `.none` if nothing moves, and in a proposal whose target
+    /// The group that owns the moving shard at the end. It is `.none` if nothing moves, and in a proposal whose target
     /// is chosen or formed only when it is applied.
     public var target: GroupID
     /// Whether the move is being rolled back, so that `source` and `target` are swapped.

@@ -179,7 +179,8 @@ public struct GroupRecord: Hashable, Sendable {
         createdMask == UInt8((1 << (group.placements.count + others.count)) - 1)
     }
 
-    /// The replicas that keep hints for unavailable owners, while no owner is being replaced.
+    /// The created replicas among `others`. They store hints for unavailable owners, except that the list also includes
+    /// the new replica while an owner is being replaced.
     var hintReplicas: [ReplicaID] {
         zip(members.indices, members).dropFirst(group.placements.count)
             .filter { createdMask & (1 << $0.0) != 0 }.map(\.1.replica)
@@ -214,7 +215,7 @@ public struct GroupRecord: Hashable, Sendable {
         writer.write(list: others) { writer, placement in placement.encode(into: &writer) }
     }
 
-    /// `wanted` defaults to the number of placements.
+    /// Creates a record. `wanted`, the group's intended number of replicas, defaults to its number of placements.
     public init(group: Group, createdMask: UInt8 = 0, wanted: Int? = nil, others: [Placement] = [])
     {
         self.group = group

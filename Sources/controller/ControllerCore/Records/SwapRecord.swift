@@ -7,7 +7,7 @@ public struct SwapRecord: Hashable, Sendable {
     /// The two tables as they were before the swap.
     public let first: Table
     public let second: Table
-    /// An epoch above those of all their shards. Quorum tables raise placement epochs instead.
+    /// The epoch to which the swap raises all shards of both tables. Quorum tables raise placement epochs instead.
     let epoch: Epoch
 
     var ids: [TableID] { [first.id, second.id] }

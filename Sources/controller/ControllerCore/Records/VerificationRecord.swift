@@ -1,5 +1,3 @@
-// What a verification of tables stores: its scope, how far it has come, and its results up to there.
-
 import KVBase
 import ShardCore
 
@@ -21,7 +19,7 @@ public struct VerificationRecord: Hashable, Sendable {
     public let tableName: String?
     /// The highest table ID to verify. Tables that are created after the start have higher IDs.
     let lastTable: TableID
-    /// Everything below this table and routed key is verified.
+    /// All tables with lower IDs are verified, and so are this table's routed keys below `nextKey`.
     private(set) var nextTable: TableID
     private var nextKey: Bytes = []
 

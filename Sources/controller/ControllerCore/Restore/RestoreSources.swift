@@ -1,5 +1,3 @@
-// Tells nodes which backup to read for a restore, and collects their read errors.
-
 import KVBase
 import ShardCore
 
@@ -9,7 +7,7 @@ public struct RestoreSources: Sendable {
     public enum Event: Sendable {
         /// Replaces the secrets of the running restores that read this location.
         case supply(RestoreSource.Secrets, location: String)
-        /// Asks every live node to read `object`. The caller chooses the ID.
+        /// Asks every live node to read `object`, to test its access to the backup. The caller chooses the probe's ID.
         case probe(UInt64, RestoreSource, object: String)
         case endProbe(UInt64)
     }

@@ -1,5 +1,3 @@
-// A router's record in the metadata.
-
 import KVBase
 
 /// Identifies a router. Its name alone does not: routers left at the default name share it.

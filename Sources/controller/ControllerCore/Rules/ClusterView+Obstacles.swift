@@ -4,7 +4,8 @@ import KVBase
 import ShardCore
 
 extension ClusterView {
-    /// What is wrong with a node, so that its groups are not balanced; nil if nothing is.
+    /// Returns the problem of a node that keeps its groups from being balanced, or nil. `ignoringFailures` disregards
+    /// failed disks and replicas.
     func obstacle(on node: NodeStatus, ignoringFailures: Bool = false) -> String? {
         if !node.isLive { return "\(node.record.name) is \(node.health.rawValue)" }
         if node.failedSince != nil, !ignoringFailures {
@@ -31,7 +32,7 @@ extension ClusterView {
         return serves(group) ? nil : lackOfService(group)
     }
 
-    /// The first obstacle anywhere in the cluster; nil when all is well.
+    /// Returns the first problem of any node or group that keeps it from being balanced, or nil if there is none.
     func obstacleToRebalance() -> String? {
         for node in nodes.elements where !node.groups.allSatisfy(isGivenUp) {
             if let obstacle = obstacle(on: node) { return obstacle }
@@ -137,7 +138,7 @@ extension ClusterView {
 
     // MARK: Holds
 
-    /// Groups that are still led from where an operator put their leader less than `hold.transfer` ago.
+    /// The groups whose leader an operator chose less than `hold.transfer` ago, and still leads. Balancing leaves them.
     var pinnedLeaders: [GroupID] {
         let hold = runtime.time(.holdAfterTransfer)
         return operations.elements.filter {
@@ -146,7 +147,7 @@ extension ClusterView {
         }.map(\.record.group)
     }
 
-    /// Whether a repair of the group has failed a short while ago.
+    /// Whether a repair of the group has failed within the time that `hold.cancel` is set to.
     func hasFailedRepair(_ group: GroupID, now: Instant) -> Bool {
         let hold = runtime.time(.holdAfterCancel)
         return operations.elements.contains {

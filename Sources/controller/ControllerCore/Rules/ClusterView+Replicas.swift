@@ -80,8 +80,8 @@ extension ClusterView {
         return location(node).overlap(with: others) < location(old.node).overlap(with: others)
     }
 
-    /// Whether a membership change is rolled back in favour of a repair: it is paused, its target is down, or it moves
-    /// a healthy replica and will be restarted.
+    /// Whether a running replacement is to be rolled back, so that its group can repair a lost replica first. That is
+    /// so if it is paused, its target is down, or it only moves a healthy replica and will be restarted.
     func yields(_ status: OperationStatus, to damage: Repair.Damage) -> Bool {
         let record = status.record
         guard damage.need == .lost, record.kind.bringsReplica, !record.isCancelled,

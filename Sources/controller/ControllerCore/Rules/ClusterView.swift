@@ -1,5 +1,3 @@
-// What rules can read of the cluster.
-
 import BalanceCore
 import KVBase
 import ShardCore
@@ -86,7 +84,7 @@ extension ClusterView {
         replicaPlanner.choose(group, replacing: old, preference, with: only, heir: heir, in: placer)
     }
 
-    /// Whether rules may start another shard operation. Proposals are not limited.
+    /// Whether the rule may start another shard operation within `moves.max`. It always may if it only proposes them.
     func hasFreeSlot(_ rule: RuleName) -> Bool { hasFreeSlot(in: mode(of: rule)) }
 
     func hasFreeSlot(in mode: RuleMode) -> Bool {

@@ -89,7 +89,7 @@ struct ColdShardRule: Rule {
         return .auto
     }
 
-    /// Checks the next seams, and proposes at most one merge.
+    /// Checks the next boundaries between shards, and proposes at most one merge. Timer changes go into `transaction`.
     private mutating func checkBoundaries(
         _ transaction: inout MetadataTransaction, in cluster: any ClusterView
     ) -> Proposal? {
@@ -124,7 +124,7 @@ struct ColdShardRule: Rule {
             guard passed(cold.since, at) >= cluster.runtime.time(.mergeSustain).count / 1_000_000
             else { continue }
             let mode = mode(for: boundary, in: cluster)
-            // A proposal for an adjacent seam must not hold up a merge that needs no approval.
+            // A proposal for an adjacent boundary must not hold up a merge that needs no approval.
             guard mode == .auto || !isProposed(near: boundary, in: cluster),
                 cluster.hasFreeSlot(in: mode),
                 !cluster.isRefused(.coldShards, .shard(boundary.lower)),
@@ -186,7 +186,7 @@ struct ColdShardRule: Rule {
             ?? rules.largeGroups.obstacle(toMergeIn: group, in: cluster)
     }
 
-    /// Whether both sides are known to have clearly more requests or bytes than cold ones.
+    /// Whether the two shards together are known to have at least about twice the load or size that counts as cold.
     private func isWarm(_ boundary: Boundary, in cluster: any ClusterView) -> Bool {
         guard let usage = usage(of: boundary, in: cluster) else { return false }
         return usage.load * Self.coldPart / 2 >= cluster.runtime[.splitRate]

@@ -70,7 +70,7 @@ extension ClusterView {
     }
 }
 
-/// Finds moves that lower the overlap within a group. They take no spare, and fill no node beyond its share.
+/// Finds replica moves that make a group share fewer zones and hosts. They take no spare, and overfill no node.
 private struct SpreadSearch {
     /// The groups that have replicas in a shared failure domain, in order.
     let groups: [GroupID]
@@ -101,7 +101,8 @@ private struct SpreadSearch {
         zones = Set(candidates.map(\.zone)).sorted().map { Location(zone: $0) }
     }
 
-    /// Returns the replica with the most overlap that has a better placement, preferring followers.
+    /// Returns the group's replica that shares the most zones and hosts with the others and could be placed better, or
+    /// nil. Followers are preferred to the leader.
     func misplacedReplica(of id: GroupID) -> Placement? {
         guard let group = cluster.groups[id], group.lacking == 0 else { return nil }
         let members = group.record.placements.map(\.node)

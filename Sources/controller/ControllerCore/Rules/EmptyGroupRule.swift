@@ -4,7 +4,7 @@ import KVBase
 import ShardCore
 
 struct EmptyGroupRule: Rule {
-    /// Since when groups have had no shards, while nothing was about to give them any.
+    /// Since when each group has had no shards, and has not been about to receive any.
     private var emptySince = SortedRecords<GroupID, Instant>()
 
     /// Dissolves at most one group: the newest of those that have been empty for long enough.

@@ -5,7 +5,7 @@ import KVBase
 import ShardCore
 
 struct EvacuationRule: Rule {
-    /// The latest request to a group's leader.
+    /// The latest attempt to move a group's leader off an unhealthy node.
     private struct Attempt: Sendable {
         let term: Term
         /// The number of earlier requests in the same term.
@@ -74,7 +74,8 @@ struct EvacuationRule: Rule {
         return begun.isEmpty ? proposals : [note(begun, off: node)] + proposals
     }
 
-    /// Moves a leader off a node on probation. It still serves well, so it yields only to a follower that is ready.
+    /// Returns a transfer that moves the leader off a node on probation, or nil. That leader still serves well, so only
+    /// a follower that is ready may take over. `attempt` rotates among such followers.
     private func ask(
         _ group: GroupStatus, attempt: Int, _ cluster: any ClusterView
     ) -> Proposal.Action? {
@@ -84,7 +85,8 @@ struct EvacuationRule: Rule {
         return .transferLeader(group.record.id, to: ready[attempt % ready.count].record.id)
     }
 
-    /// Asks a degraded leader to transfer its leadership. If that keeps failing, an election is held.
+    /// Returns the action that moves the leader off a degraded node: a transfer, or an election after several failed
+    /// attempts. Returns nil unless a majority of the group is responsive.
     private func force(
         _ group: GroupStatus, attempt: Int, _ cluster: any ClusterView
     ) -> Proposal.Action? {

@@ -26,14 +26,14 @@ public struct Lag: Hashable, Sendable {
     /// When `match` last advanced, and whether the latest report advanced it.
     var movedAt: Instant
     var isMoving = false
-    /// The smallest lag in entries since the time `since`.
+    /// The lag in entries that the follower must get below to count as making progress. It is reset along with `since`.
     var lowest: UInt64
     /// The bytes received of the running snapshot, and the number of snapshots begun since the lag was last tolerable.
     var snapshotBytes: UInt64?
     var snapshots = 0
     /// The bytes of a snapshot that is no longer reported, was not installed, and may resume.
     fileprivate var interruptedBytes: UInt64?
-    /// The follower has made no progress since this time.
+    /// When the follower last made progress by reducing its lag, or was last within the tolerated lag.
     var since: Instant
     /// The follower has all entries that the leader had at this time; nil if no such time is known.
     fileprivate var caughtUpTo: Instant?
@@ -42,13 +42,13 @@ public struct Lag: Hashable, Sendable {
     fileprivate var goalAt: Instant
     /// Whether the follower was at most `closeMax` behind at the latest report.
     fileprivate var isClose: Bool
-    /// Whether the follower was within `delayMax` and `lag.entries` when it last received entries.
+    /// Whether the follower was within `delayMax` and `lag.entries` of its leader when it last received entries.
     fileprivate var isTolerated: Bool
     fileprivate var trend = LagTrend()
     /// Whether the lag was growing while the group copied no shard, and has not shrunk since.
     fileprivate var losesWithoutImport = false
 
-    /// A follower that receives entries may stay this far behind, at any write rate.
+    /// A follower that keeps receiving entries may stay this far behind its leader without being declared lagging.
     fileprivate static let delayMax = Nanoseconds.seconds(10)
     /// A follower that is at most this far behind is up to date, because such entries may be in
     /// flight. A group that comes to depend on it stalls for about as long.
@@ -56,8 +56,8 @@ public struct Lag: Hashable, Sendable {
     /// This many snapshots count as progress. Further ones show that snapshots do not help.
     fileprivate static let snapshotsMax = 2
 
-    /// The extra time that a follower with a partial snapshot may stall: about as long as another
-    /// node would need to receive the same bytes.
+    /// Returns the extra time that a follower with a partial snapshot may stall: about as long as another node would
+    /// need to receive the same bytes.
     static func grace(_ snapshotBytes: UInt64?) -> Nanoseconds {
         .seconds(min(600, (snapshotBytes ?? 0) / (64 << 20)))
     }
@@ -230,7 +230,7 @@ struct LagRule: Rule {
         return proposals
     }
 
-    /// Whether only the replica itself can be at fault when it is behind.
+    /// Whether the follower at `index` is to blame for its lag: its node and disk are healthy, and its leader serves.
     private func isJudged(_ group: GroupStatus, _ index: Int, in cluster: any ClusterView) -> Bool {
         let placement = group.record.placements[index]
         guard group.hasLeader, group.isServing, group.leader.node != placement.node,
@@ -243,7 +243,8 @@ struct LagRule: Rule {
 }
 
 extension Lag {
-    /// Applies the next report of the same leader. Progress restarts the timer.
+    /// Updates the lag from the same leader's next report, in which the follower is `entries` behind. `bound` is the
+    /// tolerated number of entries. Progress restarts the timer.
     fileprivate mutating func observe(
         _ member: MemberReport, _ entries: UInt64, bound: UInt64, now: Instant
     ) {

@@ -1,5 +1,3 @@
-// Whether a follower's lag is growing or shrinking.
-
 import KVBase
 
 /// Tracks whether a follower's lag grows or shrinks. It is sampled just after the follower received

@@ -40,7 +40,7 @@ struct LargeGroupRule: Rule {
         return "group \(proposed.group) is small enough now"
     }
 
-    /// Why no shards may be merged in the group, or nil. This rule might have to split them again.
+    /// Returns why no shards may be merged in the group, or nil. This rule might have to split them again.
     func obstacle(toMergeIn group: GroupID, in cluster: any ClusterView) -> String? {
         guard cluster.mode(of: .largeShard) != .off,
             let capacity = cluster.capacity(of: group), capacity.isLarge

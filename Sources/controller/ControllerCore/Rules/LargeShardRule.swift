@@ -52,7 +52,7 @@ struct LargeShardRule: Rule {
         return []
     }
 
-    /// Withdraws a proposed split only well below the limit, so that proposals do not flap.
+    /// Returns why a proposed split is obsolete. The shard must be well below the limit, so that proposals do not flap.
     func objection(to proposed: OperationRecord, in cluster: any ClusterView) -> String? {
         guard proposed.rule == .largeShard, proposed.kind == .split,
             cluster.capacity(of: proposed.group)?.isLarge != true,
@@ -103,8 +103,8 @@ struct LargeShardRule: Rule {
         return plan
     }
 
-    /// Returns the smallest group, if with `half` added it would have at most three quarters of the
-    /// source's current bytes.
+    /// Returns the smallest group with room for the moving half of a shard (`half` bytes), or nil if it would then have
+    /// more than three quarters of the source's current bytes.
     private func smallerGroup(
         for table: Table, than source: GroupID, half: UInt64, in cluster: any ClusterView
     ) -> MoveTarget? {

@@ -17,7 +17,7 @@ struct LogTailRule: Rule {
     private typealias Log = (shard: Shard, size: ShardReport, newest: Bytes)
 
     private static let retryInterval = Nanoseconds.seconds(60)
-    /// The smallest share of the bytes that a split must leave behind, out of `KeySpread.whole`.
+    /// The smallest share of a shard's bytes that must stay in its group when its tail is split off, in thousandths.
     private static let stayingMin: UInt64 = 900
 
     /// The shards that are currently written in key order. Keys are only looked up.

@@ -6,8 +6,8 @@ import ShardCore
 struct MassFailure: Sendable {
     /// Describes how `repair.lost.max` is exceeded, or is nil if it is not.
     private(set) var reason: String?
-    /// Whether the limit is exceeded when planned absences count too. The pause runs during their
-    /// grace period, so that the two waits do not add up.
+    /// Whether `repair.lost.max` is exceeded if cleanly stopped nodes count too. That starts the repair pause during
+    /// their grace period, so that the two waits do not add up.
     private(set) var startsPause = false
     /// Whether so much is lost that repair replaces only one replica at a time.
     private(set) var slowsRepair = false

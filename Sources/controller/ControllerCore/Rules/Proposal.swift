@@ -27,7 +27,7 @@ struct Proposal: Sendable {
         case transferLeader(GroupID, to: NodeID)
         /// Holds an election although the group has a leader.
         case nominate(GroupID)
-        /// Logs "ORIGIN does nothing: REASON" once. `isRefused` is then true for a minute.
+        /// Logs once that the rule takes no action, and why. `isRefused` is then true for the subject for a minute.
         case refusal(Refusals.Subject)
         /// Like `refusal`, but logs the reason alone.
         case noteOnce(Refusals.Subject, nodes: [NodeID] = [])
@@ -42,7 +42,7 @@ struct Proposal: Sendable {
     /// Replaces the mode of `origin`, for a rule whose mode depends on the subject.
     var mode: RuleMode?
     var reason = ""
-    /// For a `note`, the check to store with its decision.
+    /// For a `note`, the balancer's prediction or its outcome, to store with the log entry.
     var check: DecisionCheck?
     /// For a `note` that concerns several groups, those groups.
     var groups: [GroupID] = []
@@ -52,6 +52,6 @@ extension OperationRecord {
     /// The rule that started or proposed it, if any.
     var rule: RuleName? { RuleName(rawValue: origin) }
 
-    /// The controller chose its shards and groups: for a rule, or as a part of `kvctl cluster rebalance`.
+    /// Whether the controller chose what to move: for a rule, or as a part of another operation such as a rebalance.
     var isAutomatic: Bool { rule != nil || parent != .none }
 }

@@ -45,8 +45,8 @@ struct Refusals: Sendable {
     /// Lets the rules retry at once, because an obstacle has gone.
     mutating func forget(of rules: [RuleName]) { list.removeAll { rules.contains($0.rule) } }
 
-    /// Records a refusal, and returns whether to log it as number `decision`. `oldest` is the first
-    /// decision still in the log.
+    /// Records a refusal, and returns whether it is new and must be logged, as entry number `decision`. `oldest` is the
+    /// number of the first entry that is still in the log.
     mutating func record(
         _ rule: RuleName, _ subject: Subject, _ text: String, decision: UInt64, oldest: UInt64,
         now: Instant
@@ -74,7 +74,7 @@ struct Refusals: Sendable {
         return true
     }
 
-    /// Removes figures, which change all the time, but keeps ids.
+    /// Returns the text with its IDs but without its ever-changing figures, so that repetitions are recognized.
     static func fingerprint(of text: String) -> String {
         let things = ["group", "shard", "operation", "node", "replica", "disk"]
         let units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"]

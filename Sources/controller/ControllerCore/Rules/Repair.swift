@@ -67,7 +67,8 @@ struct Repair: Sendable {
     /// because that may last for ever.
     private(set) var hasWork = false
 
-    /// Why optional copies must wait, or nil. After the pause, they only yield to repairs.
+    /// Describes the mass failure for which optional copies must wait, or is nil. After `repair.pause.max`, they wait
+    /// only while repair has work.
     var pauseReason: String? { isPauseOver && !hasWork ? nil : massFailure }
 
     init(of cluster: any ClusterView, _ history: inout History) {

@@ -1,11 +1,10 @@
-// When repair waits for a node that is down, because its return is cheaper than copying its replicas away and back.
-
 import KVBase
 import ShardCore
 
-/// Divides lost replicas into those that are replaced now and those that wait.
+/// Divides lost replicas into those that are replaced now, and those that wait for their node because its return is
+/// cheaper than copying them away and back.
 struct RepairGrace: Sendable {
-    /// The replicas to replace now. Those with `graceLeft` may still wait for the right zone.
+    /// The replicas to replace now. Those with `graceLeft` still wait if that would give one zone a majority.
     private(set) var due: [Repair.Damage] = []
     /// The replicas that wait for a cleanly stopped node to return.
     private(set) var awaited: [Repair.Damage] = []

@@ -23,9 +23,9 @@ struct RepairPause: Sendable {
         return end()
     }
 
-    /// Ends an inherited pause that is so old that the whole cluster may have been off, since nodes
-    /// that boot late deserve a new one. The factor gives repair as much time as the pause takes,
-    /// however often controllers fail over.
+    /// Ends a pause that had already run for twice `limit` when this controller inherited it, and returns the change to
+    /// store. The whole cluster may have been off, and nodes that boot late need a new pause. The factor of two gives
+    /// repair as much time as the pause takes, however often controllers fail over.
     mutating func endIfStale(limit: Nanoseconds, at time: StoredTimer.Reading) -> MetadataChange? {
         guard let age = timer?.inheritedAge(at: time), age > limit * 2 else { return nil }
         return end()

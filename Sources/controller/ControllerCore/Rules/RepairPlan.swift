@@ -26,7 +26,7 @@ struct RepairPlan: Sendable {
 
     init() {}
 
-    /// `damages` are in order of urgency. `isSlow` allows one repair at a time.
+    /// Plans repairs for `damages`, which are in order of urgency. `isSlow` allows only one repair at a time.
     init(
         _ damages: [Repair.Damage], isSlow: Bool, postponedAt: [GroupID: Instant],
         in cluster: any ClusterView

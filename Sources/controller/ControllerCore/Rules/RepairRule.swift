@@ -103,7 +103,8 @@ struct RepairRule: Rule {
             + postponed.map { history.zoneWaits.start($0.old.node, at: cluster.timerReading) }
     }
 
-    /// Logs each node's absence once. `noteOnce` would mistake the node's next reboot for a repetition.
+    /// Returns a log entry for each node that repair has begun to wait for. They are not `noteOnce` proposals, because
+    /// those would mistake the node's next reboot for a repetition.
     private mutating func announceDelays(in cluster: any ClusterView) -> [Proposal] {
         announced = announced.filter { cluster.nodes[$0]?.health == .down }
         let new = delays.filter { !announced.contains($0.node) }

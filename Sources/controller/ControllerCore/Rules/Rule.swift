@@ -1,5 +1,3 @@
-// The interface between the controller and its rules.
-
 import KVBase
 
 /// A policy with private state. It reads the cluster and returns proposals; only the controller acts.

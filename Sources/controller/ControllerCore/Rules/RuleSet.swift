@@ -78,7 +78,7 @@ struct RuleSet: Sendable {
 struct RuleSlot: Sendable {
     /// Evaluates the rule. Its new state is stored in the set, and in the view, where later rules read it.
     let evaluate: @Sendable (inout RuleSet, inout any ClusterView) -> [Proposal]
-    /// Whether the rule may have work. This cheap test spares a frequent rule the cost of a view.
+    /// Whether the rule may have work. This cheap test avoids copying the cluster state for a rule that runs often.
     fileprivate let hasWork: @Sendable (Nodes) -> Bool
     /// Returns the rule without changing the set. It takes `inout` because a key path on an
     /// immutable set copies all rules.

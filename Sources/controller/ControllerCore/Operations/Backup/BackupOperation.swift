@@ -22,10 +22,11 @@ struct BackupOperation: OperationMachine {
         case awaitJob
     }
 
-    /// The position up to which one group's log must be backed up.
+    /// The progress of flushing one log to the data backup.
     private struct Watermark: Sendable {
         var sendAgainAt = Instant.origin
-        /// When the log committed a marker. Later reports include it, and so all writes acknowledged before.
+        /// When the log was known to have committed the marker entry. Later reports of its commit position include the
+        /// marker, and so all writes that were acknowledged before.
         var loggedAt: Instant?
         var through: GroupBackup.Entry?
     }

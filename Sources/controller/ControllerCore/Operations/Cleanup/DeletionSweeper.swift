@@ -77,7 +77,7 @@ enum DeletionSweeper {
         ActionExecutor.perform(commands, &cluster, &outbox)
     }
 
-    /// Handles the report of a replica that is not in the map. It is either new or retired.
+    /// Handles the report of a replica that is not a member of its group: one that is being added, or a retired one.
     static func observeExtra(
         _ report: ReplicaReport, of node: NodeID, _ cluster: inout ClusterRecords
     ) {
@@ -98,7 +98,7 @@ enum DeletionSweeper {
         cluster.operations.wake(record.id)
     }
 
-    /// Lets the nodes delete the replicas that a recovered group went on without.
+    /// Allows the deletion of the replicas that an unsafe quorum recovery dropped from the group, and that were kept.
     static func release(
         strandedOf id: GroupID, _ request: RequestID, _ cluster: ClusterRecords,
         _ outbox: inout Outbox

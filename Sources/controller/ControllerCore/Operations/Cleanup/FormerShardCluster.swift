@@ -9,7 +9,8 @@ extension ClusterRecords: FormerShardCluster {
         record.since + (record.departure == .handedOver ? 0 : runtime[.releaseAfter] / 1_000_000)
     }
 
-    /// Returns the target's former copy of the keys that move to it. The group refuses them until it is deleted.
+    /// Returns the copy that an earlier move left in the target group of `work`, if it overlaps the keys that are to
+    /// move there. The group refuses those keys until that copy is deleted.
     func formerShard(inTheWayOf work: ShardWork) -> FormerShard? {
         guard work.moving != .none, let range = (shards[work.moving] ?? shards[work.shard])?.range
         else { return nil }
@@ -19,8 +20,8 @@ extension ClusterRecords: FormerShardCluster {
         }?.record
     }
 
-    /// The replicas that returned to a group which went on without them, each with a lower bound of the log
-    /// entries that only it has. Those may include acknowledged writes.
+    /// The retired replicas whose log extends beyond the point from which their group continued without them. Each
+    /// comes with a lower bound of the log entries that only it has, which may include acknowledged writes.
     public var stranded: [(replica: RetiredReplica, entries: UInt64)] {
         pendingDeletions.retired.elements.compactMap { replica in
             guard let end = replica.end, let last = pendingDeletions.ends[replica.replica],

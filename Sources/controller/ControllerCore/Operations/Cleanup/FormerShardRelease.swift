@@ -16,21 +16,22 @@ protocol FormerShardCluster: ClusterState {
 /// records of its own, and that is released at once.
 public struct FormerShardRelease: Sendable {
     enum Action {
-        /// The caller reports the command's ID to `didSend`.
+        /// Sends the command to the group's leader. The caller reports the command's ID to `didSend`.
         case send(ShardCommand, to: GroupID, leader: NodeID)
-        /// Logs that the replicas of a current shard differ, so that the copy is kept.
+        /// Logs that the replicas of the shard that now has these keys differ, so the former copy is kept.
         case logMismatch(String, shard: ShardID)
         /// Logs the text and deletes the record, because the copy is gone.
         case forget(String)
     }
 
-    /// While a member of the new group has missed the move, the copy stays for up to this many times `release.after`.
+    /// While a member of the new group still needs the former copy, it stays for up to this many times `release.after`,
+    /// or longer if that member's node is in maintenance.
     private static let absenceFactor: UInt64 = 10
 
     public let record: FormerShard
     /// Why the copy still exists although `release.after` has passed. It is empty until then.
     public private(set) var note = ""
-    /// Whether replicas of a current owner were found to differ.
+    /// Whether the replicas of a shard that now has the copy's keys were found to differ from each other.
     public private(set) var isDisputed = false
     /// The group that took the shard, and an index of its log that is not before the end of the move.
     private var moveEnd: (group: GroupID, index: LogIndex)?
@@ -39,7 +40,7 @@ public struct FormerShardRelease: Sendable {
     private var verifiedCount = 0
     /// What the verifications found, for the event log.
     private var findings: [String] = []
-    /// Whether the newest command is the release, rather than a `verify`.
+    /// Whether the newest command is the one that deletes the former copy, rather than a `verify`.
     private var isReleasing = false
     /// The ID of the newest command, or 0 if none is in flight.
     private var command: UInt64 = 0
@@ -53,7 +54,7 @@ public struct FormerShardRelease: Sendable {
 
     init(record: FormerShard) { self.record = record }
 
-    /// The shard whose replicas were asked for digests.
+    /// The shard whose replicas are being asked for digests, or nil if no verification is in progress.
     var shardInVerification: ShardID? {
         guard !isReleasing, isConfirmed || command != 0, verifiedCount < owners.count else {
             return nil

@@ -31,7 +31,7 @@ struct RetiredReplicaSweep<Cluster: ClusterState> {
             .removal(replica.replica))
     }
 
-    /// Returns why a retired replica must not be deleted yet, or nil.
+    /// Returns why a retired replica must be kept on its disk for now, or nil.
     private func causeToKeep(_ replica: RetiredReplica, on node: NodeStatus) -> String? {
         // A replica that has not reported may be on a failed disk, and may then hold anything.
         if let end = replica.end,

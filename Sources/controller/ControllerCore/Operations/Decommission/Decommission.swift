@@ -77,7 +77,7 @@ struct Decommission: OperationMachine {
         }
     }
 
-    /// The running drain notices the stored cancellation, and cancels itself.
+    /// Only stores the cancellation. The running drain notices that, and cancels itself.
     func cancel(_ operation: OperationSnapshot, in cluster: some DecommissionCluster, now: Instant)
         -> [OperationAction]
     {

@@ -1,5 +1,3 @@
-// What a decommission can read of the cluster.
-
 import KVBase
 import ShardCore
 
@@ -7,7 +5,7 @@ import ShardCore
 typealias DecommissionCluster = NodeDrainCluster
 
 extension NodeDrainCluster {
-    /// Returns nil once the node's removal has begun, because a later write would bring its records back.
+    /// Returns the node, or nil once its removal has begun, because a later write would bring its records back.
     func member(_ id: NodeID) -> NodeStatus? { nodes[id].flatMap { $0.isBeingRemoved ? nil : $0 } }
 
     /// Returns whether the node has replicas or hints, or a drain that has not ended.

@@ -43,7 +43,7 @@ struct NodeDrain: OperationMachine {
             + startNextPart(first, of: record, in: cluster)
     }
 
-    /// The parts notice the stored cancellation, and cancel themselves.
+    /// Stores the cancellation and lets the node receive replicas again. Its replacements then cancel themselves.
     func cancel(_ operation: OperationSnapshot, in cluster: some ClusterState, now: Instant)
         -> [OperationAction]
     {

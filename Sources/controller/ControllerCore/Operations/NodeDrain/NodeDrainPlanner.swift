@@ -83,7 +83,8 @@ struct NodeDrainPlanner<Cluster: NodeDrainCluster> {
         return plans
     }
 
-    /// Several drains may each be possible alone, and still leave too few nodes for all of them together.
+    /// Throws if, without `node`, too few nodes would be left for the running drains to finish. Several drains may each
+    /// be possible alone, but not together.
     private func checkOthersCanEnd(without node: NodeStatus) throws(DatabaseError) {
         func stays(_ one: NodeStatus) -> Bool {
             one.isLive && !one.isHeld && cluster.operations.emptying(one.record.id) == nil
@@ -113,7 +114,7 @@ struct NodeDrainPlanner<Cluster: NodeDrainCluster> {
         }
     }
 
-    /// A node that is being emptied cannot rebuild its own replica.
+    /// Throws if the plan rebuilds the replica on its old node, because that node is being emptied.
     private func checkLeaves(_ plan: Replacement) throws(DatabaseError) {
         guard plan.node == plan.old.node else { return }
         let name = cluster.name(plan.node)

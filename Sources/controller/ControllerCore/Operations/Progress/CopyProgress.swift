@@ -1,5 +1,3 @@
-// How far the copy of a step has come, and how fast.
-
 import KVBase
 import ShardCore
 
@@ -13,11 +11,11 @@ public struct CopyProgress: Sendable {
         var bytes: UInt64 = 0
     }
 
-    /// A copy that has not advanced for this long has no rate.
+    /// A copy that has not advanced for this long is considered stalled, and no rate is reported for it.
     private static let silenceMax = Nanoseconds.seconds(10)
     private static let spanMin = Nanoseconds.seconds(5)
     private static let throttleMemory = Nanoseconds.seconds(60)
-    /// The largest size of the first slices of a copy.
+    /// An upper bound on the size of a copy's first slices, in bytes. It caps `bytesInFlight` for each shard.
     private static let sliceBytesMax: UInt64 = 8 << 20
 
     public private(set) var bytes: UInt64 = 0
@@ -30,8 +28,8 @@ public struct CopyProgress: Sendable {
     private var counted = (bytes: UInt64(0), records: UInt64(0))
     /// When bytes last arrived. It is nil before the first arrival, and after an interruption.
     private var advancedAt: Instant?
-    /// The rate is measured over `older` and `newer` together. Both spans grow with the copy,
-    /// because a few seconds say little about the next hours.
+    /// The earlier of the two consecutive spans over which the rate is measured; `newer` is the other. Both grow with
+    /// the copy, because a few seconds say little about the next hours.
     private var older = Span()
     private var newer = Span()
     /// When the copy began. It is nil if that is unknown, and after an interruption.
@@ -113,7 +111,7 @@ public struct CopyProgress: Sendable {
         reach(reached, now: now)
     }
 
-    /// The bytes of `count` records like those copied so far; nil if either number is zero.
+    /// Estimates the size of `count` records from the mean size of those copied so far. Nil if either count is zero.
     func bytes(ofRecords count: UInt64) -> UInt64? {
         guard records > 0, count > 0 else { return nil }
         let product = bytes.multipliedFullWidth(by: count)

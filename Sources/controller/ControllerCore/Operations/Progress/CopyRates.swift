@@ -10,8 +10,8 @@ struct CopyRates: Sendable {
     private static let recordCost: UInt64 = 192
     /// The assumed speed of an unthrottled verification until one was timed, in units of `cost`.
     private static let defaultVerification = CopySpeed(bytesPerSecond: 128 << 20)
-    /// A verification's share of the time of its copy. It is about a third at full speed, and half when both are
-    /// held back by client latency or `copy.rate`.
+    /// The usual duration of a verification, in percent of the duration of its copy. It is about a third at full speed,
+    /// and half when both are throttled for client latency or by `copy.rate`.
     private static let usualVerificationPercent: UInt64 = 40
 
     /// The speeds of the newest timed shard move, replica snapshot and restore.

@@ -1,5 +1,3 @@
-// The measured speed of a copy.
-
 import KVBase
 
 struct CopySpeed: Equatable, Sendable {

@@ -1,5 +1,3 @@
-// How much was copied between groups under this controller.
-
 import ShardCore
 
 /// Totals of copied data. They are counted as reports arrive, because a short copy can begin and

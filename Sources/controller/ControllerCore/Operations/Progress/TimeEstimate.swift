@@ -4,9 +4,9 @@ import KVBase
 import ShardCore
 
 public struct TimeEstimate: Equatable, Sendable {
-    /// Nil unless a copy is advancing.
+    /// The rate of the operation's copy, or nil unless a copy is advancing.
     public var bytesPerSecond: UInt64?
-    /// Until the operation ends; nil while unknown.
+    /// The estimated time until the operation ends, or nil while it is unknown.
     public var milliseconds: UInt64?
 
     public var seconds: UInt64? { milliseconds.map(Self.seconds) }
@@ -15,7 +15,8 @@ public struct TimeEstimate: Equatable, Sendable {
 }
 
 extension TimeEstimate {
-    /// Of a running copy of `total` bytes. `following`: the milliseconds of the later phases.
+    /// Estimates the rest of a running copy of `total` bytes. `following` returns the milliseconds that the later
+    /// phases take at the copy's speed.
     init(_ copy: CopyProgress, total: UInt64, now: Instant, following: (CopySpeed) -> UInt64) {
         guard let speed = copy.speed(now: now) else { return }
         bytesPerSecond = speed.bytesPerSecond
@@ -27,12 +28,13 @@ extension TimeEstimate {
         milliseconds = rest - min(rest, unreported) + following(speed)
     }
 
-    /// Of a later phase that is expected to take `phase` milliseconds.
+    /// Estimates the rest of a phase after the copy, which is expected to take `phase` milliseconds in all, plus
+    /// `following` milliseconds for later phases.
     init(phase: UInt64, elapsed: Nanoseconds, following: UInt64 = 0) {
         milliseconds = phase - min(phase, elapsed.millisecondsRoundedUp) + following
     }
 
-    /// Of parallel copies. `bytesLeft` includes those that have not started.
+    /// Combines the estimates of parallel copies. `bytesLeft` also includes the copies that have not started.
     public init(parallel parts: [TimeEstimate], bytesLeft: UInt64) {
         let rate = parts.reduce(0) { $0 + min($1.bytesPerSecond ?? 0, CopySpeed.bytesMax) }
         guard rate > 0 else { return }
@@ -43,7 +45,7 @@ extension TimeEstimate {
 }
 
 extension ClusterRecords {
-    /// Empty for an operation that is paused, or copies nothing itself.
+    /// Estimates the operation's remaining time. The result is empty if it is paused, or copies nothing itself.
     public func timeEstimate(of status: OperationStatus, now: Instant) -> TimeEstimate {
         let (record, rates) = (status.record, operations.rates)
         guard !record.isFinished, !operations.isHeldBack(record) else { return TimeEstimate() }

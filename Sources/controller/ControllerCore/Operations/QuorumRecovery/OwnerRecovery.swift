@@ -100,7 +100,8 @@ enum OwnerRecovery {
                         + plan.tables.map(\.name).joined(separator: ", ")))
     }
 
-    /// The only step changes all shards of the group together. A running replacement continues after it.
+    /// Runs the recovery's only step, which removes the lost owners from all shards of the group in one transaction. A
+    /// running replacement continues after it.
     static func advance(
         _ record: OperationRecord, _ group: GroupStatus, in cluster: some OwnerRecoveryCluster
     ) -> [OperationAction] {

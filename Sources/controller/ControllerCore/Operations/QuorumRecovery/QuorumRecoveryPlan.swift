@@ -15,7 +15,7 @@ public struct QuorumRecoveryPlan: Sendable {
 
         var end: LogEnd { LogEnd(term: lastTerm, index: lastIndex ?? .none) }
 
-        /// Orders replicas by the ends of their logs. Among equal logs, the lowest ID is last.
+        /// Whether the log of `left` ends before that of `right`. Among equal logs, the lowest replica ID sorts last.
         static func isShorter(_ left: Replica, _ right: Replica) -> Bool {
             (left.end, right.member.replica) < (right.end, left.member.replica)
         }

@@ -37,7 +37,8 @@ enum RecoveryAdmission {
         OperationStore.begin(new, request: request, &cluster, &outbox)
     }
 
-    /// The group may lose what it has confirmed, so operations repeat their steps as under a new controller.
+    /// Makes operations repeat their current steps, as under a new controller, because the recovery of the group may
+    /// lose commands that it has confirmed.
     private static func forgetConfirmations(
         of group: GroupID, _ cluster: inout ClusterRecords, _ outbox: inout Outbox
     ) {

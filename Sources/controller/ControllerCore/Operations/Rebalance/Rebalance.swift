@@ -10,7 +10,8 @@ protocol RebalanceCluster: ClusterState {
 
     /// Returns the group's requests per second.
     func requestRate(of group: GroupID) -> UInt64
-    /// Returns the best next step. Until the load statistics are settled, only replica counts are considered.
+    /// Returns the best next step, or nil. Only replica counts and failure domains are considered until the load
+    /// statistics have caught up with the last step (`isSettled`). Without `balancesLoad`, no step evens out CPU load.
     func nextRebalanceStep(_ limits: RebalanceLimits, isSettled: Bool, balancesLoad: Bool)
         -> RebalanceStep?
     /// Returns the remaining steps, as far as they can be foreseen.
@@ -30,7 +31,8 @@ struct Rebalance: OperationMachine {
     /// How long to wait for load statistics after a step. Leaders report about once a second, and their counts cover
     /// the last few seconds.
     private static let settlingTime = Nanoseconds.seconds(5)
-    /// A new leader needs this long to count its load in full.
+    /// The wait after a step that moved a busy group's leader or replica, because a new leader needs this long to
+    /// measure its load in full.
     private static let countingTime = Nanoseconds.seconds(12)
 
     static func start(_ plan: RebalancePlan) -> NewOperation {
@@ -100,7 +102,8 @@ struct Rebalance: OperationMachine {
         [.store(OperationChange(record: operation.record))]
     }
 
-    /// Excludes what the parts have moved, and what they failed to move.
+    /// Returns the limits for the next step: leaders and shards that the earlier steps (`parts`) have moved stay in
+    /// place, and so does whatever those steps failed to move.
     private static func limits(after parts: [OperationRecord], since: UInt64) -> RebalanceLimits {
         var limits = RebalanceLimits(since: since)
         for part in parts {

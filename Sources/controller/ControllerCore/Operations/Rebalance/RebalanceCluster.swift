@@ -1,5 +1,3 @@
-// What a `Rebalance` reads of the cluster.
-
 import BalanceCore
 import KVBase
 import ShardCore

@@ -24,12 +24,12 @@ public struct NodeBalance: Hashable, Sendable {
 
 /// The load of all nodes and groups.
 public struct ClusterBalance: Hashable, Sendable {
-    /// The nodes that are not spares, in order of id.
+    /// The nodes that hold replicas or are eligible for them, in order of ID.
     public var nodes: [NodeBalance]
     /// The groups, in order of ID.
     public var groups: [GroupForecast]
 
-    /// For example, `1 to 4 replicas and 0 to 2 leaders per node, 0 to 310 requests/s and 0 B to 1 GiB per group`.
+    /// A summary such as `1 to 4 replicas and 0 to 2 leaders per node, 0 to 310 requests/s and 0 B to 1 GiB per group`.
     var summary: String {
         func span(
             _ values: [UInt64], _ words: (UInt64) -> String, _ noun: String = ""

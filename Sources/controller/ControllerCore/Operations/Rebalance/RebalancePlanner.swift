@@ -180,7 +180,7 @@ public struct RebalancePlanner {
 }
 
 extension KeySpread {
-    /// The spread of the lower shard after a split.
+    /// Returns the distribution of the keys below `cut`, rescaled to be that of the lower shard after a split there.
     fileprivate func part(below cut: Bytes) -> KeySpread {
         guard let total = below(cut), total > 0 else { return KeySpread() }
         let kept = marks.filter { compareBytes($0.key, cut) < 0 }.map {

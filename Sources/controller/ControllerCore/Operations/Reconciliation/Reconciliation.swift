@@ -32,9 +32,9 @@ struct Reconciliation: OperationMachine {
     private(set) var settled: Set<GroupID> = []
     /// The shards that their groups were found to hold as the map says, since the last recovery.
     private(set) var sound: Set<ShardID> = []
-    /// The tables that were reported as incomplete.
+    /// The tables that were already logged as possibly lacking records.
     private var incomplete: Set<TableID> = []
-    /// The tables whose names were claimed again.
+    /// The tables whose names have been reserved in `_keys` again since the last recovery.
     private var claimed: Set<TableID> = []
     private var awaitedClaims: [TableID] = []
     private var claimAgainAt = Instant.origin
@@ -57,7 +57,8 @@ struct Reconciliation: OperationMachine {
         return (OperationID(operations.next), .begin(new))
     }
 
-    /// Discards the findings that the recovery of another group may have invalidated.
+    /// Includes another recovered group in the reconciliation, and discards the results that its recovery may have
+    /// invalidated. `nextTable` is the next unused table ID.
     mutating func extend(to group: GroupID, nextTable: TableID) {
         if firstNewTable != nil { firstNewTable = nextTable }
         settled.remove(group)

@@ -28,7 +28,7 @@ struct ReconciliationPlan {
         var shard: Shard { inventory.shard }
         /// Whether the group accepts writes for the shard.
         var isLive: Bool { inventory.isServing && !inventory.isRestoring }
-        /// If two groups hold the same keys, the records of the one with the higher rank survive.
+        /// The priority of this copy where two groups hold the same keys: complete copies first, then higher epochs.
         var rank: (Int, Epoch) { (inventory.sourceGroup == nil ? 1 : 0, shard.epoch) }
     }
 
@@ -56,9 +56,10 @@ struct ReconciliationPlan {
     private var inventories: [CopyID: ShardInventory] = [:]
     private var held: [TableID: [Held]] = [:]
     private var mapped: [TableID: [Shard]] = [:]
-    /// Shards of the map that their groups hold.
+    /// The shards that their groups hold at the map's epoch or a later one, so that they need no repair.
     private(set) var sound: Set<ShardID> = []
-    /// The copies that a running move may need, as its other group is not known to have the shard.
+    /// The copies that must not be deleted, because a running move may need them: the move's other group is not known
+    /// to have the shard.
     private var needed: Set<CopyID> = []
 
     /// `groups` lists the shards of each serving group, as reported since they last changed in the
@@ -159,21 +160,22 @@ struct ReconciliationPlan {
         adopt(shard, partitioning)
     }
 
-    /// Whether a group that has not reported has a former copy, which may be newer than the others.
+    /// Whether a group that has not reported has a former copy of the shard's keys, which may be newer than the others.
     private func hasSilentFormerCopy(_ shard: Shard) -> Bool {
         cluster.pendingDeletions.former.elements.map(\.record).contains {
             silent.contains($0.group) && $0.table == shard.table && $0.range.overlaps(shard.range)
         }
     }
 
-    /// Whether this copy has only some of the records, and is replaced by complete but older ones.
+    /// Whether `one` is an unfinished copy whose writes are lost, because no complete copy in `whole` with a later
+    /// epoch covers its keys.
     private func losesWrites(_ one: Held, to whole: [Held]) -> Bool {
         let newer = whole.filter { $0.shard.epoch > one.shard.epoch }.map(\.shard.range)
         return one.inventory.sourceGroup != nil && !one.shard.range.without(newer).isEmpty
     }
 
-    /// A group that was copying the keys has the newest writes, so it first finishes the copy.
-    /// Returns false if it was not copying, or if no group has the remaining records.
+    /// If `one` is an unfinished copy of a move, plans the next command that completes it, because it has the newest
+    /// writes. Returns false if it is not being copied, or if no group has the remaining records.
     private mutating func finishCopy(of one: Held) -> Bool {
         guard case .importing(let source) = one.inventory.ownership else { return false }
         let (id, epoch) = (one.shard.id, one.shard.epoch)
@@ -192,7 +194,8 @@ struct ReconciliationPlan {
         return true
     }
 
-    /// Returns the pieces in key order. Keys that no group has stay where the map shows them.
+    /// Divides the shard's range among the groups with the best copy of each part, in key order. Keys that no group has
+    /// stay where the map shows them.
     private func pieces(of shard: Shard, _ holders: [Held]) -> [Piece] {
         var left = [shard.range]
         var found: [Piece] = []
@@ -280,7 +283,8 @@ struct ReconciliationPlan {
 
     // MARK: Shards of the past
 
-    /// Deletes what is certain to be outdated: its table is dropped, or others hold all its keys with later epochs.
+    /// Deletes a group's copy of a shard if it is certainly outdated: its table is dropped, or all its keys are held
+    /// elsewhere at later epochs.
     private mutating func dropIfOutdated(_ one: Held) {
         var shard = one.shard
         shard.group = one.group

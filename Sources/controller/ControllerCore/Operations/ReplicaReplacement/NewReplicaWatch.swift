@@ -12,8 +12,9 @@ struct NewReplicaWatch: Sendable {
     private var absence: (since: Instant, copyTime: Nanoseconds, copiedBytes: UInt64)?
     private var goal: (index: LogIndex, at: Instant)?
 
-    /// Returns how much longer to wait for a node that is down, or nil to give it up. Waiting for
-    /// as long as the copy took at most doubles the time that is lost if the node stays away.
+    /// Returns how much longer to wait for the new replica's node, which is down, or nil to give up. The wait is as
+    /// long as the copy has taken, which at most doubles the time lost, and at least a minute if no other node could
+    /// take over.
     mutating func patience(
         copiedBytes: UInt64, copyTime: Nanoseconds, hasAlternative: Bool, now: Instant
     ) -> Nanoseconds? {
@@ -28,8 +29,8 @@ struct NewReplicaWatch: Sendable {
         return now < end ? end - now : nil
     }
 
-    /// Whether the replica has all that its leader had a moment ago. Counting entries is not enough: each may stand
-    /// for a slice of a moved shard that the replica still has to pull.
+    /// Whether the new replica, whose log ends at `match`, has all that its leader had up to 2 seconds ago. Counting
+    /// entries is not enough: each may stand for a slice of a moved shard that the replica still has to pull.
     mutating func keepsUp(match: LogIndex, leaderLast: LogIndex, now: Instant) -> Bool {
         if let goal, now - goal.at <= Self.goalAgeMax {
             return match >= min(goal.index, leaderLast)

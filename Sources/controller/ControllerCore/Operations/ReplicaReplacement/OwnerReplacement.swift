@@ -85,7 +85,8 @@ struct OwnerReplacement {
         return ReplacementChanges(record).complete(group, owners: owners, in: cluster)
     }
 
-    /// Stores a step of all shards. `others` are the group's replicas that are not owners, if they change.
+    /// Returns the action that stores the next step, and applies `transform` to the placement of each of the group's
+    /// shards. `others` are the group's replicas that are not owners, or nil if they stay the same.
     private func proceed(
         to step: OperationRecord.Step, others: [Placement]?,
         _ transform: (QuorumPlacement) -> QuorumPlacement

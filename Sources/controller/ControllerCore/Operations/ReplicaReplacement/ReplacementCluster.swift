@@ -1,5 +1,3 @@
-// What a replica replacement can read of the cluster.
-
 import KVBase
 import ShardCore
 
@@ -28,7 +26,7 @@ protocol ReplacementCluster: QuorumGroupState {
         for record: OperationRecord, only: NodeID, avoiding avoided: [NodeID],
         allowsDegraded: Bool, now: Instant
     ) -> Result<Replacement, DatabaseError>
-    /// Returns whether the chosen node is a spare, or already stands in for the old one.
+    /// Returns whether the plan's target is a spare, or a former spare that already took over replicas of the old node.
     func isStandIn(_ plan: Replacement, avoiding avoided: [NodeID]) -> Bool
     func describe(_ plan: Replacement) -> String
 }

@@ -23,8 +23,8 @@ struct ReplicaReplacement: OperationMachine {
         /// The group removes the learner, after a cancellation or because the learner's node failed.
         case removeLearner
 
-        /// Whether the step can be paused or abandoned. A swap cannot be undone and repairs wait
-        /// for it, so neither it nor a rollback can.
+        /// Whether the step can be paused or abandoned. The exchange of voters and the removal of the learner cannot,
+        /// because an exchange cannot be undone, and repairs wait for both.
         var isInterruptible: Bool { self != .swapVoters && self != .removeLearner }
 
         var mayBeCopying: Bool { self == .addLearner || self == .catchUp }
@@ -203,7 +203,8 @@ struct ReplicaReplacement: OperationMachine {
         return [.sendToNode(.addLearner(record.group, record.new), leader.node)]
     }
 
-    /// Tells the new replica which members to copy from. The one that it replaces may have wrong records.
+    /// Tells the new replica which healthy members to copy from. The replica that it replaces is left out, because it
+    /// may have wrong records.
     private mutating func sendSources(
         _ record: OperationRecord, _ group: GroupStatus, _ cluster: some ReplacementCluster,
         _ now: Instant
@@ -293,7 +294,7 @@ struct ReplicaReplacement: OperationMachine {
 
     // MARK: Interruptions
 
-    /// Stops the copy of a paused operation on the nodes that may drive it, and the timeouts too.
+    /// Keeps the copy of a paused operation stopped on `drivers`, the nodes that may run it, and suspends its timeouts.
     private mutating func hold(
         _ operation: OperationSnapshot, on drivers: [NodeID], _ cluster: some ClusterState
     ) -> [OperationAction] {
@@ -305,7 +306,8 @@ struct ReplicaReplacement: OperationMachine {
         return [.measure(.idle), .holdSnapshot(record.new.replica, in: record.group, on: drivers)]
     }
 
-    /// Waits for a while if the new replica's node is only down, because its copy can resume.
+    /// Handles a failure of the new replica. If its node is only down, this waits for a while, because the copy can
+    /// resume. Otherwise, or after that wait, another node is chosen.
     private mutating func awaitReturn(
         _ operation: OperationSnapshot, orRetarget reason: String,
         _ cluster: some ReplacementCluster, _ now: Instant

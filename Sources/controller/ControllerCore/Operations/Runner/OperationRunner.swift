@@ -14,7 +14,8 @@ enum OperationRunner {
         } while runsAgain
     }
 
-    /// A final `runAgain` is left to the caller's loop, because a drain returns one for each part that it starts.
+    /// Runs the operation's machine once. If its last action is `runAgain`, this sets `runsAgain` instead of recursing,
+    /// because a drain returns that action for each replacement that it starts.
     private static func advanceOnce(
         _ id: OperationID, runsAgain: inout Bool, _ cluster: inout ClusterRecords,
         _ outbox: inout Outbox

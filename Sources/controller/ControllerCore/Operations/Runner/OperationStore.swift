@@ -150,7 +150,8 @@ enum OperationStore {
         for shard in changed { outbox.publish(.shard(shard)) }
     }
 
-    /// Publishes a stored name, in one map update with the placements that were withheld.
+    /// Applies and publishes a swapped table's record, in one map update with the owners of its quorum shards, which
+    /// were withheld from routers during the swap.
     private static func publishSwapped(
         _ table: Table, _ cluster: inout ClusterRecords, _ outbox: inout Outbox
     ) {

@@ -12,13 +12,13 @@ struct PendingCommands: Sendable {
         case epoch(TableID, in: GroupID)
     }
 
-    /// A slow group may confirm an earlier attempt, so the outcomes of this many count.
+    /// The outcomes of this many attempts per subject are accepted, because a slow group may confirm an earlier one.
     private static let attemptsKept = 8
 
     /// The newest command of each subject is last. The order of the subjects has no effect.
     private var commands: [Subject: [UInt64]] = [:]
 
-    /// Returns an old attempt whose outcome no longer counts.
+    /// Records a command that was sent. Returns the ID of an old attempt whose outcome no longer counts, if any.
     mutating func add(_ command: UInt64, about subject: Subject) -> UInt64? {
         commands[subject, default: []].append(command)
         // The commands for a group may be a batch of different ones, which all count.

@@ -10,9 +10,9 @@ struct HandoverCheck: Sendable {
         case failed(String)
     }
 
-    /// How long a majority waits for the other live nodes, which would need a snapshot if left behind.
+    /// How long to wait for the other live nodes although a majority is ready. Any left behind need a snapshot.
     private static let minorityPatience = Nanoseconds.seconds(1)
-    /// Clients are waiting, so a copy is better than a longer wait for a majority.
+    /// How long to wait for a majority of the nodes. Clients are waiting, so after that the shard is copied instead.
     private static let majorityPatience = Nanoseconds.seconds(2)
 
     private var startedAt: Instant?

@@ -1,27 +1,40 @@
 import KVBase
 import ShardCore
 
-/// Moves a shard from a source group to a target group (docs/internals/migration.md). It is the whole
-/// of a `move` operation, and the middle part of a split or merge that changes a shard's group.
+/// Moves a shard from a source group to a target group (docs/internals/migration.md). It is the whole of a `move`
+/// operation, and the middle part of a split or merge that changes a shard's group.
 ///
-/// The stored shard says which group serves it: the source at epoch e until the activation, the target
-/// at e+1 while it copies, and the target at e+2 once it is the sole owner. A cancellation before the
-/// activation returns the shard to the source. A later one reverses the move: source and target exchange
-/// their roles, and the same steps run again at higher epochs.
+/// The stored shard says which group serves it: the source at epoch e until the activation, the target at e+1 while it
+/// copies, and the target at e+2 once it is the sole owner. A cancellation before the activation *aborts* the move: the
+/// source serves the shard again, at e+2. A later one *reverses* it: `work.source` and `work.target` are exchanged, and
+/// the same steps run again at higher epochs. So in a reversal, `work.source` is the original target.
 ///
-/// A *handover* copies nothing: both groups have their replicas on the same disks, so the target takes over the
-/// records that the fence has frozen there. It goes from e to e+2 within the stored step `switching`. If it cannot
-/// be completed soon, the shard returns to the source, and the operation starts again as a copy.
+/// A *handover* copies nothing: both groups have their replicas on the same disks, so the target takes over the records
+/// that the fence has frozen there. It goes from e to e+2 within the stored step `switching`. If it cannot be completed
+/// soon, the shard returns to the source, and the operation starts again as a copy.
 ///
-/// This type decides which command comes next. `ShardMoveChanges` and `ShardMoveRollback` build what is
-/// stored. A value lives for one stored step, and none of its state is durable. Every command is
-/// idempotent, so a new controller creates a new value and repeats the stored step from its first command.
+/// Each stored step (`OperationRecord.Step`) maps to these values of `Step`:
+/// - `forming`: none. The operation waits for its groups and for its turn, in `ShardPreparation`, while the source
+///   still serves the shard. A failed handover returns there.
+/// - `switching`: `fenceSource`, then `activateTarget`, or in a handover `checkDisks` and `takeOver`. A reversal may
+///   need `confirmOriginalFinish`.
+/// - `copying`, `verifying`, `finishing`: `copy`, `verify`, `finishTarget`, respectively.
+/// - `declining` (an abort): `declineTarget`, `settleFence`, `reactivateSource`.
+///
+/// An abort races with the commands that `switching` has sent, and the target's log decides. If the target refuses to
+/// decline, it already has the shard and may have accepted writes, so the source must not simply resume. A copying move
+/// is then reversed. In a handover the target is then the sole owner already, so the aborting move goes to
+/// `fenceSource` and `takeOver`, and completes.
+///
+/// This type decides which command comes next. `ShardMoveChanges` and `ShardMoveRollback` build what is stored. A value
+/// lives for one stored step, and none of its state is durable. Every command is idempotent, so a new controller
+/// creates a new value and repeats the stored step from its first command.
 struct ShardMove: OperationMachine {
     enum Step: Hashable, Sendable {
         /// The source stops serving the shard, and returns its sequencer floor. Clients wait from here
         /// until the new owner is stored.
         case fenceSource
-        /// The target starts to serve the shard above that floor.
+        /// The target starts to serve the shard, and issues only sequencers above the highest that the source applied.
         case activateTarget
         /// The target copies the records, and reads the missing ones from the source meanwhile.
         case copy
@@ -32,16 +45,19 @@ struct ShardMove: OperationMachine {
 
         /// In a handover, the nodes confirm that their disks hold the frozen records.
         case checkDisks
-        /// In a handover, the target becomes the sole owner of those records.
+        /// In a handover, the target becomes the sole owner of the records that the source left on their shared disks.
         case takeOver
 
-        /// The fence of a reversal was refused, perhaps because the original move had just finished.
-        /// Repeating its `finish` shows whether it had.
+        /// In a reversal, the original target (now `work.source`) rejected the fence, perhaps because the original move
+        /// had just finished and raised the epoch. This step repeats that `finish`. If it succeeds, the cancellation
+        /// came too late, and the original move is completed.
         case confirmOriginalFinish
 
         /// The move was aborted in `switching`. The target promises to refuse a late activation or takeover.
         case declineTarget
-        /// The first fence may still be in flight. Once this one is applied, it can have no effect.
+        /// In an abort, the source is sent the same fence as in `fenceSource`, which it may or may not have applied.
+        /// Afterwards it is certainly fenced, as `reactivateSource` requires. A fence from `fenceSource` that is still
+        /// in flight is then harmless: it is a duplicate before the reactivation, and has a stale epoch after it.
         case settleFence
         /// The source serves the shard again, at an epoch above the declined one.
         case reactivateSource
@@ -90,13 +106,15 @@ struct ShardMove: OperationMachine {
         if work.isHandover, firstStep == .fenceSource, !isConfirmed,
             now - operation.progressedAt >= Self.handoverTimeout
         {
-            // Without a command in flight, the operation can wait for its groups in `forming`.
+            // No fence was sent, so nothing must be undone. The operation waits for its groups in `forming` again.
             guard operation.mayHaveSent else { return [changes.advance(to: .forming)] }
             let seconds = Self.handoverTimeout.count / 1_000_000_000
             return changes.rollback.abandonHandover("the handover took more than \(seconds) s")
         }
         switch step {
         case .fenceSource:
+            // An abort gets here only if the target refused to decline a handover, because it has taken the shard over.
+            // The idempotent `takeOver` confirms that, and then the move completes.
             if isConfirmed, isAborting { return begin(.takeOver) }
             if isConfirmed { return begin(work.isHandover ? .checkDisks : .activateTarget) }
             // Clients must not wait behind a fence for a target that cannot take over.
@@ -176,7 +194,11 @@ struct ShardMove: OperationMachine {
         diskCheck.observe(error, from: node)
     }
 
-    /// Handles a refusal by a group's log. If it returns no action, the command is repeated.
+    /// Handles a group's rejection of the step's command. If it returns no action, the command is repeated.
+    ///
+    /// `.fenced` means that the command does not match the group's state of the shard: the epoch differs, or the group
+    /// lacks the shard or has given it up. It does not refer to the `fence` command. `.refused` means that another
+    /// precondition fails: for example, the copy is incomplete, or a target that is asked to decline has the shard.
     mutating func commandRefused(
         _ error: DatabaseError, _ record: OperationRecord, in cluster: some ShardMoveCluster,
         now: Instant
@@ -195,8 +217,9 @@ struct ShardMove: OperationMachine {
             return changes.rollback.abandonHandover(
                 "group \(changes.work.target) refused the handover: \(error.message)")
         case .declineTarget where error.code == .refused && changes.work.isHandover:
-            // The takeover seems to have arrived first. Repeating both commands confirms that, and restores a
-            // fence that an unsafe quorum recovery has lost.
+            // The takeover seems to have arrived first, so the abort is too late and the handover must be completed.
+            // Repeating the fence and the takeover confirms that, and restores a fence that an unsafe quorum recovery
+            // has lost. If the takeover is refused after all, the abort starts again.
             return begin(.fenceSource)
         case .declineTarget where error.code == .refused:
             // The activation arrived first, so the target may have accepted writes.
@@ -248,6 +271,15 @@ struct ShardMove: OperationMachine {
         return [.discardCommands, .runAgain]
     }
 
+    /// Goes back to an earlier step after a delay. A rejection shows that the earlier step's result no longer holds,
+    /// usually because an unsafe quorum recovery has lost log entries, so repeating only the rejected command would
+    /// never succeed:
+    /// - `confirmOriginalFinish`: the original move has not finished, so the reversal's fence is tried again.
+    /// - `takeOver` in an abort: the target does not own the shard after all, so it is asked to decline again.
+    /// - `reactivateSource`: the source is not fenced, so it is fenced again.
+    ///
+    /// No counter limits these retries. They end because the earlier command establishes what is missing. If a
+    /// recovered group has lost the shard itself, `Reconciliation` ends the operation or restores the shard.
     private mutating func retry(from earlier: Step) -> [OperationAction] {
         (step, isConfirmed) = (earlier, false)
         return [.discardCommands, .backOff]

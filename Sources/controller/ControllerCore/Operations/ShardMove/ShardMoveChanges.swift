@@ -22,7 +22,7 @@ struct ShardMoveChanges {
     /// The shard as the source serves it after an abort. Its epoch skips the one that the target has declined.
     var shardBackInSource: Shard { shard(in: work.source, at: shard.epoch.next().next()) }
 
-    /// The changes of the original move, for use when a reversal came too late.
+    /// A builder for the original direction of a reversed move, for use when that move turns out to have finished.
     var withoutReversal: ShardMoveChanges {
         var original = self
         original.work = work.exchangingGroups(isReversal: false)
@@ -45,7 +45,8 @@ struct ShardMoveChanges {
         return .log(text, event, group: work.target, shard: shard.id)
     }
 
-    /// Continues with another stored step. An empty `outcome` keeps that of the previous step.
+    /// Continues with another stored step. An empty `outcome` keeps the previous one, and `copiedBytes` replaces the
+    /// estimated size of the move.
     func advance(to step: OperationRecord.Step, _ outcome: String = "", copiedBytes: UInt64? = nil)
         -> OperationAction
     {

@@ -1,16 +1,14 @@
-// What a shard move can read of the cluster.
-
 import KVBase
 import ShardCore
 
-/// The part of the view that suffices to cancel a move.
+/// The part of the cluster state that suffices to cancel a shard move.
 protocol ShardLookup {
     func shard(_ id: ShardID) -> Shard?
     /// Returns whether the group exists and has no shards.
     func isEmpty(_ group: GroupID) -> Bool
 }
 
-/// A move receives this view as an argument, and never keeps it.
+/// What a shard move can read of the cluster. A move receives this as an argument, and never keeps it.
 protocol ShardMoveCluster: ShardLookup {
     var settings: ControllerSettings { get }
     var formatVersion: FormatVersion { get }

@@ -11,7 +11,7 @@ struct ShardMoveRollback {
 
     // MARK: Before the activation
 
-    /// Ends an operation that has no command in flight.
+    /// Ends a cancelled operation that has sent no command in its current step, so that nothing must be undone.
     func cancelUnstarted(in cluster: some ShardLookup) -> [OperationAction] {
         var outcome = "stopped by the operator before anything moved" + remainingSplit(in: cluster)
         if work.moving != .none, cluster.isEmpty(work.target) {

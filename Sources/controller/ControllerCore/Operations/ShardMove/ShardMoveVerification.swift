@@ -8,8 +8,8 @@ struct ShardMoveVerification: Sendable {
     private var isRequested = false
     /// Only digests above this log index count. It is nil before the first request.
     private var minimumIndex: LogIndex?
-    /// How many requests have been waited for. A new request cancels the digests in progress, so each
-    /// wait is twice as long as the one before.
+    /// How many requests for digests have been waited for. A new request cancels the digests in progress, so each wait
+    /// is twice as long as the one before.
     private var waits: UInt64 = 0
     private var requestAgainAt = Instant.origin
     private var wasPaused = false

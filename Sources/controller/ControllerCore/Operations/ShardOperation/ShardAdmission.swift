@@ -98,7 +98,7 @@ enum ShardAdmission {
         }
     }
 
-    /// Starts a proposal, in which the caller has found no `outdatedAssumption`.
+    /// Starts a proposed split, move or merge. The caller must have checked that `outdatedAssumption` returns nil.
     static func apply(
         _ record: OperationRecord, _ work: ShardWork, in cluster: some ShardAdmissionCluster,
         now: Instant

@@ -31,7 +31,8 @@ extension ClusterRecords: ShardOperationCluster {
         work.isHandover ? HandoverPolicy(self, from: work.source).objection(to: work.target) : nil
     }
 
-    /// A handover was admitted because it copies nothing, so its fallback must pass the checks of a planned copy.
+    /// Returns why a failed handover may not be repeated as a copy, or nil. It was admitted because it copies nothing,
+    /// so the copy must still pass the checks of a planned one.
     func objection(toFallbackCopy record: OperationRecord, _ work: ShardWork, now: Instant)
         -> String?
     {

@@ -64,7 +64,7 @@ enum RestoreAdmission {
             "runs a restore drill on table \(table.name)", &cluster, &outbox)
     }
 
-    /// Carries out `OperationAction.storeHiddenTable`.
+    /// Places a hidden table and stores it with the operation's change. The operation fails if it cannot be placed.
     static func storeHiddenTable(
         _ table: Table, _ ranges: [KeyRange], with change: OperationChange,
         _ cluster: inout ClusterRecords, _ outbox: inout Outbox

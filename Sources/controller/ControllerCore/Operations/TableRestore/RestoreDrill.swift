@@ -101,7 +101,8 @@ enum RestoreDrill {
         return actions
     }
 
-    /// Continues with a restore into a hidden table that has the same shard boundaries.
+    /// Continues the drill by restoring the backup of `live` into a hidden table with the same shard boundaries.
+    /// `known` has the digests of the live shards, which the copy must match.
     private static func restoreCopy(
         of live: Table, _ shards: [Shard], known: RestoreProgress, _ record: OperationRecord,
         ids: IDAllocators

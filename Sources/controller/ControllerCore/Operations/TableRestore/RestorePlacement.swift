@@ -6,11 +6,11 @@ struct RestorePlacement {
     let tables: Tables
     let shards: Shards
     let operations: Operations
-    /// A table above this size may not fit into one group.
+    /// The setting `split.bytes`. A table above this size may not fit into one group.
     let splitBytes: UInt64
     let capacity: (GroupID) -> GroupCapacity?
 
-    /// Returns one of the candidates if the table should stay together and fits, and otherwise all of them.
+    /// Returns the groups for the table: one candidate if it should stay together and fits, and otherwise all.
     func groups(
         among candidates: [GroupID], tableBytes: UInt64, joining set: RestoredColocation?,
         servesTransactions: Bool
@@ -23,8 +23,8 @@ struct RestorePlacement {
         return [group]
     }
 
-    /// Returns nil if the set needs no common group, or none has room for it. The records are then restored wherever they fit,
-    /// and health reports a set that stays apart.
+    /// Returns the group in which the table joins its colocated tables, or nil if it need not, or no group has room.
+    /// The records are then restored wherever they fit, and a set that stays apart is reported as a finding.
     private func group(
         for set: RestoredColocation, tableBytes: UInt64, among candidates: [GroupID]
     ) -> GroupID? {
@@ -54,7 +54,7 @@ struct RestorePlacement {
         return emptiest(of: fitting.filter { freeSpace($0) == most })
     }
 
-    /// The sizes that the latest restores of these tables were planned with.
+    /// Returns the total size that the latest restores of these tables were planned with.
     private func restoredBytes(of ids: [TableID]) -> UInt64 {
         var planned: [TableID: UInt64] = [:]
         for status in operations.elements {
@@ -63,7 +63,7 @@ struct RestorePlacement {
         return ids.reduce(UInt64(0)) { $0 + planned[$1, default: 0] }
     }
 
-    /// What open restores will add to the reported size of each group. Its iteration order is never used.
+    /// Returns the bytes that running restores will add to the reported size of each group.
     private func incomingRestoreBytes() -> [GroupID: UInt64] {
         var incoming: [GroupID: UInt64] = [:]
         let works = operations.open.compactMap { $0.record.restore }

@@ -73,7 +73,7 @@ struct RestorePlan {
         (self.table, self.ids, self.work) = (table, ids, work)
     }
 
-    /// Returns nil if the name is free, and throws if its table must stay.
+    /// Returns the existing table that the restore replaces, or nil if the name is free. Throws if it must stay.
     private static func table(
         replacedBy wanted: RestoreRequest, _ tables: Tables, _ operations: Operations
     ) throws(DatabaseError) -> Table? {

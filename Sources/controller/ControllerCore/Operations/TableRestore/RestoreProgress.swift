@@ -43,7 +43,7 @@ struct RestoreProgress: Sendable {
         var total: Int
     }
 
-    /// The parts that have not begun, in reverse order.
+    /// The shards whose work has not begun, in reverse order.
     var waiting: [Part]
     private(set) var running = SortedRecords<ShardID, Part>()
     /// What a drill has found in the live shards, with the epochs that they had then.
@@ -89,8 +89,8 @@ struct RestoreProgress: Sendable {
         return waiting.isEmpty && isCopied ? parts.map(\.since).max() : nil
     }
 
-    /// Returns how many of the `total` bytes add verification time to the estimate. Once a shard is finished,
-    /// the measured rate includes the verifications between copies, and only the last ones remain.
+    /// Returns how many of the `total` bytes add verification time to the time estimate. Once a shard is finished, the
+    /// measured copy rate includes the verifications between copies, so only the last ones are counted.
     func bytesToVerify(of total: UInt64) -> UInt64 {
         guard bytes > 0 else { return total }
         return (total - min(total, bytes)).share(
@@ -112,7 +112,7 @@ struct RestoreProgress: Sendable {
         bytes += addedBytes
     }
 
-    /// Adds up the complete shards and those in progress.
+    /// Returns the bytes and records restored so far, in complete shards and those in progress.
     func measurement(in shards: Shards) -> OperationAction.Measurement {
         let reports = running.elements.filter { $0.phase != .finishing }
             .compactMap { shards.copies[$0.shard] }
@@ -190,8 +190,8 @@ struct RestoreProgress: Sendable {
         return send(.shard(shard.group, command), for: shard, in: cluster, now: now)
     }
 
-    /// Repeats the request after a timeout. That cancels the digests in progress, so each timeout doubles the next
-    /// one: a large shard needs minutes.
+    /// Waits for the shard's digests, and requests them again after a timeout. That cancels the digests in progress, so
+    /// each timeout doubles the next one: a large shard needs minutes.
     mutating func awaitDigests(
         of shard: Shard, note: String, in cluster: some TableRestoreCluster, now: Instant
     ) -> [OperationAction] {

@@ -8,7 +8,7 @@ struct ShardRestore {
         /// The shard has all its records, and is to be stored like this.
         case complete(Shard)
         case failed(String)
-        /// The operation's record must have these findings before the shard continues.
+        /// The shard has damaged collections. The operation must store these findings before the shard continues.
         case damaged(RestoredDamage)
     }
 

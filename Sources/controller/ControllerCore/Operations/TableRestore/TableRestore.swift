@@ -269,7 +269,7 @@ struct TableRestore: OperationMachine {
             "group \(group) was recovered from quorum loss: restore the table again")
     }
 
-    /// Drops a table that is claiming its name. Once its last state is being stored, it is too late for that.
+    /// Drops a restored table that is still reserving its name. Does nothing once its activation is being stored.
     private static func abandon(_ table: TableID, in cluster: some TableRestoreCluster)
         -> [OperationAction]
     {

@@ -17,7 +17,7 @@ protocol TableRestoreCluster: QuorumGroupState {
 /// The replicas that can take part in restoring a shard of a quorum table.
 struct QuorumRestoreReplicas {
     var live: [ReplicaID]
-    /// These can read the backup and distribute the records. The list is empty until enough have the shard.
+    /// The replicas that can read the backup and distribute the records. Empty until enough replicas have the shard.
     var readers: [Placement]
     var areAllLive: Bool
 }

@@ -11,9 +11,9 @@ struct TableSwap: OperationMachine {
     enum Step: Sendable {
         /// The groups raise the epochs of both tables. Clients wait until the new names are stored.
         case fenceTables
-        /// The tables serve under their new names, which `_keys` has yet to record.
+        /// The tables serve under their new names, and the name reservations in `_keys` are updated to match.
         case claimNames
-        /// Epochs never decrease, so the tables keep their old names, and the groups still raise the epochs.
+        /// The swap was aborted, so the tables keep their names. Epochs cannot decrease, so they are still raised.
         case rollBack
     }
 
@@ -28,7 +28,7 @@ struct TableSwap: OperationMachine {
     private(set) var hasStarted = false
     /// The epochs and names that are not confirmed yet.
     private var pending: [(subject: PendingCommands.Subject, dueAt: Instant)] = []
-    /// The shards whose new placements the step waits for. The controller delivers those like any placement.
+    /// The shards of quorum tables whose replicas must confirm their new placements, which `OwnerNotifier` sends them.
     private var quorumShards: [ShardID] = []
 
     init(_ swap: SwapRecord, at stored: OperationRecord.Step) {
@@ -99,7 +99,8 @@ struct TableSwap: OperationMachine {
         ]
     }
 
-    /// Returns shards with their new epoch, at most as many as the transaction that creates a table may hold.
+    /// Returns the next batch of the tables' shards that are not stored with the swap's epoch yet, set to that epoch. A
+    /// batch is no larger than the transaction that creates a table.
     private func unpublishedShards(in cluster: some TableSwapCluster) -> [Shard] {
         guard swap.first.quorum == nil else { return [] }
         let bytesMax = cluster.settings.splitBytesMax

@@ -35,7 +35,7 @@ struct VerifiedShard {
 
 /// What a verification can read of the cluster.
 protocol VerifiedCluster {
-    /// The shards of the active tables that have a leader, in any order.
+    /// The shards of all active tables except quorum tables, in any order.
     var verifiableShards: [Shard] { get }
     var quorumTableCount: Int { get }
 
@@ -288,7 +288,7 @@ struct TableVerification: OperationMachine {
                 : "reading on \(missing.map(\.nodeName).joined(separator: ", "))")
     }
 
-    /// Compares digests of one log position. Returns nil unless a majority of the group's replicas has one.
+    /// Compares digests of one log position. Returns nil unless a majority of the group's replicas has reported one.
     private static func compare(_ digests: [ShardDigest], of current: VerifiedShard)
         -> VerificationRecord.ShardResult?
     {

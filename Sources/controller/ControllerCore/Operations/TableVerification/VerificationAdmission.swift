@@ -3,7 +3,7 @@ import ShardCore
 
 /// Checks a request to verify tables, and starts a `TableVerification`.
 enum VerificationAdmission {
-    /// Without a name, all tables are verified.
+    /// Starts verifying the named table, or all tables if `name` is nil.
     static func start(
         of name: String?, _ request: RequestID, _ cluster: inout ClusterRecords,
         _ outbox: inout Outbox

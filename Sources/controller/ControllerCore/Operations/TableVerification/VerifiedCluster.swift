@@ -1,5 +1,3 @@
-// What a `TableVerification` reads of the cluster.
-
 import KVBase
 import ShardCore
 

@@ -88,8 +88,7 @@ extension BalanceInput: GoalSource {
         return division
     }
 
-    /// Returns the split after which a hot key or an appending writer shares its group with fewer
-    /// requests.
+    /// Returns the split that separates a hot key, or the newest keys of sequential writes, from other requests.
     private func separate(_ pattern: LoadPattern, _ load: ShardLoad, _ cuts: ShardCuts)
         -> ShardDivision.Cut?
     {

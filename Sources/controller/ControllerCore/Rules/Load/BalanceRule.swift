@@ -5,12 +5,13 @@ import KVBase
 import ShardCore
 
 struct BalanceRule: Rule {
-    /// A new controller needs this long to know the load.
+    /// How long a newly active controller needs to learn the cluster's load from reports.
     private static let warmUp = Nanoseconds.seconds(30)
-    /// A proposal is withdrawn at this imbalance, in thousandths. It is below the one that starts a round.
+    /// A proposal is withdrawn once its node carries at most this many thousandths of its fair share of the load. This
+    /// is below the imbalance that starts a round of balancing.
     private static let evenImbalance = 1_050
 
-    /// A step for the cost goal that waits for `kvctl ops apply`.
+    /// A step that balances CPU load and waits for `kvctl ops apply`, with its node's load when it was proposed.
     private struct Proposed: Sendable {
         var proposal: Proposal
         var node: NodeLoad
@@ -31,13 +32,13 @@ struct BalanceRule: Rule {
     private(set) var balancer = Balancer(firstCheckID: 0)
     private var evaluatedAt: Instant?
     private var hasStepEnded = false
-    /// Since when there has been an imbalance that only existing groups may absorb, which makes an
-    /// empty group worth keeping.
+    /// Since when the load has been uneven while balancing may only move shards between existing groups. An empty group
+    /// is then worth keeping.
     private var unevenSince: Instant?
     private var scope = CopyScope.everything
     private var schedule = GoalSchedule()
     private var host = SharedHost()
-    /// The nodes that the open round has relieved so far.
+    /// The nodes from which the current round of balancing has moved load so far.
     private var relieved: [NodeID] = []
     /// The check ID of the last round whose prediction was logged.
     private var announced: UInt64?
@@ -146,7 +147,8 @@ struct BalanceRule: Rule {
         return proposals + [proposal]
     }
 
-    /// Counts the shard moves of earlier controllers towards the budget, and closes a prediction that they left open.
+    /// Initializes the balancer on a new controller. Charges the shard moves of earlier controllers to the copy budget,
+    /// and returns a log entry that marks a prediction which they left unchecked as inconclusive.
     private mutating func takeOver(_ cluster: any ClusterView) -> [Proposal] {
         let now = cluster.now
         let last = cluster.inheritedCheck
@@ -237,7 +239,7 @@ struct BalanceRule: Rule {
 
     // MARK: Other rules
 
-    /// Whether a step may soon want the group as its target.
+    /// Whether balancing may soon move a shard to this empty group, so that it should not be dissolved.
     func mayNeedEmptyGroup(_ group: GroupStatus, in cluster: any ClusterView) -> Bool {
         if balancer.isTakingSteps { return true }
         let splits = cluster.mode(of: .hotShard) != .off

@@ -36,9 +36,9 @@ extension ClusterView {
                 ReplicaPlacer.bytesFitting(onEmptyDiskOf: disk.freeBytes, reservedPercent: 0)))
     }
 
-    /// Whether the follower at this index could become leader. Unlike `successors`, this ignores
-    /// entries in flight. Otherwise the result would change with every heartbeat, and the balancer
-    /// would copy data where a leader transfer suffices.
+    /// Whether the follower at this index is healthy and up to date enough to become leader. Unlike `successors`, this
+    /// ignores entries in flight. Otherwise the result would change with every heartbeat, and the balancer would copy
+    /// data where a leader transfer suffices.
     func canTakeOver(_ index: Int, in group: GroupStatus) -> Bool {
         isGood(index, in: group)
             && nodes[group.leader.node]?.hears(group.record.placements[index].replica) == true

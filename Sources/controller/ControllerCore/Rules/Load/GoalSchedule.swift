@@ -12,11 +12,11 @@ struct GoalSchedule: Sendable {
     // Both for look-up only.
     private var dueAt: [GoalName: Instant] = [:]
     private var blockedSince: [GoalName: Instant] = [:]
-    /// When an operator last moved a leader or a replica. More may follow.
+    /// When an operator last moved a leader or a replica. Leader balancing then waits, as more moves may follow.
     private var arrangedAt = Instant.origin
     private var areLeadersEven = false
-    /// Whether the latest disk space report has not been searched yet. Each step makes a report
-    /// outdated, so it gets only one search.
+    /// Whether the latest disk space report shows a problem for which no move has been searched yet. Each move makes a
+    /// report outdated, so it gets only one search.
     private var isSpaceSearchDue = false
 
     /// Whether the goals must be evaluated even if the cluster is idle.
@@ -38,7 +38,7 @@ struct GoalSchedule: Sendable {
         if record.kind == .transfer || record.kind.bringsReplica { arrangedAt = now }
     }
 
-    /// Whether the goal may search now. If it is due, its next interval begins.
+    /// Whether the balancer may search for a step towards the goal now. If it is due, its next interval begins.
     mutating func takeTurn(_ goal: GoalName, in cluster: any ClusterView) -> Bool {
         let now = cluster.now
         guard goal == .space || now >= dueAt[goal] ?? .origin else { return false }

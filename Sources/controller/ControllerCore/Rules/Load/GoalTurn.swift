@@ -11,7 +11,7 @@ struct GoalTurn {
 
     private(set) var step: (wanted: GoalStep, planned: RebalanceStep)?
     private(set) var impasses: [Impasse] = []
-    /// The shard of a move by size whose plan was refused, with the reason.
+    /// The shard whose move to even out group sizes was refused, with the reason.
     private(set) var refusal: (shard: ShardID, text: String)?
 
     init(_ goal: GoalName, of planner: Planner, _ input: BalanceInput) {

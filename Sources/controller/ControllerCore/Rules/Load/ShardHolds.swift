@@ -11,21 +11,21 @@ struct ShardHolds {
     /// The operations that an operator stopped. Neither rule may repeat those of the other.
     let stops: [OperationRecord]
 
-    /// The cooldown after an automatic operation ends early if `changes` shows that the load has changed since.
+    /// Creates the holds. The cooldown after an automatic operation ends early if `changes` shows a change of load.
     init(_ cluster: any ClusterView, changes: ChangeHistory = ChangeHistory()) {
         self.cluster = cluster
         self.changes = changes
         stops = [.hotShard, .rebalance].flatMap { cluster.stops(of: $0, now: cluster.now) }
     }
 
-    /// The holds for `split.rate`, whose cooldowns do not end when the load changes.
+    /// A copy of these holds whose cooldowns do not end early when the load changes, for enforcing `split.rate`.
     var withFullCooldowns: ShardHolds {
         var holds = self
         holds.changes = ChangeHistory()
         return holds
     }
 
-    /// Whether the shard may move for its size, which is never urgent.
+    /// Whether the shard may move to even out group sizes. That is never urgent, so its full cooldown must have passed.
     func isRested(_ id: ShardID) -> Bool {
         cluster.hasCooledDown(id, for: .splitQuiet) && stop(of: id) == nil
     }

@@ -1,5 +1,3 @@
-// Keeps writes together in a cluster that runs on one host, such as a playground.
-
 import BalanceCore
 import KVBase
 import ShardCore
@@ -30,7 +28,7 @@ struct SharedHost: Sendable {
         holdsWrites = cluster.now >= saturatedUntil
     }
 
-    /// Whether a shard with this load stays whole and in its group.
+    /// Whether a shard with this load must be neither split nor moved: it is write-heavy, and all nodes share a host.
     func holds(_ load: ShardLoad) -> Bool {
         // The share of the cost is only a rough figure, so nearly all requests being writes suffices too.
         holdsWrites

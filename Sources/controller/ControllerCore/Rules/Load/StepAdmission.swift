@@ -7,8 +7,8 @@ struct StepAdmission {
     /// The placement candidates, counting the copies admitted so far. Nil before the first.
     private var placer: ReplicaPlacer?
 
-    /// Reserves space for the step's copy, or throws if it must wait. Only relief for a busy node
-    /// may copy while a mass failure pauses repair.
+    /// Reserves disk space for the step's copy, or throws if it must wait. While a mass failure pauses repair, only a
+    /// step that relieves a busy node (`isRelief`) may copy.
     mutating func admit(_ step: RebalanceStep, isRelief: Bool, in cluster: any ClusterView)
         throws(DatabaseError)
     {

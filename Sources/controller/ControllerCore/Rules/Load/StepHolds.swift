@@ -14,7 +14,7 @@ struct StepHolds {
 
     init(_ input: BalanceInput) { self.input = input }
 
-    /// Returns the response to a step that must not be planned now, or nil if it may be.
+    /// Returns why the step must not be planned now, as a response to the planner, or nil if it may be.
     mutating func hold(on step: GoalStep) -> StepResponse? {
         guard let group = cluster.groups[step.group] else { return .held }
         let (id, isRequested) = (step.group, input.requested != nil)
