@@ -1,5 +1,3 @@
-// The `kvcontrollerd` program: settings in, one controller run until it is told to stop.
-
 import Daemon
 import EtcdMetadata
 import Glibc

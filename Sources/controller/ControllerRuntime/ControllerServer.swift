@@ -55,7 +55,8 @@ final class ControllerServer: LoopService {
     private var scrapeTargets = ScrapeTargetFinder()
     private var listener: RPCServer?
 
-    /// `reexecute` restarts the program. `onFailure` is called at most once, when the process must end.
+    /// Builds all parts. `reexecute` restarts the program. `onFailure` is called at most once, when the process must
+    /// end.
     init(
         settings: ControllerServerSettings, credentials: Credentials, loop: EventLoop,
         log: ComponentLog, metrics: ControllerMetrics, raftMetrics: MetadataRaftMetrics,
@@ -274,7 +275,7 @@ final class ControllerServer: LoopService {
         }
     }
 
-    /// Only the intervals of the metadata backup can be reloaded.
+    /// Applies reloaded settings. Only the snapshot interval and the retention of the metadata backup take effect.
     func reload(_ settings: Settings) {
         backups.metadata?.service.settings = BackupSettings(settings)
     }

@@ -1,5 +1,3 @@
-// What would stop groups if it failed next.
-
 import ControllerCore
 import KVBase
 import ShardCore
@@ -8,7 +6,8 @@ extension SimulatedFleet {
     /// The most dangers that are reported, worst first.
     private static let dangersMax = 3
 
-    /// The failures that would stop groups: single nodes, or else pairs, and then zones.
+    /// The worst further failures that would cost groups their majority: of single nodes or, if no single node
+    /// suffices, of pairs of nodes, followed by those of whole zones.
     var dangers: [Forecast.Danger] {
         let live = model.groups.elements.compactMap {
             group -> (id: GroupID, nodes: [NodeID], spare: Int)? in

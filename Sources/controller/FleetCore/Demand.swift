@@ -21,8 +21,7 @@ struct Growth: Hashable, Sendable {
 /// An amount of requests or bytes in a shard, and how it is spread over the shard's keys.
 struct Weight: Sendable {
     var amount: UInt64 = 0
-    /// The distribution over the keys. If it is empty and `isKnown` is set, the weight is spread
-    /// evenly between the bounds.
+    /// The distribution over the keys. If it is empty and `isKnown` is set, it is even across the shard's range.
     var spread = KeySpread()
     var isKnown = false
 

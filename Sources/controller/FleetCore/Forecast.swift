@@ -20,13 +20,13 @@ public struct Forecast: Hashable, Sendable, Codable {
         public var name: String
         /// The node's state at the end: `lost`, `added`, `full`, or else as `kvctl node list` shows it.
         public var state: String
-        /// The node's figures at the start, or nil if the forecast adds it.
+        /// The node's load and size at the start, or nil if it was not running or the forecast adds it.
         public var before: Figures?
-        /// The node's figures at the end, or nil if the forecast loses it.
+        /// The node's load and size at the end, or nil if it is not running then.
         public var after: Figures?
     }
 
-    /// One decision, or all decisions of one operation.
+    /// One decision of the simulated controller, or all its decisions about one operation.
     public struct Event: Hashable, Sendable, Codable {
         public var at: UInt64
         /// The time of the event's last decision, or nil if it has only one.
@@ -66,7 +66,7 @@ public struct Forecast: Hashable, Sendable, Codable {
     }
 
     public var question: Question
-    /// The time of the starting state, and how far the forecast ran.
+    /// The time of the starting state, and the simulated time at which the forecast ended, in Unix milliseconds.
     public var madeAt: UInt64
     public var until: UInt64
     /// Why the forecast ended earlier than requested.

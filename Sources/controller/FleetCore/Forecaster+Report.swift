@@ -119,7 +119,8 @@ extension Forecaster {
 
     private static let adviceMax = 5
 
-    /// Suggests doing now what rules would do later, and how to prepare for a loss.
+    /// Returns advice for the operator: to drain the nodes whose loss was simulated, and to start now the splits and
+    /// moves that rules would start later.
     func advice(since start: Start) -> [Forecast.Advice] {
         var advice = question.nodes.filter { name in
             start.groups.elements.contains { group in

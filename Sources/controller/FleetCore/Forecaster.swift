@@ -20,7 +20,7 @@ public struct Forecaster {
     private static let growthSteps: UInt64 = 100
     /// The copy rate in bytes per second if none was timed, which is that of a copy under load.
     private static let defaultCopyRate: UInt64 = 24 << 20
-    /// The lowest copy rates in bytes per second. A copy that seemed slower just had little to copy.
+    /// Lower bounds on the assumed copy rates, in bytes per second. A lower measured rate comes from a tiny copy.
     private static let copyRateMin = (replica: UInt64(8 << 20), shard: UInt64(1 << 20))
     /// The time from the death of a leader until the next one serves, as measured with long leases,
     /// which is the worse case.
@@ -55,7 +55,8 @@ public struct Forecaster {
         return try forecaster.run(controllers)
     }
 
-    /// Describes the nodes now and the actual course of a loss, for comparison with a forecast.
+    /// Returns the timeline of a real outage of the named nodes since `since` (Unix milliseconds), and the current load
+    /// and size of all nodes, for comparison with a forecast.
     public static func actualOutage(
         _ copy: ClusterCopy, losing names: [String], since: UInt64
     ) throws(DatabaseError) -> (course: OutageTimeline, nodes: [Forecast.Node]) {
@@ -182,13 +183,14 @@ public struct Forecaster {
         if !fleet.isControlled { restartController() }
     }
 
-    /// The time without a decision after which none will follow. It is a tenth more than rules
-    /// wait, because they run periodically and time steps are coarse by then.
+    /// The time without events after which the controller is assumed to decide nothing more. It is at least a tenth
+    /// more than the longest wait of a rule, because rules run periodically and time steps are coarse by then.
     private var quiet: Nanoseconds {
         max(Self.quietMin, Nanoseconds(fleet.controller.longestWait.count / 10 * 11))
     }
 
-    /// Advances time. Returns the reason if the forecast had to end early.
+    /// Runs the simulation until `end` or, without a requested duration, until nothing more happens. Returns a note for
+    /// the operator if a limit cut it short.
     private mutating func watch(until end: Instant) -> String? {
         let quiet = quiet
         while fleet.now < end, fleet.failure == nil {
@@ -219,7 +221,7 @@ public struct Forecaster {
                 + "--until" : nil
     }
 
-    /// Shortens the steps again after an event.
+    /// Updates `lastEventAt` if there was a decision, leader change, copy or election, which shortens the time steps.
     private mutating func detectEvents() {
         let marks = [
             fleet.controller.storedDecisions.last?.number ?? 0, fleet.controller.leaderChangeCount,

@@ -36,8 +36,8 @@ public struct LeaderlessGroup: Codable, Hashable, Sendable {
         self.copies = copies
     }
 
-    /// Restricts the group to the tables for which `count` owners and the hint replicas are fewer
-    /// than `need`. Nil if there are none.
+    /// Returns the group with only those tables that cannot reach the quorum `need` with `count` live owners, or nil if
+    /// all can. Hint replicas count for sloppy tables, as long as one owner is left.
     fileprivate func short(of need: (Table) -> Int, owners count: Int) -> LeaderlessGroup? {
         var short = self
         short.tables.removeAll {

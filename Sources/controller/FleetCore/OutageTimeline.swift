@@ -5,14 +5,13 @@ import ControllerCore
 import ShardCore
 
 public struct OutageTimeline: Hashable, Sendable, Codable {
-    /// When the first of the nodes was missed, in milliseconds since 1970, or nil if none was.
+    /// When the controller first marked one of the lost nodes suspect or down, in Unix milliseconds. Nil if never.
     public var missedAt: UInt64?
-    /// Milliseconds until their groups had new leaders. Nil if they led none or failover is
-    /// incomplete.
+    /// Milliseconds from `missedAt` to the last recorded failover away from a lost node. Nil if there was none.
     public var ledAfter: UInt64?
-    /// Milliseconds until the last of their replicas was replaced. Nil while some are not.
+    /// Milliseconds from `missedAt` until the last replica of the lost nodes was replaced. Nil while some are not.
     public var wholeAfter: UInt64?
-    /// The number of their replicas that were replaced, and that the records still place on them.
+    /// The number of the lost nodes' replicas that were replaced, and the number that they still have (`left`).
     public var replaced = 0
     public var left = 0
 

@@ -1,4 +1,4 @@
-// What is asked: what happens to the cluster, and until when it is watched.
+// The scenario of a what-if forecast: the failures and changes to simulate, and for how long.
 
 import ControllerCore
 import KVBase
@@ -33,13 +33,13 @@ public struct Question: Hashable, Sendable, Codable {
     /// Names of nodes and controllers that die at once.
     public var nodes: [String] = []
     public var controllers: [String] = []
-    /// The seconds after which they return with their data, or nil if they never do.
+    /// The seconds after which the lost nodes and controllers return with their data, or nil if they never do.
     public var away: UInt64?
     /// Nodes whose disks fill up.
     public var full: [String] = []
-    /// Empty nodes that join.
+    /// The number of empty nodes that join the cluster.
     public var added = 0
-    /// Changes of requests and records. They happen evenly over `seconds` if set, or else at once.
+    /// Changes of request rates (`load`) and data sizes (`data`), spread evenly over `seconds` if set, else at once.
     public var load: [Change] = []
     public var data: [Change] = []
     public var settings: [Setting] = []
@@ -104,7 +104,6 @@ public struct Names {
         self.controllers = controllers.names
     }
 
-    /// Zones with live nodes.
     private var zones: [String] {
         Set(nodes.map(\.zone)).filter { !$0.isEmpty }.sorted()
     }

@@ -99,8 +99,8 @@ extension SimulatedFleet {
         max(settings.nodeDownAfter, settings.takeOverGrace) + .seconds(1)
     }
 
-    /// Starts a controller that takes over from the copy's and hears all running nodes. The
-    /// simulated time then equals that of the copy.
+    /// Starts the simulated controller, registers all running nodes, and advances time until it knows which nodes are
+    /// down. The simulated wall clock then equals the time at which the cluster was copied.
     mutating func begin() {
         sendClock()
         step("start", .start)
@@ -109,7 +109,7 @@ extension SimulatedFleet {
         while now < end, failure == nil { pass(min(Self.tickInterval, end - now)) }
     }
 
-    /// Connects all running nodes to a new controller, to which they report the missing ones.
+    /// Registers all running nodes with a new controller. Two of them also report the stopped nodes as unreachable.
     mutating func rejoin() {
         register()
         beat("heartbeat")

@@ -36,14 +36,14 @@ extension SimulatedFleet {
         model.checkQuorums(of: index)
     }
 
-    /// The node keeps running, and reports the failure with its next heartbeat.
+    /// Fails all disks of a node. It keeps running, and reports the failure with its next heartbeat.
     public mutating func failDisks(_ index: Int) {
         model.nodes[index].hasFailedDisks = true
         model.stepDown(node: index)
         model.checkQuorums(of: index)
     }
 
-    /// While a node is cut off, it reaches neither other nodes nor the controller. Its connections stay open.
+    /// Isolates a node from all other nodes and the controller, or ends that. Its connections stay open.
     public mutating func setCutOff(_ index: Int, _ isCutOff: Bool) {
         model.nodes[index].side = isCutOff ? index + 1 : 0
         model.links.setDown(index, isCutOff, now: now)

@@ -40,7 +40,7 @@ public struct SimulatedFleet {
 
     // MARK: Beginning
 
-    /// A cluster at format version 1. `address` makes the RPC address of the node with a number, from 0.
+    /// Creates a cluster at format version 1. `address` returns the RPC address of the n-th node, counting from 0.
     public init(
         settings: ControllerSettings, nodes count: Int, spares: Int,
         address: (Int) -> String = { "node-\($0):7400" },
@@ -93,8 +93,8 @@ public struct SimulatedFleet {
             ])
     }
 
-    /// Continues a cluster from its controller's copy, treating silent nodes as dead. Throws
-    /// `.newer` if a later release wrote its metadata.
+    /// Creates a simulation from a copy of a real cluster's state. Nodes without a heartbeat in it count as dead.
+    /// Throws `.newer` if a later release wrote its metadata.
     init(_ copy: ClusterCopy, paces: FleetTimings) throws(DatabaseError) {
         settings = copy.settings
         model = Fleet(timings: paces)

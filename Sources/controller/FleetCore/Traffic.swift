@@ -11,7 +11,7 @@ struct Traffic: FleetTraffic {
         var busiest: [ShardLoad] = []
         var sizes: [ShardReport] = []
         var bytes: UInt64 = 0
-        /// Whether its sizes have yet to be reported.
+        /// Whether the shard sizes in `sizes` have yet to be sent to the controller.
         var hasUnsentSizes = true
     }
 

@@ -4,11 +4,11 @@ import KVBase
 import ShardCore
 
 public struct LinkHistory: Sendable {
-    /// Loss is judged over this many seconds, and a link flaps for as long after its latest interruption.
+    /// The seconds over which packet loss is judged, and for which a link counts as flapping after an interruption.
     private static let window: UInt64 = 30
     /// A second is lossy if one in this many segments is lost. Congestion control alone loses far fewer.
     private static let lossyShare: UInt64 = 50
-    /// A link becomes lossy with the first number of lossy seconds in the window, and recovers with the second.
+    /// A link becomes lossy at `onset` lossy seconds within the window, and recovers at `recovery` or fewer.
     private static let lossySeconds = (onset: 5, recovery: 1)
     private static let interruptionMemory = Nanoseconds.seconds(300)
     /// The fixed-point factor of the decaying sums, which an idle link feeds with only one segment a second.
@@ -25,7 +25,7 @@ public struct LinkHistory: Sendable {
     /// Whether it had two interruptions in five minutes, the latest of them within the window.
     public private(set) var isFlapping = false
     private var reportedAt: Instant
-    /// One bit per second of the window. The lowest is the second of `reportedAt`.
+    /// One bit per second of the window, set if that second was lossy. The lowest is the second of `reportedAt`.
     private var lossyBits: UInt32 = 0
     /// The segments sent and lost, as sums that decay with `window` as their time constant, times `scale`.
     private var sent: UInt64 = 0

@@ -29,7 +29,7 @@ public struct LinkMatrix: Sendable {
     }
 
     private struct Row: Sendable {
-        /// When the node's history was cleared last.
+        /// When the node's link history was last cleared, as after a restart. Earlier interruptions do not count.
         var since = Instant.origin
         var links = SortedRecords<NodeID, LinkHistory>()
     }

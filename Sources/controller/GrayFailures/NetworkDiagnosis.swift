@@ -3,13 +3,14 @@
 import KVBase
 import ShardCore
 
-/// The evidence against one node.
+/// A node whose network is considered faulty, with the link measurements that show it.
 public struct NetworkFault: Equatable, Sendable {
     public let node: NodeID
     public let since: Instant
-    /// The other ends of its bad links, in order.
+    /// The nodes to which its links are lossy or flapping, in order of ID.
     public let peers: [NodeID]
-    /// The worst loss and flapping among those links. Each is zero if no link has that symptom.
+    /// The highest packet loss among the bad links, in thousandths, and their most interruptions in five minutes. Each
+    /// is zero if no link has that symptom.
     public let lossPermille: UInt64
     public let interruptions: Int
 }
@@ -33,8 +34,9 @@ public struct NetworkDiagnosis: Sendable {
         mutating func halve() { (sent, lost) = (sent / 2, lost / 2) }
     }
 
-    /// Compares a suspect's lossy links with the other links of their far ends. Those may carry nothing but pings, and
-    /// then look clean for a while in a network that loses packets everywhere.
+    /// Compares the loss on a suspected node's lossy links (`suspect`) with that on the other links (`control`) of the
+    /// peers at their far ends (`witnesses`). The control links may carry nothing but pings, and then look clean for a
+    /// while in a network that loses packets everywhere.
     private struct LossComparison: Sendable {
         var witnesses: [NodeID] = []
         var suspect = Tally()
@@ -65,9 +67,9 @@ public struct NetworkDiagnosis: Sendable {
     }
 
     private static let interval = Nanoseconds.seconds(1)
-    /// Peers examined per node, which keeps the work for one bad node linear in the size of the cluster.
+    /// The most peers that are examined per suspected node, which keeps the work linear in the size of the cluster.
     private static let witnessesMax = 8
-    /// Nodes examined per judgment, which keeps the work linear when every node has bad links.
+    /// The most nodes that one call of `judge` examines, which keeps the work linear when all have bad links.
     private static let candidatesMax = 16
 
     public private(set) var matrix = LinkMatrix()
@@ -161,7 +163,7 @@ public struct NetworkDiagnosis: Sendable {
         return true
     }
 
-    /// Compares links within one judgment.
+    /// Compares a node's links with those of its peers, during one call of `judge`.
     private struct Survey {
         enum Symptom { case loss, flapping }
 
@@ -170,7 +172,7 @@ public struct NetworkDiagnosis: Sendable {
         private let matrix: LinkMatrix
         private let nodes: [NodeID]
         private let now: Instant
-        /// A cache, for look-up only.
+        /// Caches the result of `links(of:)` by node. Its iteration order is never used.
         private var known: [NodeID: [Link]] = [:]
 
         init(matrix: LinkMatrix, nodes: [NodeID], now: Instant) {

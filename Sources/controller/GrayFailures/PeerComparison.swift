@@ -6,10 +6,10 @@ import ShardCore
 /// Compares each node's stalls and log writes with those of its peers, at one sample per node and
 /// second. Peers are looked up only for a node whose own figures are bad.
 public struct PeerComparison: Sendable {
-    /// What sets a node apart, with the figures.
+    /// Descriptions of how a node is slower than its peers, with the measured values.
     public struct Symptoms: Hashable, Sendable {
         public var stall: String?
-        /// The symptom of each disk, by disk index.
+        /// How each disk is slower than those of the peers, by disk index. Nil for a disk that is not.
         var disks: [String?] = []
 
         var isEmpty: Bool { stall == nil && disks.allSatisfy { $0 == nil } }
@@ -17,7 +17,7 @@ public struct PeerComparison: Sendable {
         public func disk(_ index: Int) -> String? { index < disks.count ? disks[index] : nil }
     }
 
-    /// A figure is a symptom if it reaches both `floor` and `factor` times that of the peers.
+    /// The threshold for a slow node: its measurement must reach both `floor` and `factor` times its peers' median.
     private struct Limit: Sendable {
         /// The limit on event loop stalls, in thousandths of the elapsed time.
         static let stall = Limit(floor: 250, factor: 3)
@@ -36,7 +36,8 @@ public struct PeerComparison: Sendable {
         var peak: UInt64 { samples.max() ?? 0 }
         /// The median. An isolated stall touches at most two samples, so it does not show here.
         var sustained: UInt64 { samples.sorted()[2] }
-        /// The value used for a peer, which may be one report behind when all nodes slow down.
+        /// The value with which this node counts as a peer of another: the highest of the median and the last two
+        /// samples. A peer may be one report behind when all nodes slow down.
         var pessimistic: UInt64 { max(sustained, samples[3], samples[4]) }
 
         mutating func add(_ sample: UInt64) {
@@ -45,12 +46,12 @@ public struct PeerComparison: Sendable {
         }
     }
 
-    /// A node's stall, and the log writes of its slowest disk.
+    /// A node's stalled time in thousandths, and the log write latency of its slowest disk in milliseconds.
     private struct Severity: Sendable {
         let stall: UInt64
         let logWrite: UInt64
 
-        /// Whether `other` is of the same kind, and at most half as bad again.
+        /// Whether each measurement of `other` is either below its `Limit.floor` or less than 1.5 times this one's.
         func explains(_ other: Severity) -> Bool {
             other.stall < max(Limit.stall.floor, stall * 3 / 2)
                 && other.logWrite < max(Limit.logWrite.floor, logWrite * 3 / 2)
@@ -70,7 +71,7 @@ public struct PeerComparison: Sendable {
         var cpuLimit: UInt64?
         var logWrites: [Series] = []
         var symptoms = Symptoms()
-        /// How its latest symptoms began.
+        /// When the node last became slow, how slow it was, and which groups it led then.
         var onset: Episode?
 
         func severity(_ figure: (Series) -> UInt64) -> Severity {
@@ -83,7 +84,7 @@ public struct PeerComparison: Sendable {
         }
     }
 
-    /// Symptoms that appear on another node within this time may have followed the leaders that moved there.
+    /// If a node becomes slow within this time of a peer whose leaders it took over, those groups may be the cause.
     private static let followTime = Nanoseconds.seconds(10)
     private static let overloadMemory = Nanoseconds.seconds(600)
     /// A node counts as throttled from this many thousandths of its CPU quota. Load is uneven

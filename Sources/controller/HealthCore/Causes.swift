@@ -57,7 +57,7 @@ extension FindingCode {
         }
     }
 
-    /// Worse findings about the same daemon or group, during which this one cannot be detected.
+    /// The codes of worse findings that hide this one while they exist for the same daemon or group.
     var maskedBy: [FindingCode] {
         switch self {
         case .underReplicated, .replicaLagging, .followersLagging: [.groupUnavailable]
@@ -80,7 +80,7 @@ extension Finding {
     /// and neither does a node that was meant to stop.
     var canExplain: Bool { severity != .caution && (code != .nodeDown || severity != .notice) }
 
-    /// The subjects whose problems it can explain. Nil stands for the whole cluster.
+    /// The subjects whose findings this one can be the cause of. A nil element stands for the whole cluster.
     var explainedSubjects: [Subject?] {
         guard canExplain else { return [] }
         // A router that refuses clients keeps its connections to other daemons.
@@ -90,7 +90,8 @@ extension Finding {
         return explained + [nil]
     }
 
-    /// Whether the remedy for `effect` would be wrong, such as replacing a disk whose node lacks file descriptors.
+    /// Whether this finding, as the cause of `effect`, makes the usual advice for `effect` wrong, such as to replace a
+    /// disk whose node only lacks file descriptors.
     func overridesAdvice(of effect: Finding) -> Bool {
         code == .hostDown
             || isKnownError && [.nodeUnreachable, .diskFault, .nodeDegraded].contains(effect.code)

@@ -34,7 +34,8 @@ public struct Finding: Hashable, Sendable {
     /// The code of the finding that most likely explains this one. Set in a report.
     public internal(set) var causedBy: FindingCode?
 
-    /// `about` identifies the problem, and is empty for the whole cluster. `related` may change while it lasts.
+    /// Creates a finding. The subjects in `about` identify the problem, and are empty for the whole cluster. Those in
+    /// `related` are also affected, and may change while it lasts.
     public init(
         _ code: FindingCode, _ severity: FindingSeverity, about: [Subject] = [],
         related: [Subject] = [], text: String, advice: String, since: UInt64? = nil,

@@ -1,5 +1,3 @@
-// The kinds of findings.
-
 /// The kind of a finding. The cases are in ranking order: a cause precedes everything that it can
 /// explain. A code is never reused.
 public enum FindingCode: String, CaseIterable, Sendable {

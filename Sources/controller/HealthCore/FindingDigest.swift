@@ -37,7 +37,8 @@ public struct FindingDigest: Hashable, Sendable {
 }
 
 extension HealthReport {
-    /// One digest per finding code. Provisional findings are left out, because they must not raise alerts.
+    /// One digest per finding code. Just after a takeover (`isProvisional`), only the first finding counts, because the
+    /// others may be spurious and must not raise alerts.
     public var digests: [FindingDigest] { digests(omitting: []) }
 
     /// Returns `digests` without the subjects of these kinds.

@@ -1,5 +1,3 @@
-// How much a finding matters.
-
 /// The severity of a finding, in ascending order. Users see only three names, and the finer steps
 /// decide the health state and the exit codes.
 public enum FindingSeverity: Comparable, CaseIterable, Sendable {

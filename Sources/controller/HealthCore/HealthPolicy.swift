@@ -1,5 +1,3 @@
-// Thresholds and severities of the checks that read the controller's state.
-
 import KVBase
 
 /// The thresholds of health checks. Nil means that there is nothing to report, and untyped times
@@ -22,7 +20,8 @@ public enum HealthPolicy {
     /// How many replicas a group can lose and keep its majority.
     public static func toleratedFailures(replicas: Int) -> Int { (replicas - 1) / 2 }
 
-    /// How long a group has had no quorum, given the silence of each replica that is down.
+    /// How long a group has had no quorum, or nil if it has one. `silences` has the downtime of each replica that is
+    /// down.
     public static func quorumLoss(replicas: Int, silences: [Nanoseconds]) -> Nanoseconds? {
         silences.sorted(by: >).dropFirst(toleratedFailures(replicas: replicas)).first
     }
@@ -39,7 +38,8 @@ public enum HealthPolicy {
         return lag >= backupLagCritical ? .critical : .warning
     }
 
-    /// Returns the severity of a moved shard's former copy that was to be deleted at `dueAt`.
+    /// Returns the severity of keeping a moved shard's old copy: critical if the new owner's replicas differ
+    /// (`isDisputed`), a warning from 5 minutes after its deletion was due, and otherwise nil.
     public static func sourceCopy(dueAt: UInt64, isDisputed: Bool, now: UInt64) -> FindingSeverity?
     {
         isDisputed ? .critical : now > dueAt + 300_000 ? .warning : nil

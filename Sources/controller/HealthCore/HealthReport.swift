@@ -34,9 +34,10 @@ public struct HealthReport: Sendable {
 
     private var severity: FindingSeverity { findings.lazy.map(\.severity).max() ?? .notice }
 
-    /// Decides the exit code of `kvctl doctor`.
+    /// `healthy`, `degraded` or `unavailable`, by the worst finding. It decides the exit code of `kvctl doctor`.
     public var doctorVerdict: String { severity.verdict }
 
-    /// Decides the exit codes of `kvctl status`, `health` and `wait`.
+    /// Like `doctorVerdict`, but only from `.warning` up. It decides the exit codes of `kvctl status`, `health`,
+    /// `wait`.
     public var statusVerdict: String { (severity.affectsStatus ? severity : .notice).verdict }
 }

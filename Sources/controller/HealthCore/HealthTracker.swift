@@ -1,8 +1,7 @@
-// Turns the findings of successive checks into reports.
-
 import KVBase
 
-/// Remembers when each current finding and the state began. One tracker serves one term of a controller.
+/// Turns the findings of successive checks into reports, and remembers when each finding and the health state began.
+/// One tracker serves one term of a controller.
 public struct HealthTracker: Sendable {
     /// Daemons that have not reported this long after a takeover are treated as down.
     public static let takeoverGrace = Nanoseconds.seconds(5)

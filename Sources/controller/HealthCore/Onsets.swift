@@ -1,9 +1,7 @@
-// When problems began, as evidence of cause and effect.
-
 import KVBase
 
-/// When a problem began. Times are relative to the first report of a controller's term. What began
-/// earlier counts as beginning then, because most checks know nothing about that time.
+/// When a problem began, as evidence of cause and effect. Times are relative to the first report of a controller's
+/// term. What began earlier counts as beginning then, because most checks know nothing about that time.
 struct Onset: Sendable {
     /// An effect that begins this soon after a cause coincides with it.
     private static let coincidence = Nanoseconds.seconds(60)

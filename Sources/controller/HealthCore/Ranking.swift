@@ -1,14 +1,15 @@
 // Links effects to their causes, and orders findings so that the first one names the cause of the worst problem.
 
 enum Ranking {
-    /// A finding, and the worst of itself and everything that it explains.
+    /// A finding, with the worst health state and urgency among itself and all findings that it causes.
     struct Entry {
         var finding: Finding
         var state: HealthState
         fileprivate var urgency: Urgency
     }
 
-    /// Severity, except that incidents go before standing conditions of a similar severity.
+    /// The sort key of findings: their severity, except that an incident (`isIncident`) ranks at least above cautions,
+    /// and missing data at least above risks.
     fileprivate enum Urgency: Comparable {
         case notice, caution, incident, risk, missingData, impaired, warning, critical, outage
 
@@ -71,7 +72,8 @@ enum Ranking {
             .map { entries[$0] }
     }
 
-    /// The entries of a kind that can explain `finding` and with a subject in common, the most direct one first.
+    /// Returns the indexes of the possible causes of `finding`, the most direct first: findings with a code in `causes`
+    /// that share a subject with it, or any of them if it concerns the whole cluster.
     private static func suspects(
         for finding: Finding, among causes: [FindingCode], in candidates: [Key: [Int]]
     ) -> [Int] {
@@ -85,8 +87,8 @@ enum Ranking {
         }
     }
 
-    /// Rules out the suspects that began after the effect. Of the others, it prefers those that began just before it,
-    /// and then known errors.
+    /// Returns the index in `entries` of the likeliest cause of `effect`, or nil. It rules out `suspects` that began
+    /// after the effect, and prefers those that began just before it, and then known errors.
     private static func cause(
         of effect: Finding, among suspects: [Int], in entries: [Entry], _ onsets: Onsets
     ) -> Int? {

@@ -1,6 +1,4 @@
-// The latest time to which the data backup can restore every table.
-
-/// Computes the data backup's latest recovery point. Times are Unix milliseconds, or 0 for none.
+/// Computes the latest time to which every table can be restored. Times are Unix milliseconds, or 0 for none.
 public enum RecoveryPoint {
     /// Returns the latest recovery point. The uploaders' lag counts only as far as the last
     /// inspection of the destination confirms it.

@@ -102,9 +102,9 @@ extension [HeatCell] {
         return settled
     }
 
-    /// Merges as few neighbours as needed to fit, so hot ranges stay distinct. If one cell per
-    /// table is still too many, the smaller tables are combined. Precondition: the cells are
-    /// `settled`, and would fit as a single cell.
+    /// Merges as few neighbours as needed to satisfy `fits`, so hot ranges stay distinct. If one cell per table is
+    /// still too many, the smaller tables are combined. Precondition: the cells are `settled`, and would fit as a
+    /// single cell.
     func thinned(by measure: HeatMeasure, fits: ([HeatCell]) -> Bool) -> [HeatCell] {
         if fits(self) { return self }
         let limit = Self.leastLimit { fits(joined(upTo: $0, measure)) }
@@ -127,7 +127,7 @@ extension [HeatCell] {
         return thinned
     }
 
-    /// Returns the lowest limit that is enough, or else the highest limit.
+    /// Returns the lowest candidate limit on a merged cell's load that satisfies `isEnough`, or else the highest.
     private static func leastLimit(_ isEnough: (UInt64) -> Bool) -> UInt64 {
         var (low, high) = (0, limits - 1)
         while low < high {

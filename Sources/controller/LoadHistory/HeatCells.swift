@@ -1,5 +1,3 @@
-// Cells in the form in which they are kept, stored and passed on.
-
 import KVBase
 import ShardCore
 
@@ -11,8 +9,8 @@ struct HeatCells: Hashable, Sendable {
 
     let bytes: Bytes
 
-    /// Accepts `cells` in any order, and merges as many as needed to fit `bytesMax`. Only the last
-    /// resort, a single cell, may exceed it.
+    /// Encodes `cells`, which may be in any order, merging as many as needed to fit `bytesMax`. The result is larger
+    /// only if even a single cell for all tables does not fit.
     init(_ cells: [HeatCell], bytesMax: Int) {
         bytes = Self.encode(
             cells.settled().thinned(by: .time) {

@@ -1,8 +1,6 @@
-// One step of time in the history of load, in the form in which it is kept, stored and passed on.
-
 import KVBase
 
-/// The load of one minute or quarter of an hour. It stays encoded, so its memory use is known.
+/// The load by key range during one minute or quarter of an hour. It stays encoded, so its memory use is known.
 public struct HeatColumn: Hashable, Sendable {
     static let quarter: UInt32 = 15
     static let minuteBytesMax = 4 << 10

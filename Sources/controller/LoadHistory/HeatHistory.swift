@@ -80,9 +80,9 @@ public struct HeatHistory: Sendable {
     private struct KnownTable {
         var table: HeatTable
         var change: UInt64
-        /// When this copy of the history learned of the table.
+        /// When this copy of the history learned of the table, in minutes since 1970.
         var heardAt: UInt32
-        /// The latest column or count that names the table, or nil. A small table may be in none.
+        /// The last minute since 1970 in which the table is known to have had load, or nil if there is none.
         var lastSeen: UInt32?
 
         mutating func see(at minute: UInt32) { lastSeen = max(lastSeen ?? 0, minute) }
@@ -176,8 +176,9 @@ public struct HeatHistory: Sendable {
 
     // MARK: Eviction
 
-    /// Evicts the columns furthest from the present, so that those recorded under a wrong clock go
-    /// first and cannot displace others for long.
+    /// Enforces the limits on the number of columns: old minutes are merged into quarters of an hour, and other columns
+    /// are evicted. Those furthest from `time` go first, so that columns recorded under a wrong clock cannot displace
+    /// others for long.
     private mutating func thinOut(around time: UInt32) {
         let oldest = entries.first?.column.start
         while let (first, last) = surplus(minutes: 1, countMax: Self.minutesMax) {
@@ -195,7 +196,7 @@ public struct HeatHistory: Sendable {
         if entries.first?.column.start != oldest { forgetTables() }
     }
 
-    /// The first and the last column of that length, when there are too many.
+    /// Returns the indexes of the first and last column of this length, or nil if there are at most `countMax`.
     private func surplus(minutes: UInt32, countMax: Int) -> (first: Int, last: Int)? {
         let indexes = entries.indices.filter { entries[$0].column.minutes == minutes }
         guard indexes.count > countMax, let first = indexes.first, let last = indexes.last else {

@@ -1,4 +1,4 @@
-// Slow requests as a picture like that of the load.
+// Builds heat maps of slow requests.
 
 import KVBase
 import ShardCore

@@ -95,7 +95,8 @@ public struct HeatMap: Sendable {
         }
     }
 
-    /// Lays out the columns, with the shortest step from `least` up that respects their limit.
+    /// Sets `step` and `columns` to cover the minutes from `first` to the end of `frame`. The step is the shortest
+    /// round one, of at least `least` minutes, that needs no more than `frame.columns` columns.
     mutating func lay(from first: UInt32, least: UInt32, _ frame: Frame) {
         func isRight(_ step: UInt32) -> Bool {
             step >= least && (frame.until - 1) / step - first / step < frame.columns

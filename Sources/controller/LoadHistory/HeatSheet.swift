@@ -8,11 +8,12 @@ struct HeatSheet {
     struct Piece {
         var amount: UInt64
         var column: Int32
-        /// The bounds as positions on the key axis once that is sorted, and as mark numbers before.
+        /// The cell's bounds as indexes into the sorted list of all bounds. During `init`, they are `HeatMarks`
+        /// numbers.
         var from: Int32
         var to: Int32
 
-        /// The amount for each position that the cell covers, and the remainder for the first one.
+        /// The cell's amount divided evenly among the key intervals that it covers. The first also gets `rest`.
         var shares: (part: UInt64, rest: UInt64) {
             let (part, rest) = amount.quotientAndRemainder(dividingBy: UInt64(to - from))
             return (part, rest)
@@ -21,7 +22,7 @@ struct HeatSheet {
 
     private(set) var pieces: [Piece] = []
     private var marks = HeatMarks()
-    /// Maps each position on the key axis to the number of its mark, and back.
+    /// `order` maps a bound's position in key order to its number in `marks`, and `ranks` is the inverse.
     private var order: [Int] = []
     private var ranks: [Int32] = []
 
@@ -76,7 +77,7 @@ struct HeatSheet {
         return parts { Heat(time: amounts[$0]) }
     }
 
-    /// Returns the same ranges with all measures, summed over a few columns.
+    /// Sums a few columns into disjoint cells with all measures, cut wherever a cell of any column begins or ends.
     static func parts(of columns: [HeatCells]) -> [HeatCell] {
         let sheet = HeatSheet(columns.map { (0, $0) }, by: .time)
         var sums = [Heat](repeating: Heat(), count: sheet.positionCount)
@@ -121,7 +122,7 @@ struct HeatSheet {
 private struct HeatMarks {
     struct Mark {
         var table: TableID
-        /// Nil stands for a bound after all keys.
+        /// The key of the bound, or nil for the end of the table.
         var key: Bytes?
 
         func precedes(_ other: Mark) -> Bool {
@@ -133,7 +134,7 @@ private struct HeatMarks {
 
     /// A summary of a mark that distinguishes most marks without comparing their keys.
     private struct Slot {
-        /// The first 8 bytes of the key, in their order.
+        /// The first 8 bytes of the key as a big-endian number, so that it sorts like the key.
         var head: UInt64 = 0
         var table = TableID.none
         /// The length of the key, or -1 if there is none.

@@ -8,13 +8,12 @@ public enum HeatPart: Hashable, Sendable {
     case node(NodeID)
     case client(String)
 
-    /// The raw values are stored, so they must never change.
+    /// Whether load is broken down by node or by client. The raw values are stored, so they must never change.
     public enum Kind: UInt8, CaseIterable, Sendable {
         case nodes = 3
         case clients = 4
 
-        /// The most nodes or clients that a column keeps, choosing the busiest. Each gets at least
-        /// its total, unless the names are long.
+        /// The most nodes or clients that a column keeps, choosing the busiest. Fewer fit if their names are long.
         public var countMax: Int { self == .nodes ? 256 : 64 }
     }
 
@@ -43,9 +42,9 @@ public struct PartsColumn: Hashable, Sendable {
     public let start: UInt32
     /// The number of seconds in the period that a controller measured.
     public let seconds: UInt32
-    /// Whether every source is included, so that one which is absent had no load.
+    /// Whether every node or client with load is included, so that one which is absent had none.
     private let isWhole: Bool
-    /// For each source: its `bytes`, the length of its cells in 2 bytes, and the cells.
+    /// For each node or client: its `HeatPart.bytes`, the length of its encoded cells in 2 bytes, and the cells.
     private let body: Bytes
 
     /// Keeps the busiest of the `parts` that are of this kind.
@@ -86,7 +85,7 @@ public struct PartsColumn: Hashable, Sendable {
         body = writer.bytes
     }
 
-    /// Returns nil if the load of this source is unknown.
+    /// Returns the load of this node or client: empty if it had none, and nil if the column may have omitted it.
     func cells(of part: HeatPart) -> HeatCells? {
         let wanted = part.bytes
         var found: Bytes? = isWhole ? [] : nil
@@ -99,7 +98,8 @@ public struct PartsColumn: Hashable, Sendable {
         return found.map { HeatCells(known: $0) }
     }
 
-    /// Chooses between two columns for the same period, as `HeatColumn` does.
+    /// Whether this column replaces `other` for the same minute, as more of it was measured. Ties are broken by
+    /// content.
     func isFuller(than other: PartsColumn) -> Bool {
         guard seconds == other.seconds else { return seconds > other.seconds }
         return body == other.body ? isWhole && !other.isWhole : compareBytes(body, other.body) > 0

@@ -1,5 +1,3 @@
-// The effective settings of a program.
-
 import KVBase
 
 /// A program's validated settings, and where each value came from. It is a programming error, which
@@ -49,7 +47,7 @@ public struct Settings: Sendable {
         self.indexes = indexes
     }
 
-    /// The settings as release 0.1 parsed them, for finding what it stored under those values.
+    /// The settings as release 0.1 would have parsed them, to find names and paths that it has already put to use.
     public var former: Settings {
         Settings(
             entries: entries.map { entry in

@@ -1,11 +1,9 @@
-// Settings from their layers: defaults, the file, credentials, the environment, flags.
-
 import Glibc
 import KVBase
 
-/// Knows a program's settings and reads them from every layer; a later layer overrides an earlier
-/// one. Beside the declared settings it understands `--config PATH` (and `PROGRAM_CONFIG`),
-/// `--check-config`, `--help` and `--version`.
+/// Reads a program's settings from its defaults, file, credentials, environment and flags; later ones override. Beside
+/// the declared settings it understands `--config PATH` (and `PROGRAM_CONFIG`), `--check-config`, `--help` and
+/// `--version`.
 public struct SettingsLoader: Sendable {
     public enum Outcome: Sendable {
         case settings(Settings)
@@ -174,7 +172,7 @@ public struct SettingsLoader: Sendable {
         }
         for index in seen {
             let texts = file.former.values[settings[index].name] ?? []
-            // None where it refused the file, as for a name in capitals.
+            // There is no former value if release 0.1 would have refused the file, as for a name in capitals.
             guard texts.count == 1 || settings[index].isList && !texts.isEmpty else { continue }
             entries[index].remember(former: texts.joined(separator: ","))
         }
@@ -207,13 +205,13 @@ public struct SettingsLoader: Sendable {
                 continue
             }
             var content = try SettingsFile.content(of: path)
-            // As editors and `echo` leave it.
+            // Drop the final newline that editors and `echo` add.
             if content.last == 0x0A { content.removeLast() }
             guard let former = String(validating: content, as: UTF8.self) else {
                 problems.append("\(path): not UTF-8 text")
                 continue
             }
-            // As editors of Windows do.
+            // Drop the carriage return and byte order mark that Windows editors add.
             if content.last == 0x0D { content.removeLast() }
             if content.starts(with: [0xEF, 0xBB, 0xBF]) { content.removeFirst(3) }
             let text = String(decoding: content, as: UTF8.self)
@@ -222,8 +220,8 @@ public struct SettingsLoader: Sendable {
         }
     }
 
-    /// The variable or credential that sets `setting`. These have no order in which one could override
-    /// another, so one for each of its names is an error.
+    /// Returns the first of `sources`, the environment variables or credential files that set `setting`. If both its
+    /// name and its alias are used, it reports a problem, because neither takes precedence.
     private func onlySource(_ sources: [String], of setting: Setting, _ problems: inout [String])
         -> String?
     {
@@ -293,7 +291,7 @@ public struct SettingsLoader: Sendable {
                 flags.config = path
             default:
                 if let index = settings.firstIndex(where: { $0.hasFlag(name) }) {
-                    // A switch needs none, and takes what the help shows.
+                    // A boolean flag needs no value, but takes a following `true` or `false`.
                     let takesNext =
                         !settings[index].isBoolean || ["true", "false"].contains(rest.first)
                     if value == nil, takesNext { value = rest.popFirst() }

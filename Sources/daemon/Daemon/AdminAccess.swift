@@ -1,5 +1,3 @@
-// Access control for a daemon's admin server.
-
 import AdminHTTP
 import Configuration
 import Cryptography
@@ -17,7 +15,7 @@ struct AdminAccess: Sendable {
     static let openable = ["livez", "readyz", "metrics"]
     /// The path to which Alertmanager posts alerts, which controllers log.
     static let alerts = "alerts"
-    /// The path of service discovery, which is open to those who may read the metrics.
+    /// The path prefix of Prometheus's service discovery pages, which have the same access rules as the metrics.
     private static let targets = "targets/"
 
     var state = SecurityState()
@@ -25,7 +23,7 @@ struct AdminAccess: Sendable {
     var issuers = Issuers()
     /// The pages of `openable` that need no authentication.
     var open: Set<String> = []
-    /// A token that grants access to all of `openable`, and allows sending alerts.
+    /// The bearer token (`admin.token`) that grants access to the pages in `openable`, and allows posting alerts.
     var token: Bytes?
 
     /// Returns the refusal to send, or nil if the request is allowed. `now` is in seconds since
@@ -102,8 +100,8 @@ extension DaemonContext {
         log.component("daemon").error("the admin HTTP server cannot use the new certificate")
     }
 
-    /// An untrusted certificate, so that a client which skips verification can learn why the daemon
-    /// has no real one.
+    /// The untrusted certificate that the admin server uses until the daemon has a real one, so that a client which
+    /// skips verification can learn why it has none.
     private static let provisionalCertificate: AdminCertificate = {
         let (key, now) = (PrivateKey(), Int64(EventLoop.wallClockNanoseconds() / 1_000_000_000))
         let certificate = Signer(rootSecret: RootSecret.generate(), number: 0).sign(
@@ -117,8 +115,8 @@ extension DaemonContext {
         { [self] request in originRefusal(of: request) ?? refusal(of: request) ?? page(request) }
     }
 
-    /// Refuses browser requests from foreign origins. Programs may use any DNS name. So may health
-    /// checkers, some of which pose as browsers, and the runbook links in alerts.
+    /// Returns the refusal for a browser request from a foreign origin or to an unknown host name, or nil. The host
+    /// name is not checked for programs, for health probes, some of which pose as browsers, or for runbook links.
     private func originRefusal(of request: AdminRequest) -> AdminResponse? {
         let allowsAnyHost =
             ["/livez", "/readyz"].contains(request.path) || request.path.hasPrefix("/runbooks/")

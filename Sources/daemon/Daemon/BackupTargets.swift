@@ -1,5 +1,3 @@
-// Resolves the backup settings of nodes and controllers.
-
 import Configuration
 import KVBase
 
@@ -12,8 +10,7 @@ public struct BackupTargets: Sendable {
         public var keyFile: String?
     }
 
-    /// The target of the data backup, and below that of the metadata backup; nil if that backup is
-    /// off.
+    /// The targets of the data backup and of the metadata backup. Each is nil if that backup is off.
     public private(set) var data: Target?
     public private(set) var metadata: Target?
     /// Whether both locations are `backup.destination`, where each backup has a subdirectory.

@@ -39,7 +39,7 @@ struct ControlGroup {
         return directories
     }
 
-    /// The lowest memory limit. This and the following limits are nil if none is set.
+    /// The lowest memory limit among the process's control group and its ancestors, or nil if none has one.
     var memoryBytesMax: UInt64? { (unified + legacyMemory).compactMap(Self.memoryLimit).min() }
 
     /// The memory usage of the control group that is closest to its limit. The outermost one is the
@@ -71,7 +71,7 @@ struct ControlGroup {
             .compactMap { numbers(in: directory, $0).first }.filter { $0 < 1 << 62 }.min()
     }
 
-    /// The CPU quota in thousandths of a core, rounded up.
+    /// The lowest CPU quota in thousandths of a core, rounded up, or nil if none is set.
     var cpuQuota: UInt64? {
         let quotas =
             unified.map { Self.numbers(in: $0, "cpu.max") }
@@ -85,7 +85,7 @@ struct ControlGroup {
         }.min()
     }
 
-    /// The quota in cores, rounded up.
+    /// The CPU quota in cores, rounded up, or nil if none is set.
     var processorsMax: Int? { cpuQuota.map { Int(clamping: ($0 + 999) / 1_000) } }
 
     /// Returns the numbers in a control group's file. Without a limit it says `max` or `-1`, which

@@ -37,7 +37,7 @@ extension DaemonContext {
         state.withLock { $0.alerts = action }
     }
 
-    /// Starts the admin server at `listen.admin`, if set; returns its port. Early in the start, so
+    /// Starts the admin server at `listen.admin`, if that is set, and returns its port. Call it early in startup, so
     /// that a long recovery can be watched.
     @discardableResult
     public func startAdmin() throws(DatabaseError) -> UInt16? {

@@ -93,7 +93,7 @@ public final class DaemonContext: Sendable {
                 // systemd 252 hides the credentials from ExecReload=, which gets MAINPID.
                 let warnings = try check(
                     settings, validate, seesSecrets: environment["MAINPID"] == nil)
-                // A reload has them checked first: that they are right is no news.
+                // systemd runs this check before each reload, so a success is not logged.
                 if Log.isJournal(STDOUT_FILENO) { exit(0) }
                 writeAll(STDOUT_FILENO, settings.report())
                 for warning in warnings + ownership + settings.advice(loader.settings) {
@@ -126,7 +126,7 @@ public final class DaemonContext: Sendable {
             try CommonSettings.check(settings)
             return try settings.warnings + validate(settings)
         } catch {
-            // The daemon has them, and checks everything again before it follows.
+            // Only the running daemon sees the secrets, and it checks everything again when it reloads.
             if error.code == .unauthenticated, !seesSecrets { return [error.message] }
             // Some settings are looked up in what is stored.
             throw ConfigurationError(
@@ -143,7 +143,7 @@ public final class DaemonContext: Sendable {
         // Limit each look-up at a dead name server to one second instead of five, which is longer
         // than connection attempts wait.
         setenv("RES_OPTIONS", "timeout:1", 0)
-        // One that started over would be called `exe`.
+        // A process that has re-executed itself would be called `exe`.
         NamedThread.nameThisThread(loader.program)
         name = loader.program
         self.loader = loader
@@ -221,7 +221,7 @@ public final class DaemonContext: Sendable {
         let home = StateDirectories(initialSettings, declared: loader.settings).home
         MemoryWatch.process.start(
             markerPath: home.map { "\($0)/running" }, log: log.component("daemon"))
-        // In this order: nothing is to be heard of the watchdog before.
+        // Report readiness first, so that systemd gets no watchdog ping before it.
         reporter.ready(status)
         health.begin()
         log.component("daemon").notice(
@@ -317,7 +317,7 @@ public final class DaemonContext: Sendable {
 
     /// The pause between two attempts to start.
     private static let startInterval = Nanoseconds.seconds(2)
-    /// The pause before systemd restarts the daemon, as it gives up after 20 tries in 10 minutes.
+    /// How long a daemon that lacks resources waits before it exits, since systemd gives up after 20 starts in 10 min.
     private static let restartInterval = Nanoseconds.seconds(30)
 
     private func wait(for lack: DatabaseError) -> Never {

@@ -1,5 +1,3 @@
-// Liveness by progress, readiness by checks, and systemd's watchdog fed from both.
-
 import AdminHTTP
 import EventLoop
 import Glibc
@@ -9,7 +7,8 @@ import Synchronization
 import SystemdSupport
 import Threads
 
-/// Checks the progress of the watched stages from a dedicated thread.
+/// Decides a daemon's liveness and readiness, and pings systemd's watchdog. A dedicated thread checks that each watched
+/// stage, such as the event loop, makes progress.
 final class HealthMonitor: Sendable {
     private struct Stage {
         let name: String

@@ -1,5 +1,3 @@
-// Finds out whether the kernel killed the previous process of a daemon for lack of memory.
-
 import Glibc
 
 /// Detects out-of-memory kills. A killed process can record nothing, so a running one keeps a file
@@ -58,9 +56,9 @@ struct KillMarker: Sendable {
         return stat(path, &status) == 0 ? time(nil) - status.st_mtim.tv_sec : 0
     }
 
-    /// Reads the kill counts. A restart usually gets a new control group with the same path and a
-    /// count of 0, so names include the inode of the group. An enclosing group, or the machine,
-    /// then decides.
+    /// Reads the out-of-memory kill count of each file in `counters`. A restart usually gets a new control group with
+    /// the same path and a count of 0, so names include the group's inode. The count of an enclosing group, or of the
+    /// machine, is then compared instead.
     private func counts() -> [(name: String, count: UInt64)] {
         counters.compactMap { file in
             var status = stat()

@@ -1,5 +1,3 @@
-// What a daemon does, on an event loop of its own thread.
-
 import Configuration
 import EventLoop
 import KVBase

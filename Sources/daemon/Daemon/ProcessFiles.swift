@@ -60,8 +60,8 @@ enum ProcessFiles {
         return numbers.sorted()
     }
 
-    /// The bytes that this process has moved to and from disks, and that plus all bytes read from
-    /// any source. Zero if the kernel does not count them.
+    /// Returns the bytes that this process has read from and written to disks (`disk`), and that number plus all bytes
+    /// read from any source (`readOrDisk`). Both are zero if the kernel does not count them.
     static func bytesMoved() -> (disk: UInt64, readOrDisk: UInt64) {
         var counts = (disk: UInt64(0), readOrDisk: UInt64(0))
         for line in (content("/proc/self/io") ?? "").split(separator: "\n") {

@@ -1,4 +1,4 @@
-// Names and paths that are in use already: they stay what the first release took them for.
+// Keeps names and paths that are already in use as release 0.1 parsed them.
 
 import Configuration
 import Glibc
@@ -11,8 +11,8 @@ public struct ResolvedSetting<Value: Sendable>: Sendable {
 }
 
 extension Settings {
-    /// Returns a setting's value, or what release 0.1 parsed it as if `isKnown` says that this is
-    /// already in use.
+    /// Returns a setting's value. If release 0.1 parsed the same text differently, and `isKnown` says that its result
+    /// is already in use, it returns that result with a warning.
     public func text(_ name: String, isKnown: (String) -> Bool) -> ResolvedSetting<String> {
         choose(name, string(name), former.string(name), isKnown) { $0 }
     }

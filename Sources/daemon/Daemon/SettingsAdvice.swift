@@ -1,4 +1,4 @@
-// What `--check-config` says beyond right and wrong: whether the settings fit this machine as it is.
+// The warnings of `--check-config` about valid settings that do not fit this machine.
 
 import Configuration
 import EventLoop

@@ -1,5 +1,3 @@
-// The status line of the service and the time-outs of start and stop, kept current for systemd.
-
 import EventLoop
 import Glibc
 import KVBase
@@ -12,7 +10,7 @@ final class StatusReporter: Sendable {
     /// How much longer a start or stop may take after it has made progress.
     private static let grace = Nanoseconds.seconds(30)
     private static let period = Nanoseconds.seconds(1)
-    /// The I/O that counts as progress, which is far more than this thread's own reads.
+    /// The bytes of I/O that count as progress of a start or stop, which is far more than this thread's own reads.
     private static let progressBytes: UInt64 = 256 << 10
 
     private enum Phase {
@@ -30,7 +28,7 @@ final class StatusReporter: Sendable {
     }
 
     private let state = Mutex(State())
-    /// Held while a line is sent, so that no older line can follow the final one.
+    /// Whether the final `failed` status was sent. It is locked while a line is sent, so that none can follow that one.
     private let hasFailed = Mutex(false)
 
     /// Starts the reporting thread, or throws if it cannot be created.

@@ -1,5 +1,3 @@
-// The part of telemetry that nodes and routers share: measuring the process, and sending reports.
-
 import Cryptography
 import EventLoop
 import Glibc
@@ -36,7 +34,8 @@ public final class TelemetryReporter {
         outbox = TelemetryOutbox(incarnation: Host.randomSeed(), now: loop.now)
     }
 
-    /// Ends the interval, and adds the figures of the process to those given.
+    /// Ends a reporting interval: adds the process's CPU, memory, disk and descriptor usage and its certificate to the
+    /// given report and totals, and queues the result for `send`.
     public func add(_ report: TelemetryReport, totals: TelemetryTotals, slowest: Nanoseconds) {
         var (report, totals) = (report, totals)
         refreshDescriptors()

@@ -1,5 +1,3 @@
-// The registry of a program's metrics.
-
 import Synchronization
 
 /// One label of a metric series. Its values must be few and known: never a key, a range or a

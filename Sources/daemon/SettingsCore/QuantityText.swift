@@ -27,9 +27,8 @@ public enum DurationText {
         return Nanoseconds(count)
     }
 
-    /// Parses the value of a command-line flag. Released programs read a bare number as seconds,
-    /// and a duration of up to ten million days as at most 95 years, so that a deadline cannot
-    /// overflow.
+    /// Parses a duration flag. As in released programs, a bare number means seconds. Durations of up to ten million
+    /// days are accepted, but capped at 95 years, so that a deadline cannot overflow.
     public static func parseFlag(_ text: String) throws(QuantityError) -> Nanoseconds {
         let isBare = isBareNumber(text)
         let count = try nanoseconds(isBare ? text + "s" : text)

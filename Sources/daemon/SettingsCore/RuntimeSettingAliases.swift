@@ -1,7 +1,5 @@
-// Alternative names of runtime settings.
-
-/// Aliases are resolved on input only. Settings are stored, listed and logged under their canonical
-/// names, which older releases also know.
+/// Alternative names of runtime settings, which are resolved on input only. Settings are stored, listed and logged
+/// under their canonical names, which older releases also know.
 public enum RuntimeSettingAliases {
     static let aliases: [String: String] = [
         "split.cooldown": "split.quiet",
@@ -13,6 +11,6 @@ public enum RuntimeSettingAliases {
         "data-backup.retention": "data-backup.keep",
     ]
 
-    /// Returns `name` unchanged if it is not an alias.
+    /// Returns the name of the setting for which `name` is an alias, or `name` itself if it is none.
     public static func canonicalName(_ name: String) -> String { aliases[name] ?? name }
 }

@@ -1,5 +1,3 @@
-// The declaration of one setting of a program.
-
 import KVBase
 
 /// The declaration of a setting. `name` is `section.key`, in lower case with hyphens; it is `key`
@@ -102,7 +100,7 @@ public struct Setting: Sendable {
         }
     }
 
-    /// Whether `word` can only be an element of this list.
+    /// Whether `word` is unmistakably an element of this list setting: an address, or an absolute path or URL.
     func isElement(_ word: Substring) -> Bool {
         switch kind {
         case .addressList: SettingValue.isAddress(String(word))

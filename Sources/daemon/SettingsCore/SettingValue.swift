@@ -1,5 +1,3 @@
-// Reading of values as users write them.
-
 import KVBase
 
 /// The parsed and validated value of a setting.

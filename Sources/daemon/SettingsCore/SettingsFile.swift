@@ -1,5 +1,3 @@
-// The settings file, as people type and save it.
-
 import KVBase
 
 /// A parsed settings file: sections, `key = value` lines, and comments after `#` or `;`. A list may

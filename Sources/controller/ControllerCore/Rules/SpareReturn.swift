@@ -19,8 +19,8 @@ enum SpareReturn {
         return last
     }
 
-    /// Proposes to make one such node a spare. It must have been stable for as long as it must be
-    /// to receive a replica, so that it is never refilled first.
+    /// Proposes to turn a recovered node, which repair has emptied, into a spare. The node must have been stable for
+    /// `rebalance.quiet`, the same wait as for receiving a replica, so that it is never refilled first.
     static func proposal(in cluster: any ClusterView) -> Proposal? {
         guard cluster.formatVersion >= .spareReturn, cluster.mode(of: .repair) == .auto else {
             return nil

@@ -43,7 +43,7 @@ extension Security {
         return issue(to: request, holder, signing, at: clock)
     }
 
-    /// Whether `request` claims a name that belongs to another key, which operators should learn.
+    /// Whether `request` asks for the name of a daemon whose unrevoked certificate has another key.
     func isRival(_ request: CertificateRequest) -> Bool {
         guard request.identity.kind != .user, let holder = certificate(of: request.identity) else {
             return false

@@ -64,8 +64,8 @@ extension Security {
         }
     }
 
-    /// Throws if a request to require authentication is invalid. A dry run shares these checks, and
-    /// lists the other obstacles instead of failing.
+    /// Throws if certificates are not enabled, or one of `names` is not a daemon. These checks of a request to require
+    /// authentication also apply to its dry run, which lists any other obstacle instead of failing.
     public func validateRequire(_ members: [SecurityMember], without names: [String])
         throws(DatabaseError)
     {
@@ -189,7 +189,7 @@ extension Security {
         revoke(identity, through: holder.revokedThrough)
     }
 
-    /// Why the CA cannot be rotated now, or nil. For `lost`, see `SecurityRequest.exchange`.
+    /// Returns why the CA cannot be rotated now, or nil. `lost` has the numbers of the CAs whose keys are lost.
     public func objectionToExchange(lost: Set<UInt32>) -> DatabaseError? {
         guard let signing = state.signing else {
             return DatabaseError(

@@ -14,8 +14,8 @@ extension Security {
         case drop
     }
 
-    /// Why a running daemon blocks the next step, or would be cut off if authentication were
-    /// required. Nil if neither applies.
+    /// Returns why a running daemon is not ready for the next automatic step (the switch to TLS, or a phase of a CA
+    /// rotation), or would be cut off if authentication were required. Returns nil if it is ready.
     public func obstacle(_ member: SecurityMember, at clock: UInt64) -> String? {
         let isProven = !member.isPlain || member.identity.kind == .node && member.takesTLS
         if member.identity.kind == .controller {
@@ -68,7 +68,7 @@ extension Security {
             }
     }
 
-    /// Returns the next step, if all daemons are ready for it.
+    /// Returns the next step of the switch to TLS or of a CA rotation, or nil unless all daemons are ready for one.
     func step(for members: [SecurityMember], at clock: UInt64) -> Step? {
         guard state.signing != nil, !members.isEmpty else { return nil }
         if state.mode == .accept, !state.dialsSecurely {

@@ -1,6 +1,3 @@
-// The cluster's members and permissions: the state that every daemon gets, and what only
-// controllers keep.
-
 import KVBase
 import SecurityCore
 
@@ -19,12 +16,12 @@ public struct Security: Sendable {
     /// The size limit of the state, which must fit one etcd record with space left for revocations.
     static let bytesMax = Limits.etcdRecordBytesMax - 256 << 10
     static let grantsMax = 1_000
-    /// The highest number of a state that is used without being stored: 1 if the cluster was
-    /// founded with it, and otherwise 2.
+    /// The highest `SecurityState.number` that daemons may use without it being stored: 1 for the state with which a
+    /// cluster is created, and otherwise 2. Stored states are numbered above it.
     private static let unstoredMax: UInt64 = 2
 
     public private(set) var state = SecurityState()
-    /// The join tokens by number, and the certificate holders by identity. Its iteration order is never used.
+    /// The join tokens by number, and the certificate holders by identity. Their iteration order is never used.
     private var grants: [UInt64: JoinGrant] = [:]
     private var holders: [Identity: CertificateHolder] = [:]
 
@@ -39,7 +36,7 @@ public struct Security: Sendable {
     /// The usable tokens and those recently used or expired, in order of number.
     public var tokens: [JoinGrant] { grants.values.sorted { $0.number < $1.number } }
 
-    /// All holders that were issued a certificate through admission, in order.
+    /// The record of every identity that is known to have been issued a certificate, sorted by identity.
     public var certificates: [CertificateHolder] {
         holders.values.sorted { $0.identity < $1.identity }
     }
@@ -65,7 +62,7 @@ public struct Security: Sendable {
 
     func grant(_ number: UInt64) -> JoinGrant? { grants[number] }
 
-    /// The identity's revocation time, even if its certificates came from elsewhere. 0 for none.
+    /// Returns the time up to which the identity's certificates are revoked, whichever CA issued them, or 0 for none.
     func revokedThrough(_ identity: Identity) -> UInt64 {
         let listed = state.revocations.first { $0.identity == identity }?.through ?? 0
         return max(listed, certificate(of: identity)?.revokedThrough ?? 0)
@@ -125,8 +122,9 @@ public struct Security: Sendable {
         changedHolders.insert(holder.identity)
     }
 
-    /// Records a certificate that one of the cluster's CAs signed elsewhere. A node that returned
-    /// to its earlier data directories shows an older one, whose key must be able to renew again.
+    /// Records a certificate that a daemon presented, and that a CA of the cluster signed without a request. An older
+    /// one is recorded only if `isAdmittedNode`: a node that is back on its earlier data directories has an earlier
+    /// key, which must be able to renew again.
     mutating func record(_ shown: CertificateHolder, isAdmittedNode: Bool) {
         let known = certificate(of: shown.identity)
         guard isUnrecorded(shown.identity, key: shown.key, issuedAt: shown.issuedAt),
@@ -165,7 +163,7 @@ public struct Security: Sendable {
     /// The key of the security state in the metadata store.
     public static var storeKey: Bytes { StoreKey.security }
 
-    /// Records under this prefix show that the cluster has nodes, and so is not being founded.
+    /// The key prefix of node records in the metadata store. A cluster that has any is not new.
     public static var nodePrefix: Bytes { StoreKey.nodePrefix }
 
     public static func state(in record: Bytes) throws(DatabaseError) -> SecurityState {

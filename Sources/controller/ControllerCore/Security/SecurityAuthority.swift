@@ -31,7 +31,7 @@ struct SecurityAuthority: Sendable {
     private var storing: [(next: Security, answers: [Outcome])] = []
     private(set) var members: [SecurityMember] = []
     private var recentRivals: [Rival] = []
-    /// Since when all daemons have been ready for the next step.
+    /// Since when all daemons have been ready for the next step of the switch to TLS or of a CA rotation.
     private var readySince: Instant?
     /// Since when this controller has seen a CA rotation in progress.
     private var exchangeSince: Instant?
@@ -45,11 +45,11 @@ struct SecurityAuthority: Sendable {
     /// The durable state.
     private(set) var security: Security
 
-    /// The state that the daemons of an initial upgrade use although it is not stored. It precedes every other
-    /// change, because a change to the empty state would leave the cluster open.
+    /// The state that daemons use but that is not stored yet, in a cluster created by release 0.3 or 0.4 whose initial
+    /// upgrade is unfinished. It is stored first, because a change to the empty state would turn authentication off.
     private var unstored: SecurityState?
 
-    /// The state that the daemons use.
+    /// The security state that the daemons use: the stored one or, until there is one, `unstored`.
     var effectiveState: SecurityState {
         security.state.number == 0 ? unstored ?? security.state : security.state
     }
@@ -66,12 +66,12 @@ struct SecurityAuthority: Sendable {
         return security.takeChanges()
     }
 
-    /// A daemon has written an adopted state to its disk within this time.
+    /// How long all daemons must be ready before the next step, so that each has written the current state to disk.
     private static let settling = Nanoseconds.seconds(5)
-    /// Daemons reconnect to a newly active controller within this time.
+    /// How long a newly active controller takes no automatic step, so that all daemons can reconnect first.
     private static let securityGrace = Nanoseconds.seconds(10)
     private static let tidyInterval = Nanoseconds.seconds(3_600)
-    /// A refused requester retries every minute, so older requests are forgotten.
+    /// How long a refused request for another key's name is remembered. A live requester retries every minute.
     private static let rivalMemory = Nanoseconds.seconds(180)
     private static let rivalsMax = 100
     // MARK: What operators see
@@ -79,12 +79,11 @@ struct SecurityAuthority: Sendable {
     /// A CA rotation is overdue after this time, since daemons renew within minutes.
     private static let exchangePatience = Nanoseconds.seconds(600)
 
-    /// Whether a CA rotation is overdue.
     func isCARotationOverdue(now: Instant) -> Bool {
         exchangeSince.map { now - $0 > Self.exchangePatience } ?? false
     }
 
-    /// The identities that were requested with a different key, and where the requests came from.
+    /// Returns the names that were recently requested with a key other than their holder's, and from which address.
     func rivals(now: Instant) -> [(identity: Identity, address: String)] {
         recentRivals.filter { now < $0.at + Self.rivalMemory }.map {
             ($0.identity, $0.address)
@@ -280,7 +279,7 @@ struct SecurityAuthority: Sendable {
 
     // MARK: Automatic steps
 
-    /// Records the daemons' security status, and takes the next step once all are ready.
+    /// Records the daemons' security status, and advances the switch to TLS or a CA rotation once all are ready.
     mutating func observe(
         _ members: [SecurityMember], _ cluster: ClusterRecords, _ outbox: inout Outbox
     ) {
@@ -311,8 +310,8 @@ struct SecurityAuthority: Sendable {
         enqueue(.step(step), cluster, &outbox)
     }
 
-    /// Adopts a state that daemons use but the metadata lacks. State 1 comes from a controller's
-    /// settings, which must not lock the nodes out of a cluster that was created open.
+    /// Stores a security state that daemons use, if the metadata has none. The state numbered 1 comes from a
+    /// controller's settings and is adopted only in a new cluster: it could lock out nodes that have no certificate.
     mutating func found(
         with state: SecurityState, _ cluster: ClusterRecords, _ outbox: inout Outbox
     ) {
@@ -332,7 +331,7 @@ struct SecurityAuthority: Sendable {
         }
     }
 
-    /// Describes the request for the decision log. Nil if it needs no entry of its own.
+    /// Describes the request for the decision log.
     private static func describe(_ request: SecurityRequest, _ state: SecurityState) -> String? {
         let byOperator = ": \(OperationRecord.operatorReason)"
         return switch request {

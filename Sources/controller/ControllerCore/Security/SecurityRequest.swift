@@ -1,9 +1,7 @@
-// Security requests and responses.
-
 import KVBase
 import SecurityCore
 
-/// A certificate request. The shell has already checked keys, hashes and passwords.
+/// A certificate request, whose keys, hashes and passwords the runtime has already checked.
 public struct CertificateRequest: Hashable, Sendable {
     public enum Credential: Hashable, Sendable {
         /// A join token, identified by its number and the SHA-256 of its secret.
@@ -36,7 +34,7 @@ public struct CertificateRequest: Hashable, Sendable {
     }
 }
 
-/// Permission to sign a certificate, whose records are already durable.
+/// Permission to sign a certificate. It is given only after the certificate's holder is durably recorded.
 public struct CertificateGrant: Hashable, Sendable {
     public var identity: Identity
     /// The number of the signing CA.
@@ -115,8 +113,8 @@ public struct SecurityMember: Hashable, Sendable {
     public var hasRootSecret: Bool
     /// Whether the daemon's connection is unauthenticated.
     public var isPlain: Bool
-    /// The presented certificate, if it differs from the recorded one: a holder of the root secret
-    /// can sign its own.
+    /// The certificate that the daemon connected with, if it differs from the recorded one. This can happen because a
+    /// holder of the CA root secret signs its own.
     public var shown: CertificateHolder?
 
     public init(
@@ -135,7 +133,6 @@ public struct SecurityMember: Hashable, Sendable {
 }
 
 extension SecurityRequest {
-    /// Describes it for the decision log.
     var logDescription: String {
         switch self {
         case .accept: "security accept"

@@ -21,7 +21,8 @@ public struct ControllerSettings: Hashable, Sendable {
     public var loopDelayMax: Nanoseconds = .seconds(1)
     /// A degraded node recovers after good reports for this long, or longer after relapses.
     public var recoveryTime: Nanoseconds = .seconds(10)
-    /// Replicas on a node or disk that stays degraded for this long are replaced.
+    /// Replicas are replaced after their node or disk has been degraded this long, or ten times as long if it is only
+    /// slower than its peers.
     public var degradedAfter: Nanoseconds = .seconds(30)
     /// Whether nodes are compared with their peers, and put on probation when they keep failing.
     public var detectsGrayFailures = true
@@ -61,7 +62,7 @@ public struct ControllerSettings: Hashable, Sendable {
     public var sparesReserved = 1
     /// A shard with fewer requests per second is halved by its bytes, not by its load.
     public var splitLoadMin: UInt64 = 50
-    /// A target that does not report its copy progress is presumed ready after this time.
+    /// The target group of a shard move is presumed ready if it reports no copy progress for this long.
     public var copySilence: Nanoseconds = .seconds(2)
     /// How long to wait for the digests of a small shard before requesting them again. Each further
     /// wait is twice as long.
@@ -83,9 +84,9 @@ public struct ControllerSettings: Hashable, Sendable {
     public var leaderlessGrace: Nanoseconds = .milliseconds(400)
     /// After a controller failover, nodes have this long to reconnect before their leaders are replaced.
     public var takeOverGrace: Nanoseconds = .seconds(2)
-    /// A command without outcome is repeated after this.
+    /// A command to a node is sent again if no outcome has arrived after this time.
     public var commandTimeout: Nanoseconds = .seconds(1)
-    /// A refused command is repeated after this.
+    /// A command that a node has refused is sent again after this time.
     public var commandRetryDelay: Nanoseconds = .milliseconds(50)
     /// The most shard commands in flight per group.
     public var shardCommandsMax = 64
@@ -106,7 +107,7 @@ public struct ControllerSettings: Hashable, Sendable {
     /// How long a drop waits for the table's groups. This is longer than a leader change, and
     /// shorter than clients wait.
     public var dropPatience: Nanoseconds = .seconds(3)
-    /// The most table requests that may be pending.
+    /// The limit on each queue of waiting requests, such as table requests or security requests.
     public var requestsWaitingMax = 10_000
     /// The number of audit log entries that are kept. Each command leaves two.
     public var auditEntriesMax: UInt64 = 10_000

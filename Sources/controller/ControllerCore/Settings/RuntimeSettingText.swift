@@ -1,5 +1,3 @@
-// How kvctl sends and shows the values of runtime settings.
-
 import SettingsCore
 
 /// Formats and parses runtime settings for controllers of any release. Names that this release does
@@ -22,12 +20,12 @@ public struct RuntimeSettingText {
         return setting?.portable(text) ?? text
     }
 
-    /// What to show for a value that a controller has listed.
+    /// Returns the text to display for a listed value. An unset setting may have a word of its own, such as `off`.
     public func shown(_ value: String, isDefault: Bool) -> String {
         isDefault ? unsetText ?? value : value
     }
 
-    /// The new value, and how it differs from the old one.
+    /// Describes a change for the operator, as in `10m (was 5m)` or `5m, as before`.
     public func change(
         from old: (value: String, isDefault: Bool), to new: (value: String, isDefault: Bool)
     ) -> String {

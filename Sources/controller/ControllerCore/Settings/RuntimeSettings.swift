@@ -37,7 +37,8 @@ public enum RuleMode: String, CaseIterable, Sendable {
     case propose
     case auto
 
-    /// Why proposals are withdrawn in this mode. A rule skips what it has proposed, so in `auto` they would block it.
+    /// Why a rule's pending proposals are withdrawn in this mode, or nil if they stay. In `auto` they would block the
+    /// rule, because it skips work that it has already proposed.
     var objectionToProposals: String? {
         switch self {
         case .off: "the rule that proposed it is disabled"
@@ -195,7 +196,7 @@ public enum RuntimeSetting: Int, CaseIterable, Sendable {
         }
     }
 
-    /// The default, which the configuration file overrides for some settings.
+    /// Returns the default value, which for some settings comes from the configuration file (`settings`).
     func defaultValue(_ settings: ControllerSettings) -> UInt64 {
         switch self {
         case .repair: Self.ordinal(settings.repairs ? .auto : .off)
@@ -424,7 +425,7 @@ public enum RuntimeSetting: Int, CaseIterable, Sendable {
         unsetText != nil || [.splitSustain, .repairAfter, .repairGrace].contains(self)
     }
 
-    /// Whether `text` removes the setting's record.
+    /// Whether the value `text` resets the setting to its unset state.
     func isReset(by text: String) -> Bool { text == "default" || text == unsetText }
 
     /// `text` in a spelling that controllers of release 0.4 read.
@@ -460,7 +461,6 @@ public enum RuntimeSetting: Int, CaseIterable, Sendable {
         ordinal == 0 ? .off : ordinal == 1 ? .propose : .auto
     }
 
-    /// Formats a duration as in `30s`, `10m` or `1h`.
     static func written(_ time: Nanoseconds) -> String { DurationText.write(time) }
 }
 

@@ -14,7 +14,7 @@ enum ShardHistories {
         else { return }
         let at = max(1, cluster.wallClock(cluster.now))
         let isDone = record.step == .done
-        // Cancelled too late, it moved the neighbour and left it at that.
+        // A merge that was cancelled too late has moved the neighbour, but has not merged it.
         let isJoined = isDone && work.neighbour != .none && !record.isCancelled
         let inherited = cluster.histories[work.shard]?.home ?? .none
         // The transaction that ends a split may be the one that makes the upper shard.
@@ -52,8 +52,8 @@ enum ShardHistories {
         }
     }
 
-    /// An operator moved a shard to the original group of shards that stay in its source. They must
-    /// not appear to have been separated from it by a rule.
+    /// Clears the `home` of shards that stay in the source group, if an operator has moved a shard of the same or a
+    /// colocated table to that home. Otherwise it would appear that a rule had separated them from that shard.
     private static func forgetHomes(
         leftBehindBy work: ShardWork, in transaction: inout MetadataTransaction,
         _ cluster: inout ClusterRecords

@@ -12,10 +12,10 @@ struct ShardHistory: Hashable, Sendable {
     var cutAt: UInt64 = 0
     var joinedAt: UInt64 = 0
     var movedAt: UInt64 = 0
-    /// The group that rules have moved it away from; `.none` if it is where its creation or an operator put it.
-    /// Format version 7.
+    /// The group that rules have moved the shard away from, or `.none` if it is where its creation or an operator put
+    /// it. It is stored from format version 7.
     var home = GroupID.none
-    /// The controller chose the split that made it. Format version 7.
+    /// Whether the controller, not an operator, chose the split that created the shard. Stored from format version 7.
     var isCutAutomatically = false
 
     var lastChange: UInt64 { max(cutAt, joinedAt, movedAt) }

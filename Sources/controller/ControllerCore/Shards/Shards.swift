@@ -83,7 +83,7 @@ public struct Shards: RecordOwner, Sendable {
         moveSize(of: shard.id, from: before, to: shard.group)
     }
 
-    /// Applies the changes of an operation.
+    /// Applies the shard records that a split, merge or move has changed or removed, and estimates the new sizes.
     mutating func change(_ changed: [Shard], removed: [Shard]) {
         estimateSizes(of: changed, removed: removed)
         for shard in removed { remove(shard.id) }
@@ -118,7 +118,7 @@ public struct Shards: RecordOwner, Sendable {
         return report
     }
 
-    /// Estimates the share of a shard's bytes below the key, out of `KeySpread.whole`. Returns nil if it is unknown.
+    /// Estimates the share of a shard's bytes below `cut`, where `KeySpread.whole` means all. Nil if it is unknown.
     func bytesBelow(_ cut: Bytes, in id: ShardID) -> UInt64? {
         guard let report = reports[id] else { return nil }
         return report.middle == cut ? KeySpread.whole / 2 : report.spread.below(cut)

@@ -64,13 +64,14 @@ struct DatabaseFlushes: Sendable {
         isDue = true
     }
 
-    /// The unsent shards of the flushes that run.
+    /// The oldest flush of each table, which is the one that runs, with the shards that it has yet to send.
     var waiting: [(request: RequestID, shards: [Shard])] {
         var tables: Set<TableID> = []
         return flushes.filter { tables.insert($0.table).inserted }.map { ($0.request, $0.unsent) }
     }
 
-    /// Sends all of a flush's `waiting` shards or none, so that a known obstacle leaves the database unchanged.
+    /// Sends the flush commands for all of a request's unsent shards, or for none if one is not ready, so that a known
+    /// obstacle leaves the database unchanged. `shards` has the readiness of each, in the order of `waiting`.
     mutating func advance(_ request: RequestID, _ shards: [Readiness], _ outbox: inout Outbox) {
         guard let index = flushes.firstIndex(where: { $0.request == request }) else { return }
         var commands: [(leader: NodeID, action: NodeCommand.Action)] = []

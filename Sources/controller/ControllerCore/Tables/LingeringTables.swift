@@ -1,5 +1,3 @@
-// Dropped tables that a router with an older map may still reach, and the requests that wait for that to end.
-
 import KVBase
 import ShardCore
 
@@ -28,7 +26,7 @@ struct LingeringTables: Sendable {
 
     func table(named name: String) -> TableID? { entries.last { $0.name == name }?.table }
 
-    /// Adds a dropped table. One that never served lingers only until its removal is stored.
+    /// Adds a dropped table. If it never served requests, it is kept only until the drop is stored.
     mutating func add(_ table: Table, hasServed: Bool) {
         lastSerial += 1
         entries.append(
@@ -37,15 +35,15 @@ struct LingeringTables: Sendable {
                 until: hasServed ? nil : .origin))
     }
 
-    /// Returns when the wait for the table's groups ends, and sets that to `latest` on the first
-    /// call. Returns nil if the table does not linger.
+    /// Returns the deadline for the groups to confirm the table's drop, and sets it to `latest` if there is none yet.
+    /// Returns nil if the table is not in this list.
     mutating func settleEnd(of table: TableID, _ latest: Instant) -> Instant? {
         guard let index = entries.firstIndex(where: { $0.table == table }) else { return nil }
         entries[index].until = entries[index].until ?? latest
         return entries[index].until
     }
 
-    /// Makes a request wait for all tables that linger now. Precondition: there is one.
+    /// Makes a request wait until all tables now in this list have been removed. The list must not be empty.
     mutating func follow(_ waiter: TableProcedure.Waiter, _ request: TableRequest) {
         followers.append((waiter, request, lastSerial))
     }

@@ -10,7 +10,6 @@ import ValueCore
 enum NameClaims {
     /// Returns the commands that claim the names of existing tables again, for those whose group in `_keys` is serving.
     static func claims(for named: [Table], _ cluster: ClusterRecords) -> [NameClaim] {
-        /// Returns the shards of `_keys`, which hold the name records. This scans all shards.
         let homes = homes(cluster)
         return named.compactMap { table in
             guard let home = homes.first(where: { $0.holds(name: table.name) }),
@@ -21,7 +20,7 @@ enum NameClaims {
         }
     }
 
-    /// The shards that hold the name records. Scans all shards.
+    /// Returns the shards of `_keys`, which hold the claims of table names. This scans all shards.
     static func homes(_ cluster: ClusterRecords) -> [Shard] {
         guard let table = cluster.tables.id(named: Table.keyspace) else { return [] }
         return cluster.shards.elements.filter { $0.table == table }
@@ -31,8 +30,8 @@ enum NameClaims {
         homes(cluster).first { $0.holds(name: name) }
     }
 
-    /// Stops claiming the name of a dropped table. A new table of that name may claim it before the
-    /// keyspace table exists, and would block this claim forever.
+    /// Removes a dropped table from the names that `_keys` must claim while it is being created. A new table may claim
+    /// the same name first, which would block the dropped table's claim forever.
     static func stopClaiming(_ table: TableID, _ cluster: inout ClusterRecords) {
         guard let names = cluster.tables.id(named: Table.keyspace) else { return }
         cluster.tables.update(names) { $0.names.removeAll { $0.table == table } }

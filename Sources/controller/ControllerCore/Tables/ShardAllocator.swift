@@ -5,8 +5,8 @@ import ShardCore
 
 /// Places the first shards of a new table in groups, within the limits of each group.
 enum ShardAllocator {
-    /// The groups on which new tables are placed. A group without a majority is used only if no
-    /// other is available and it has not been given up. A quorum group is skipped while an owner is
+    /// Returns the groups on which a new table may be placed. A group without a majority is used only if there is no
+    /// other, and never once it has lacked one for 10 minutes. A group for quorum tables is skipped while an owner is
     /// missing or being replaced, since all its shards change together.
     static func eligibleGroups(of kind: GroupKind, _ cluster: ClusterRecords) -> [GroupID] {
         let usable = cluster.groups.ids(of: kind).filter { id in
@@ -89,7 +89,7 @@ enum ShardAllocator {
         return nil
     }
 
-    /// Returns the owners of new shards. They all start empty, so none needs a copy.
+    /// Returns the replicas that own each new shard of a quorum table. They all start empty, so none needs a copy.
     static func firstOwners(
         of shards: [Shard], in newGroups: [GroupRecord], epoch: Epoch = Epoch(1),
         _ cluster: ClusterRecords

@@ -21,7 +21,7 @@ struct StaleClaims: Sendable {
     /// Its iteration order is never used.
     private var holders: [TableID: TableID] = [:]
 
-    /// The table whose claim `table` has to replace, or `.none`.
+    /// Returns the other table that still claims the name of `table` in `_keys`, or `.none`.
     func holder(ofNameOf table: TableID) -> TableID { holders[table] ?? TableID.none }
 
     mutating func expect(_ holder: TableID?, underNameOf table: TableID) { holders[table] = holder }

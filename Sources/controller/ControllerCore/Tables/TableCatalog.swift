@@ -97,7 +97,7 @@ enum TableCatalog {
         begin(table, splits: splits, on: eligible, newGroups: newGroups, waiter, &cluster, &outbox)
     }
 
-    /// Issues a number that no node has and that no other process will get.
+    /// Responds with a cluster-wide unique number, which is taken from the counter of node IDs and stored first.
     private static func issueNumber(
         _ request: RequestID, _ cluster: inout ClusterRecords, _ outbox: inout Outbox
     ) {
@@ -170,7 +170,7 @@ enum TableCatalog {
         begin(table, on: [home.group], takesHash: true, waiter, &cluster, &outbox)
     }
 
-    /// Makes the request wait for a table of the same name, and responds once that exists.
+    /// Responds to a create request once the existing table `id` is ready. Refuses it if that table is being restored.
     private static func join(
         _ waiter: TableProcedure.Waiter, _ id: TableID, _ cluster: inout ClusterRecords,
         _ outbox: inout Outbox

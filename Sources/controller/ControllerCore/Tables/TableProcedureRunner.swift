@@ -230,8 +230,8 @@ enum TableProcedureRunner {
         if waiting.isEmpty { beginNaming(procedure, &cluster, &outbox) }
     }
 
-    /// Starts claiming or releasing names. Call once every group has carried out the commands for the table's
-    /// shards.
+    /// Starts claiming the table's name in `_keys`, or releasing it for a drop. A new `_keys` claims the names of the
+    /// other tables. Call once every group has carried out the commands for the table's shards.
     private static func beginNaming(
         _ procedure: TableProcedure, _ cluster: inout ClusterRecords, _ outbox: inout Outbox
     ) {
@@ -256,15 +256,15 @@ enum TableProcedureRunner {
         }
     }
 
-    /// Whether the keyspace table exists, or is claiming the names of other tables now. At an
-    /// earlier stage, it will find every existing table by itself.
+    /// Whether a table can claim its name in `_keys`: that table exists, or its creation has reached the naming phase.
+    /// Before that, no claim is needed, because the naming phase claims the names of all existing tables.
     private static func canClaim(_ cluster: ClusterRecords) -> Bool {
         guard let id = cluster.tables.id(named: Table.keyspace) else { return false }
         guard let procedure = cluster.tables.procedures[id] else { return true }
         return procedure.phase == .naming || procedure.phase == .finishing
     }
 
-    /// Sends the name commands that are due, and finishes the procedure when none is left.
+    /// Sends the claims or releases of table names that are due, and finishes the procedure when none is left.
     private static func advanceNames(
         _ procedure: TableProcedure, _ cluster: inout ClusterRecords, _ outbox: inout Outbox
     ) {

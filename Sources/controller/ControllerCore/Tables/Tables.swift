@@ -1,5 +1,3 @@
-// Tables, by id and by name, and those that are being created or removed.
-
 import KVBase
 import ShardCore
 
@@ -22,11 +20,11 @@ struct TableProcedure: Sendable {
     struct Waiter: Sendable {
         var request: RequestID
         var deadline: Instant
-        /// Why the requested creation was abandoned. It is sent once the table has been removed.
+        /// The error to respond with once the table has been removed, such as why its creation was abandoned.
         var refusal: DatabaseError?
     }
 
-    /// A shard whose group has yet to confirm.
+    /// A shard whose group has yet to confirm that it has created or dropped it.
     struct Pending: Sendable {
         var shard: Shard
         /// The ID of the command in flight, or 0.
@@ -53,7 +51,7 @@ struct TableProcedure: Sendable {
     var pending: [Pending]
     /// The names to claim or release: the table's own or, for the keyspace table, those of all other tables.
     var names: [PendingName] = []
-    /// All shards of a table that is being created. For a drop, they are in `Shards`.
+    /// All shards of the table that is being created or dropped.
     var shards: [Shard]
     /// The operation that restored the table, or `.none`. An operator must resolve any conflict
     /// over a restored table's name.
@@ -82,7 +80,7 @@ public struct Tables: RecordOwner, Sendable {
     var claims = StaleClaims()
     /// The colocated sets of active tables that are not being dropped.
     public private(set) var colocated = ColocatedSets()
-    /// When an operator last took tables out of their sets.
+    /// When an operator last took each table out of its set of colocated tables.
     private var releases = SortedRecords<TableID, Instant>()
 
     /// Loads the stored tables, and resumes unfinished procedures. The shards of a table being
@@ -125,12 +123,13 @@ public struct Tables: RecordOwner, Sendable {
         records[id] != nil || procedures[id] != nil || names.values.contains(id)
     }
 
-    /// The named tables in order of id, including those being created, but not dropped or restored.
+    /// The tables in order of ID, including those being created, but not those being dropped or restored.
     var named: [Table] {
         records.elements.filter { $0.state != .restoring && names[$0.name] == $0.id }
     }
 
-    /// The keys of a database's table that may hold claims, including those of tables being created or dropped.
+    /// Returns the keys of table `id` that may hold claims of table names, including those of tables being created or
+    /// dropped. It is empty unless `id` is the table of database 0.
     func claimedNames(in id: TableID) -> [Bytes] {
         guard records[id]?.database == .zero else { return [] }
         return records.elements.filter { $0.database == nil }.map { Bytes($0.name.utf8) }
@@ -144,7 +143,7 @@ public struct Tables: RecordOwner, Sendable {
     /// Reserves the name of a table that is being stored and has no procedure.
     mutating func reserve(_ table: Table) { names[table.name] = table.id }
 
-    /// Reserves a restored table's name and set membership. `group` is nil if it has several.
+    /// Reserves a restored table's name and its place in a colocated set. `group` is nil if it spans several groups.
     mutating func reserve(_ table: Table, in group: GroupID?) {
         reserve(table)
         colocated.reserve(table, in: group)

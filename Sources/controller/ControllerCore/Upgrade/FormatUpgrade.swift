@@ -15,12 +15,13 @@ public struct FormatUpgrade: Hashable, Sendable {
 
         public var kind: Kind
         public var name: String
-        /// Empty for the first release.
+        /// The daemon's program version. It is empty for the first release, which does not report one.
         public var version: String
         /// The supported format versions, or nil if this controller has not heard from it.
         public var formatVersions: FormatVersionRange?
         public var isUp: Bool
-        /// The finalization for which its disks are marked. Nil for a daemon without storage.
+        /// The `Closing.number` of the finalization that the daemon has recorded on its disks. Nil if it has no
+        /// storage.
         public var marked: UInt64?
         public var replicas: Int
         /// All groups of its replicas have lost their majority, so the replicas cannot be replaced.
@@ -163,8 +164,8 @@ public struct FormatUpgrade: Hashable, Sendable {
         return next
     }
 
-    /// Returns the state after a failover from term `last`. If a controller of the first release
-    /// was active in between, it did not watch the daemons.
+    /// Returns the state for a controller that takes over in `term` from the one of term `last`. The waiting period
+    /// continues only if that one was tracking it, which a controller of the first release does not do.
     func passed(from last: Term, to term: Term) -> FormatUpgrade {
         var next = self
         next.watch = watch?.term == last ? watch : nil
@@ -172,7 +173,8 @@ public struct FormatUpgrade: Hashable, Sendable {
         return next
     }
 
-    /// Begins the finalization at once. Throws `.refused`, naming the daemons that block it.
+    /// Returns the state in which finalization has begun, skipping the waiting period and the stopped daemons named in
+    /// `without`. Throws `.refused`, naming the daemons that block it.
     func finish(
         _ daemons: [Daemon], without: [String], isHeld: Bool, revision: Revision
     ) throws(DatabaseError) -> FormatUpgrade {
@@ -227,8 +229,8 @@ public struct FormatUpgrade: Hashable, Sendable {
 
     // MARK: Records
 
-    /// These keys are among the settings, where controllers of the first release ignore unknown
-    /// keys. Such a controller may become active during the upgrade.
+    /// The metadata keys of the waiting period and of the finalization. They are under `setting/`, where unknown keys
+    /// are ignored by controllers of the first release, one of which may become active during the upgrade.
     public static let sinceKey = Bytes("setting/upgrade.since".utf8)
     public static let closingKey = Bytes("setting/upgrade.closing".utf8)
 

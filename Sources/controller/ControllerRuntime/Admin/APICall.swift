@@ -1,5 +1,3 @@
-// A request as its handler receives it, from any transport.
-
 @_exported import AdminAPI  // Used throughout this module.
 import KVBase
 
@@ -13,7 +11,7 @@ struct AdminCall {
     func fail(_ error: DatabaseError) { caller.adminFailure(token, error) }
 }
 
-/// The handler responds exactly once, now or later, or else throws.
+/// A decoded admin request, with the means to respond. Its handler responds exactly once, now or later, or throws.
 struct APICall<Request: APIRequest> {
     let request: Request
     let context: AdminCall

@@ -1,11 +1,9 @@
-// The callers of admin verbs, over any transport.
-
 import ControllerCore
 import KVBase
 import RPC
 import WireProtocol
 
-/// An operator's tool on its connection, or an HTTP request.
+/// The source of an admin request: a connection from a tool such as kvctl, or an HTTP request.
 protocol AdminCaller: AnyObject {
     /// Identifies the caller when its response is ready.
     var id: ConnectionID { get }
@@ -16,7 +14,7 @@ protocol AdminCaller: AnyObject {
     /// The number of its requests that are pending in the core.
     var requestsWaiting: Int { get set }
 
-    /// `token` is the caller's own ID for the request.
+    /// Sends the JSON response to a request. `token` is the caller's own ID for the request.
     func reply(_ token: UInt32, _ json: Bytes)
 }
 
@@ -25,7 +23,7 @@ extension AdminCaller {
         reply(token, AdminJSON.encode(AdminSuccess(result: result)))
     }
 
-    /// `activeController` is the address of the controller to ask instead.
+    /// Responds with an error. `activeController` is the address of the controller to ask instead, if any.
     func adminFailure(_ token: UInt32, _ error: DatabaseError, activeController: String = "") {
         reply(token, AdminJSON.encode(AdminFailure(error, activeController: activeController)))
     }
@@ -44,7 +42,7 @@ extension ControllerSession: AdminCaller {
     var name: String { connection.peer?.name ?? "" }
     var address: SocketAddress { connection.remoteAddress }
 
-    /// A response that does not fit one frame is sent in pieces, if the tool supports that.
+    /// Sends a response, in several frames if it needs them and the tool supports that. Sends `.tooLarge` otherwise.
     func reply(_ token: UInt32, _ json: Bytes) {
         let knowsPieces =
             connection.peer.map {

@@ -29,8 +29,8 @@ struct AdminContext {
         requests.submit(request, call.context)
     }
 
-    /// Calls `body` unless `subject` never existed, which fails the call. The store may be unavailable, so the audit
-    /// log is searched only as a last resort.
+    /// Calls `body`, or fails the call if `subject` is in neither the cluster's state nor the audit log. The log is
+    /// searched last, because reading it needs the metadata store, which may be unavailable.
     func ifKnown(
         _ subject: EventSubject?, _ call: AdminCall, then body: @escaping (ClusterViews) -> Void
     ) {

@@ -1,5 +1,3 @@
-// The catalog of admin calls: each request type of `AdminAPI` with its handler.
-
 import AdminAPI
 import KVBase
 

@@ -124,7 +124,6 @@ final class AuditLog {
         return request
     }
 
-    /// Records an issued certificate.
     func recordCertificate(
         of identity: Identity, _ arguments: [String: JSONValue], on caller: any AdminCaller
     ) {
@@ -132,7 +131,6 @@ final class AuditLog {
         finished.append((request, true, "\(identity) has a certificate"))
     }
 
-    /// Records a console login.
     func recordLogin(of identity: Identity, on caller: any AdminCaller) {
         let arguments = ["name": JSONValue.string(identity.name)]
         guard let request = append("console.login", arguments, of: caller) else { return }
@@ -155,8 +153,7 @@ final class AuditLog {
             (request, false, "failed logins since the previous summary: \(report.count)"))
     }
 
-    /// Records the response to a request that is in the log. It is stored by `flush`, because the core may be in the
-    /// middle of a step.
+    /// Records the response to an audited request. `flush` stores it later, because the core may be in mid-step.
     func finish(
         _ error: DatabaseError?, _ token: UInt32, of connection: ConnectionID,
         done text: String = ""
@@ -218,7 +215,7 @@ final class AuditLog {
                     hash: SHA256.digest)))
     }
 
-    /// Returns only as many keys as an entry can hold.
+    /// Returns the first keys as text, as many as fit in one audit entry.
     private static func shown(_ keys: [Bytes]) -> [String] {
         var remaining = textBytesMax
         return keys.prefix { key in

@@ -21,8 +21,8 @@ extension APIRequest {
         try self.init(message: AdminJSON.encode(["arguments": arguments]))
     }
 
-    /// Throws `invalidRequest`, naming the argument that is missing or has the wrong type, and `tooLarge` for one
-    /// above its limit.
+    /// Decodes the arguments of a JSON admin message. Throws `invalidRequest`, naming the argument that is missing or
+    /// has the wrong type, and `tooLarge` for one above its limit.
     init(message: Bytes) throws(DatabaseError) {
         do {
             self = try Self.decode(Data(message))

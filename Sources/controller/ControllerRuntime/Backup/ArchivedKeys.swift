@@ -39,10 +39,9 @@ struct ArchivedKeys {
         var tables: [Table]
     }
 
-    /// This limits both the records of one read and the lines of one page.
+    /// The size in bytes of one batch of records read from the backup, and the size at which a response is complete.
     private static let batchBytes = 256 << 10
-    /// These limit the bytes of collection pages in memory: the first for many collections together, the second for a
-    /// single one.
+    /// The most bytes of collection pages in memory when they are loaded for many collections, and for a single one.
     private static let sharedPagesBytesMax = 64 << 20
     private static let ownPagesBytesMax = 512 << 20
 
@@ -57,7 +56,7 @@ struct ArchivedKeys {
     private var keyspace: Scan?
     /// The records of the database's table that match the pattern and are not processed yet.
     private var matches: ArraySlice<RecordChange> = []
-    /// Tables to read before the next of `matches`.
+    /// The tables whose names matched the pattern. They are read in full before the next record of `matches`.
     private var tables: [Scan] = []
     /// The table that `keyspace` scans. It stays set after that scan has ended.
     private var keyspaceTable: Table?
@@ -84,7 +83,8 @@ struct ArchivedKeys {
         query.deletion?.committed = committed
     }
 
-    /// Does a bounded amount of work, and returns a page if that completes one.
+    /// Does a bounded amount of work, and returns the next response once it is complete. Keys for which `mayRead` is
+    /// false are skipped.
     mutating func advance(mayRead: (Bytes) -> Bool) throws(DatabaseError) -> KeyPageView? {
         do throws(DatabaseError) {
             try step(mayRead)

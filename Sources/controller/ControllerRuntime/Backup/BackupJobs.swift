@@ -14,7 +14,7 @@ final class JobProgress: Sendable {
         state.withLock { ($0.done, $0.total) = (done, total) }
     }
 
-    /// Throws if the job was cancelled.
+    /// Records the progress, and throws if the job was cancelled.
     func advance(done: Int, total: Int) throws(DatabaseError) {
         set(done: done, total: total)
         guard !state.withLock({ $0.isStopped }) else {

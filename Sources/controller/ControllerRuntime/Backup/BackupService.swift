@@ -68,12 +68,12 @@ final class BackupService: Sendable {
     /// The time between two checks that the destination still holds what was stored there.
     private static let checkInterval = Nanoseconds.seconds(30)
 
-    /// An upgrade that is being finalized ends within this time, so a shorter wait is no failure.
+    /// How long an encrypted backup waits for format version 6 before it fails, which lets a running upgrade finish.
     private static let formatGracePeriod = Nanoseconds.seconds(10)
 
     let archive: BackupArchive
     var destination: any ObjectStore { archive.destination }
-    /// Encrypted objects need format version 6. Until then nothing is stored, rather than plaintext.
+    /// Whether the backup is encrypted and waits for format version 6. Until then it stores nothing, not plaintext.
     private let awaitsFormat: Atomic<Bool>
     private let wanted: Mutex<BackupSettings>
     private let log: ComponentLog
@@ -105,7 +105,7 @@ final class BackupService: Sendable {
 
     var status: Status { published.withLock { $0 } }
 
-    /// Nil unless a snapshot is being stored.
+    /// The progress of the snapshot that is being stored, or nil if none is.
     var progress: BackupProgress? { storing.withLock { $0 } }
 
     /// The backup's intervals. A change takes effect with the thread's next action.
@@ -175,7 +175,6 @@ final class BackupService: Sendable {
     /// Stores all pending events and a snapshot now. A `.forced` message reports the result.
     func force(job: UInt64) { send { $0.forced.append(job) } }
 
-    /// Ends the thread.
     func close() {
         send { $0.isClosing = true }
         destination.abort()
@@ -209,7 +208,7 @@ final class BackupService: Sendable {
         var checkAt = Instant.origin
         /// Describes stored objects that have disappeared; nil if none have.
         var loss: String?
-        /// A new snapshot may have made older objects obsolete.
+        /// Whether to look for obsolete objects, because a new snapshot has been stored.
         var isPruningDue = false
         /// After a failure, nothing is tried before this time.
         var retryAt: Instant?

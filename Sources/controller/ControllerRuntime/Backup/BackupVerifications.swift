@@ -1,5 +1,3 @@
-// Verifications of a backup: of the metadata or of the data.
-
 import ControllerCore
 import EventLoop
 import KVBase
@@ -51,7 +49,7 @@ final class BackupVerifications<View: Encodable & Sendable> {
         if id == nil || id == operation { job.stop() }
     }
 
-    /// The running verification and its progress, counted in objects.
+    /// The newest verification, which may have ended, and its progress in objects.
     var progress: (operation: OperationID, done: Int, total: Int)? {
         operation.map { ($0, job.value.done, job.value.total) }
     }

@@ -14,12 +14,12 @@ import ShardCore
 
 /// Runs the maintenance rounds of the data backup, and holds its state. Confined to the event loop thread.
 final class DataBackupManager {
-    /// The time between two rounds, unless a table was created or dropped.
+    /// The usual time between two maintenance rounds. A new or dropped table, for example, starts one earlier.
     static let interval = Nanoseconds.seconds(300)
     /// The time between two rounds while an operator waits for the first copies of a table.
     private static let arrivalInterval = Nanoseconds.seconds(1)
-    /// The time after which the entries that follow a gap in a log are stored, so that the gap shows as a hole in the
-    /// backup.
+    /// How soon a maintenance round runs after a group reports a gap in its backed-up log. By then the entries after
+    /// the gap are stored, so that the gap shows as a hole in the backup.
     private static let gapDelay = Nanoseconds.seconds(15)
     private static let retryInterval = Nanoseconds.seconds(15)
 
@@ -43,11 +43,12 @@ final class DataBackupManager {
     private var tablesSeen: [TableID: Instant] = [:]
     private var isTorn = false
     private var gaps: [LogIndex] = []
-    /// The gap that each group had reported when a forced round last found every table restorable.
+    /// The gaps in each group's backed-up log that do no harm: they were already reported when a maintenance round that
+    /// an operator requested last found every table restorable.
     private(set) var harmlessGaps: [GroupID: LogIndex] = [:]
     private var nextAt = Instant.origin
     private var isRunning = false
-    /// The round that is under way began before this controller last stood down.
+    /// Whether the running round began before this controller last became a standby, so that its result is ignored.
     private var isOutdated = false
     /// The operations that wait for a catalogue. `since` is the start of their first round, or nil before it.
     private var waiting: [(operation: OperationID, since: Instant?)] = []
@@ -90,7 +91,7 @@ final class DataBackupManager {
         storedBefore = nil
     }
 
-    /// Keeps the plan for `planTime`, during which retention deletes nothing that it needs.
+    /// Keeps a job's restore plan for `planTime`, during which retention deletes nothing that the plan needs.
     func record(plan: [RestoreRequest], of job: UInt64, now: Instant) { plans[job] = (now, plan) }
 
     func plan(of job: UInt64) -> [RestoreRequest] { plans[job]?.requests ?? [] }
@@ -105,8 +106,8 @@ final class DataBackupManager {
         upkeep.run(name, work, completion)
     }
 
-    /// From this restore size on, changes are merged first, because otherwise each shard reads every object that
-    /// contains changes.
+    /// Before a restore of at least this many bytes, the backup's change objects are merged, because otherwise each
+    /// shard would read all of them.
     static let foldBytesMin: UInt64 = 256 << 20
 
     /// Stores a catalogue as soon as possible, and then reports the end of the operation.
@@ -115,8 +116,8 @@ final class DataBackupManager {
         nextAt = .origin
     }
 
-    /// Called twice a second on the active controller. `holes` receives the key ranges to copy again, and `ended` the
-    /// results of operations that waited.
+    /// Starts a maintenance round if one is due. Called twice a second on the active controller. `holes` receives the
+    /// key ranges to copy again, and `ended` the results of the operations that waited for the round.
     func maintain(
         _ controller: Controller, clocks: RetentionClocks, now: Instant,
         holes: @escaping ([BackupHole]) -> Void,
@@ -229,7 +230,8 @@ final class DataBackupManager {
         }
     }
 
-    /// The last stored entry of each group, as its node reports it. What a lost replica stored may be gone by now.
+    /// Returns the last log entry that each group reports as uploaded. It omits lost replicas, whose uploads may be
+    /// gone.
     private static func stored(as controller: Controller) -> [GroupID: LogIndex] {
         var stored: [GroupID: LogIndex] = [:]
         for backup in controller.dataBackup.elements
@@ -241,8 +243,8 @@ final class DataBackupManager {
         return stored
     }
 
-    /// The entries that must be visible by now, even through a mount with a stale cache. Only groups that are still
-    /// uploading count.
+    /// Returns the log index that each group had uploaded at least `interval` ago, which even a mount with a stale
+    /// cache must show by now. It omits groups that have uploaded nothing since, and is empty between such checks.
     private func entriesDueToBeVisible(
         _ stored: [GroupID: LogIndex], now: Instant
     ) -> [GroupID: LogIndex] {
@@ -359,8 +361,9 @@ final class DataBackupManager {
         return summary
     }
 
-    /// Rounds are short, because requests wait for them. But each lists all objects and rewrites the
-    /// catalogue, so it must fold a fixed share of them, an eighth, to keep up with many nodes.
+    /// Returns how many merges one maintenance round performs for a backup with this many object sets. Rounds must be
+    /// short, because requests wait for them, but each lists all objects and rewrites the catalogue, so it must merge a
+    /// fixed share of them, an eighth, to keep up with many nodes.
     private static func foldsPerRound(sets: Int) -> Int { max(8, sets / 512) }
     private static let foldAfter: UInt64 = 600_000_000_000
     /// The time within which the log entry that creates a table reaches the backup.

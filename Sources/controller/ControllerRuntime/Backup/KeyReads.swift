@@ -29,8 +29,8 @@ final class KeyReads {
     /// Recovery points that retention must keep.
     var recoveryPoints: [Sequencer] { reads.values.map(\.recoveryPoint) }
 
-    /// Replaces the connection's previous read. It begins when the returned function is called with the commit positions
-    /// that a flush or drop needs.
+    /// Opens a read of keys from the backup, replacing the connection's previous one. Call the returned function to
+    /// start it, with the commit positions that the backup must reach if the query refers to a flush or drop.
     func open(
         _ query: ArchivedKeys.Query, in archive: DataArchive, for connection: ConnectionID,
         mayRead: @escaping Filter

@@ -1,5 +1,3 @@
-// Requests the pages that let deleted records expire from the data backup.
-
 import BackupCore
 import ControllerCore
 import KVBase
@@ -9,8 +7,8 @@ extension BackupHole {
     /// Limits the renewals per round, because the event loop looks up the shards of each.
     private static let renewalsMax = 256
 
-    /// Returns the key ranges that are most overdue for a new copy. Times are in nanoseconds; `now` is nil while clocks
-    /// disagree.
+    /// Returns the key ranges most overdue for a new full copy, which lets deleted records expire from the backup.
+    /// `keep` is the retention period. Times are in nanoseconds; `now` is nil while clocks disagree.
     static func renewals(
         in coverage: Coverage, of tables: [Table], _ streams: [(stream: TableID, range: KeyRange)],
         now: UInt64?, keep: UInt64

@@ -1,5 +1,3 @@
-// Recovery points as the admin API writes them.
-
 import BackupCore
 import EventLoop
 import KVBase

@@ -22,7 +22,7 @@ final class SiteRestores {
     private static let planLifetime = Nanoseconds.seconds(600)
     private static let probeTimeout = Nanoseconds.seconds(60)
     private static let sourceBytesMax = 64 << 10
-    /// This limits the keys that a plan lists. Its problems still count all of them.
+    /// The most bytes of keys of incomplete collections that a plan lists. Its problem report still counts all keys.
     private static let listedKeyBytesMax = 512 << 10
 
     private let core: CoreDriver

@@ -10,7 +10,7 @@ import SecurityCore
 import ShardCore
 import Trust
 
-/// Plans restores of single tables from this cluster's data backup, and starts planned restores of either kind.
+/// Plans restores of single tables from this cluster's backup, and starts these plans and those of `SiteRestores`.
 final class TableRestores {
 
     private let context: AdminContext
@@ -165,7 +165,8 @@ final class TableRestores {
         }
     }
 
-    /// `isTime`: the recovery point was given as a wall-clock time.
+    /// Loads the backup's catalogue, adds the `live` tables that it lacks, and plans the restore. `isTime` means that
+    /// the recovery point was given as a wall-clock time, not as a sequencer.
     private static func plan(
         _ inquiry: RestoreInquiry, _ live: MetadataTables, isTime: Bool, in archive: DataArchive,
         _ progress: JobProgress

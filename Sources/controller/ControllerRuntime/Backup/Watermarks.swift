@@ -19,8 +19,9 @@ final class Watermarks {
 
     init(core: CoreDriver) { self.core = core }
 
-    /// Makes idle groups log a watermark. A request for a flush or drop asks again while it waits: a group may have no
-    /// leader yet, or one whose clock has not reached the time of another group's flush.
+    /// Makes idle groups log a watermark, so that the backup reaches the present. `repeatedly` asks again for 7 s, as a
+    /// restore to before a flush or drop needs: a group may have no leader yet, or one whose clock has not reached the
+    /// time of another group's flush.
     func request(repeatedly: Bool) {
         core.step(.markLogs)
         guard repeatedly else { return }

@@ -1,5 +1,3 @@
-// The web console on the admin server's thread: its files, and its requests on their way to the loop.
-
 import AdminHTTP
 import CConsole
 import Daemon
@@ -43,8 +41,8 @@ final class ConsolePages: Sendable {
     /// The data for the page that a standby serves in place of the console.
     private let standby = Mutex(StandbySnapshot())
 
-    /// Call this before the admin server starts. `hosts` are the names of this controller. `isActive` reflects a
-    /// takeover sooner than the published snapshot does.
+    /// Registers the console and the HTTP API with the admin server, which must not have started. `hosts` are the names
+    /// of this controller. `isActive` reflects a takeover sooner than the published snapshot does.
     func add(to daemon: DaemonContext, hosts: [String], isActive: @escaping @Sendable () -> Bool) {
         daemon.addPage("/console") { [self] request in
             (isActive() ? nil : elsewhere(request)) ?? .console(at: "console/")

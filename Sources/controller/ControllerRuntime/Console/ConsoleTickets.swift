@@ -6,7 +6,8 @@ import SecurityCore
 struct ConsoleTickets {
     /// A ticket lasts as long as a certificate from `kvctl user login`.
     private static let seconds: UInt64 = 12 * 3_600
-    /// The clock may be set back by this many milliseconds. A ticket dated further ahead would outlast a revocation.
+    /// How many milliseconds in the future a ticket's issue time may be, in case the clock was set back. A ticket dated
+    /// further ahead is refused, because it would outlast a revocation.
     private static let tolerance: UInt64 = 60_000
     /// The most logouts remembered per user. At this limit, all tickets older than those remembered count as logged
     /// out.
@@ -71,8 +72,8 @@ struct ConsoleTickets {
     /// Returns the cookie's name. It includes the cluster ID, because browsers share cookies among all ports of a host.
     private static func name(_ cluster: UInt64) -> String { "rangekeeper-\(hex(cluster))" }
 
-    /// Without a path, the cookie applies to the directory of the request, which also works behind a proxy with another
-    /// prefix.
+    /// Returns the cookie's attributes. They omit `Path`, so that the cookie applies to the directory of the request,
+    /// which also works behind a proxy with another prefix.
     private static func attributes(_ isSecure: Bool, seconds: UInt64) -> String {
         "; Max-Age=\(seconds); HttpOnly; SameSite=Strict"
             + (isSecure ? "; Secure" : "")

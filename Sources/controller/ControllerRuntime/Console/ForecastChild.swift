@@ -1,5 +1,3 @@
-// The process that makes one forecast of the console: this program, started by `ForecastProcess`.
-
 import AdminAPI
 import ControllerCore
 import Daemon
@@ -18,7 +16,7 @@ extension API {
             "forecast", .viewer, .reads, "Simulate a failure or a change for the web console",
             isInternal: true)
         var question: Question
-        /// Names of nodes, zones and controllers, as for `kvctl cluster whatif`.
+        /// The names of the nodes, zones and controllers whose loss is simulated, as for `kvctl cluster whatif`.
         var lose: [String]
         var fill: [String]
         /// Identifies the browser page. A new request cancels the page's previous one.

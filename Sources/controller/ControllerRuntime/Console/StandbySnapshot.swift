@@ -1,10 +1,9 @@
-// The page a standby controller shows when it cannot redirect to the active console.
-
 import AdminHTTP
 import Daemon
 import KVBase
 
-/// What a standby's page shows. The event loop publishes it, and the admin server's thread reads it.
+/// The content of the page that a standby shows when it cannot redirect to the active controller's console. The event
+/// loop publishes it, and the admin server's thread reads it.
 struct StandbySnapshot: Sendable {
     var name = "This controller"
     /// When this controller last knew of an active one, including itself.

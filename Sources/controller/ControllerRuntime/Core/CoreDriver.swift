@@ -18,7 +18,8 @@ final class CoreDriver {
     /// The core, which is nil on a standby. `Election` installs and removes it.
     private(set) var controller: Controller?
     private(set) var isStopping = false
-    /// The current effect comes from a core that has resigned, so a request that it fails may have been stored.
+    /// Whether the effect being performed comes from a core that has resigned. If the effect fails a request, the
+    /// request's change may nevertheless have been stored.
     private(set) var isResigning = false
     /// Holds the effects of the outermost step and of the steps nested in it, until all are carried out.
     private var due: [(effect: ControllerEffect, isResigning: Bool)] = []

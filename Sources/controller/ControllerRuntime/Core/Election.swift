@@ -28,7 +28,7 @@ final class Election {
     private let settings: ControllerSettings
     private let log: ComponentLog
     private let newCluster: () -> NewCluster
-    /// A takeover has its own queue, so that it never waits behind a snapshot.
+    /// The queue on which a takeover builds the core. It is separate, so that it never waits behind a snapshot.
     private let jobs: BackgroundJobs
     private let warmShards: WarmShards
     /// Increases with each takeover and stand-down, so that the store's responses to an earlier attempt are dropped.
@@ -37,7 +37,7 @@ final class Election {
     private var attemptTerm: UInt64?
     private var lease: LeaseID = .none
 
-    /// `newCluster` returns what to store if the metadata is empty.
+    /// `newCluster` returns the format version and security state to store if the metadata is empty.
     init(
         core: CoreDriver, settings: ControllerSettings, log: ComponentLog,
         newCluster: @escaping () -> NewCluster
@@ -143,8 +143,8 @@ final class Election {
         }
     }
 
-    /// Handles the core's resignation. No other controller can take over while this one leads the metadata group, so it
-    /// retries.
+    /// Makes this controller a standby after its core has resigned, and schedules another takeover, because no other
+    /// controller can take over while this one leads the metadata group.
     func resigned(_ error: DatabaseError) {
         guard attemptTerm != nil, !core.isStopping else { return }
         log.warning("resigns", [LogField("reason", error.message)])
@@ -170,12 +170,12 @@ final class Election {
         standDown(reason)
     }
 
-    /// The next `leadershipChanged` may take over again.
+    /// Ends the freeze of a metadata migration, so that the next `leadershipChanged` may take over again.
     func unfreeze() { isFrozen = false }
 
     // MARK: The store
 
-    /// Reports the outcome to the core, unless that core has been removed in the meantime.
+    /// Commits a transaction, and reports the outcome to the core unless this controller has stood down meanwhile.
     func commit(_ transaction: MetadataTransaction, _ ticket: StoreTicket) {
         let number = attempt
         core.backend.metadata?.commit(transaction) { [unowned self] in

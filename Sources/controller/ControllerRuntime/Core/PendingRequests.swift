@@ -142,7 +142,7 @@ final class PendingRequests {
         }
     }
 
-    /// Sends a router the node ID that it asked for.
+    /// Sends a router the cluster-wide unique number that it asked for, which comes from the counter of node IDs.
     func respond(to request: RequestID, number: NodeID) {
         guard case .router(let id, let token, _) = waiting.removeValue(forKey: request),
             let session = sessions[id]

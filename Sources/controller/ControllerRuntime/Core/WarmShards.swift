@@ -7,7 +7,7 @@ import MetadataStore
 /// Keeps the shards decoded on a standby, so that a takeover is fast even with a million shards. Only the initial load
 /// runs off the loop.
 final class WarmShards {
-    /// The most events that may wait for the initial load. Beyond that, the load restarts.
+    /// The most metadata events that are buffered during the initial load. Beyond that, the load restarts.
     private static let waitingMax = 10_000
 
     private let jobs: BackgroundJobs

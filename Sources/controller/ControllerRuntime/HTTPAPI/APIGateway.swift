@@ -156,7 +156,8 @@ final class APIGateway {
                     + "new Idempotency-Key"), status: 409)
     }
 
-    /// Stores the key, runs the request, stores its response, and responds, each after the previous step.
+    /// Runs a request at most once for an idempotency key. It stores the key, runs the request, stores the response and
+    /// then responds, each step after the previous one has completed.
     private func runOnce(
         _ key: String, _ fingerprint: Bytes, _ run: @escaping (@escaping (Bytes) -> Void) -> Void,
         respond: @escaping (Bytes) -> Void
@@ -178,8 +179,9 @@ final class APIGateway {
         }
     }
 
-    /// The admin protocol reports a table change that outlasts its request as `unavailable`. Here that code means that
-    /// the request had no effect, and a repeated drop could delete a new table of the same name.
+    /// Changes the error code of a table request that timed out but still runs from `unavailable` to `unknownOutcome`.
+    /// In the HTTP API, `unavailable` means that the request had no effect, and a retried drop could delete a new table
+    /// of the same name.
     static func markingUnknownOutcome(_ json: Bytes) -> Bytes {
         struct Failure: Decodable { var message: String }
         guard let failure: Failure = try? AdminJSON.decode(json),

@@ -19,7 +19,8 @@ struct APIRoute: Sendable {
     private static let documentPath = prefix + "openapi.json"
     private static let operationsPrefix = prefix + "operations/"
 
-    /// The published calls, which are derived at the first request, on the admin server's thread.
+    /// The calls of the HTTP API, which are all that are not internal. They are derived from the verb catalog at the
+    /// first request, on the admin server's thread.
     static let calls = Result {
         try AdminVerb.catalog.filter { !$0.endpoint.isInternal }.map { try PublishedCall($0) }
     }

@@ -1,5 +1,3 @@
-// The path from HTTP to the admin handlers, shared by the console and /api/v1.
-
 import AdminHTTP
 import ControllerCore
 import KVBase
@@ -26,7 +24,7 @@ final class HTTPCall: AdminCaller {
         self.respond = respond
     }
 
-    /// Only the first response counts: a handler may finish after the call has timed out.
+    /// Sends the response, unless one was already sent: a handler may finish after the call has timed out.
     func reply(_ token: UInt32, _ json: Bytes) {
         guard let respond else { return }
         self.respond = nil

@@ -22,7 +22,7 @@ final class HealthReporter {
     private let irreplaceable: Gauge
     private var namePolicy: MetricNamePolicy
     private var monitor = HealthMonitor()
-    /// Standbys collect telemetry too, so that its history survives a failover.
+    /// The telemetry of nodes and routers. Standbys collect it too, so that its history survives a failover.
     private(set) var telemetry: ClusterTelemetry
     /// The findings of the last report, for views that need not run the checks again.
     private(set) var latestFindings: [Finding] = []
@@ -41,7 +41,7 @@ final class HealthReporter {
             now: core.loop.now, wallClock: Timestamp(milliseconds: EventLoop.wallClockMillis()))
     }
 
-    /// Keeps metrics and start times current while no report is requested.
+    /// Runs the health checks periodically, so that metrics and the start times of findings stay current.
     func refresh() {
         guard core.isActive, let views = try? source.views() else {
             // Also while a lease has lapsed: `doctor` is refused then, and the last report may be outdated.

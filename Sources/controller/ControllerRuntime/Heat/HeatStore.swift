@@ -20,7 +20,8 @@ final class HeatStore {
     /// Further queries are refused while this many wait.
     private static let waitingMax = 16
 
-    /// Request arguments by which a controller shows that it can read per-node and per-client history.
+    /// The values of `by` and `kind` in `API.CopyHeat` with which a controller asks for per-node and per-client
+    /// history.
     private static let byNode = "node"
     private static let clientKind = "client"
 
@@ -37,7 +38,7 @@ final class HeatStore {
     private let loop: EventLoop
     private let log: ComponentLog
     private let jobs: BackgroundJobs
-    /// File access has its own queue, because a disk may stall.
+    /// The queue for reading and saving the history files. It is separate from `jobs`, because a disk may stall.
     private let files: BackgroundJobs
     /// When to read the file next. It is never read again after a success, or if it is damaged or newer.
     private var readsAt = Instant.origin
@@ -51,7 +52,7 @@ final class HeatStore {
             /// The file of the history, which is nil until it was read. It stays nil if a later release wrote the file,
             /// which is then left untouched.
             var file: HeatFile?
-            /// The newest change that the file holds.
+            /// The value of `history.newestChange` at the last attempt to save the history.
             var savedChange: UInt64 = 0
         }
 
@@ -219,7 +220,7 @@ final class HeatStore {
 
     // MARK: Other controllers
 
-    /// Called twice a second. Every controller pulls from every other one, so the history survives while one has it.
+    /// Pulls new load history from every other controller, so that it survives while one has it. Called twice a second.
     func replicate(from peers: ControllerPeers) {
         for view in peers.reachable() {
             guard let request = request(to: view.name) else { continue }
@@ -229,7 +230,8 @@ final class HeatStore {
         }
     }
 
-    /// The next request to that controller, whose response goes to `receive`; nil if none is due.
+    /// Returns the next request for history to the named controller, or nil if none is due. Pass its response to
+    /// `receive`.
     func request(to name: String) -> API.CopyHeat? {
         let peer = peers[name]
         if let peer, peer.isAsked || loop.now - peer.askedAt < Self.askInterval { return nil }

@@ -1,5 +1,3 @@
-// The interface between the server and the two metadata backends: storage and controller election.
-
 import AdminAPI
 import ControllerCore
 import KVBase
@@ -42,7 +40,7 @@ protocol MetadataBackend: AnyObject {
         _ completion: @escaping (Result<[MetadataRecord], DatabaseError>) -> Void)
 
     func start() throws(DatabaseError)
-    /// Sends the requests of this turn of the loop.
+    /// Sends the store requests that were batched during this turn of the event loop.
     func endTurn()
     /// Lets another controller take over at once. Returns false if there is no successor to wait for.
     func handOver() -> Bool

@@ -26,8 +26,8 @@ final class PeerRequest: RPCConnectionDelegate {
     private var completion: ((Result<Bytes, DatabaseError>) -> Void)?
     private var retained: PeerRequest?
 
-    /// Fails with `.unavailable` only if the controller could not be reached. Any other error is its response, or a
-    /// timeout.
+    /// Sends `call` to the controller at `address`. It fails with `.unavailable` only if the connection fails or
+    /// closes; an `.unavailable` response is reported as `.refused`.
     static func send<Call: APIRequest>(
         _ call: Call, to address: String,
         transport: RPCTransport, hello: Hello, timeout: Nanoseconds,

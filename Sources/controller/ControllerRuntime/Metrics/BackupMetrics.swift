@@ -1,10 +1,8 @@
-// The metrics of the metadata backup. Its state is exported only by an active controller that has a backup.
-
 import EventLoop
 import KVBase
 import Metrics
 
-/// The metrics of the metadata backup.
+/// The metrics of the metadata backup. Its gauges are exported only by an active controller that has a backup.
 struct BackupMetrics: Sendable {
     static let reasons = ["unavailable", "refused", "storage", "other"]
 

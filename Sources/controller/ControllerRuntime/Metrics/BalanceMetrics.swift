@@ -12,7 +12,7 @@ final class BalanceMetrics: Sendable {
         var costs: [MetricSample] = []
         var imbalance: [MetricSample] = []
         var risks: [MetricSample] = []
-        /// The totals of decision checks, in the order of `verdicts`.
+        /// The last seen number of balancing predictions checked with each verdict, in the order of `verdicts`.
         var checks = BalanceMetrics.verdicts.map { _ in TermTotal() }
     }
 
@@ -20,7 +20,7 @@ final class BalanceMetrics: Sendable {
     private let overloaded: Gauge
     private let budget: Gauge
     private let budgetUsed: Gauge
-    /// The counters of decision checks, in the order of `verdicts`.
+    /// The counters of balancing predictions that were checked against the measured load, in the order of `verdicts`.
     private let checks: [Counter]
 
     init(_ registry: MetricsRegistry, shownBy active: MetricsSwitch) {

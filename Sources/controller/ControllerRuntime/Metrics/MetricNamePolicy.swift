@@ -1,13 +1,12 @@
-/// Decides whether the controller's metrics may name tables and clients. Setting `metrics.names` on the routers alone
-/// must suffice, as it did when only they exported names. Their settings are not stored, so after a restart names stay
-/// hidden until a router has reported. There is no need to wait for all: a router that allows names exports them
-/// itself.
+/// Decides whether the controller's metrics may name tables and clients. They may if this controller's `metrics.names`
+/// is on, at least one router has reported that setting, and none has it off, so turning it off on the routers
+/// suffices. There is no need to wait for all routers: one that allows names exports them itself.
 struct MetricNamePolicy {
     private let isEnabled: Bool
     /// Whether each router hides names, from its last report. The entry of a router that is down remains.
     private var hidesNames: [String: Bool] = [:]
 
-    /// `isEnabled`: this controller's own setting.
+    /// `isEnabled` is the value of this controller's own setting `metrics.names`.
     init(isEnabled: Bool) { self.isEnabled = isEnabled }
 
     mutating func record(router name: String, hidesNames: Bool) {

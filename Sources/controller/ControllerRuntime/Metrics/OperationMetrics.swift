@@ -123,7 +123,7 @@ struct OperationMetrics: Sendable {
         rank(controller.loads.shards.elements.map(\.operations), shardLoads)
     }
 
-    /// Operations that had ended before this process first saw them are not counted.
+    /// Adds newly finished operations to the metrics, except those that had already ended at the first call.
     private func count(_ finished: [OperationRecord], _ counted: inout Counted) {
         for record in finished where !counted.isFirst && !counted.ended.contains(record.id) {
             guard let kind = Self.kinds.firstIndex(of: record.kind),

@@ -69,7 +69,7 @@ struct OwnerMetrics: Sendable {
         awaited.samples.withLock { $0 = samples }
     }
 
-    /// Returns an index into `states`.
+    /// Returns the shard's index in `states`: `short` if it has too few live owners, else `changing` or `whole`.
     private func state(of status: OwnerStatus, _ controller: Controller) -> Int {
         let group = controller.records.groups[status.group]
         let live = status.placement.readers.count { replica in

@@ -38,7 +38,7 @@ struct SecurityMetrics: Sendable {
         if case .success = result { admitted.increment() } else { refused.increment() }
     }
 
-    /// `clock` in milliseconds since 1970.
+    /// Sets the gauges of the security mode and of usable join tokens. `clock` is in milliseconds since 1970.
     func update(_ security: Security, clock: UInt64) {
         for (gauge, mode) in zip(modes, Self.modes) {
             gauge.set(security.state.mode == mode ? 1 : 0)

@@ -1,5 +1,3 @@
-// The controller's own HTTP pages. They show what the loop last published.
-
 import AdminHTTP
 import ControllerCore
 import Daemon

@@ -1,5 +1,3 @@
-// The runbooks that came with this program, so that the links of alerts lead somewhere.
-
 import AdminHTTP
 import BuildInfo
 import ClusterReports

@@ -27,8 +27,8 @@ struct ScrapeTarget: Hashable, Encodable {
 }
 
 extension ScrapeTarget {
-    /// `seen` adds routers that no active controller has stored yet. Of those that share a name,
-    /// all but the first get their address appended, or their series would collide.
+    /// Returns the targets of the `stored` routers, and of those in `seen` whose name is not stored yet. Of routers
+    /// that share a name, all but the first get their address appended, or their series would collide.
     static func routers(stored: [RouterIdentity], seen: [RouterIdentity]) -> [ScrapeTarget] {
         let known = Set(stored.map(\.name))
         let all = Set(stored + seen.filter { !known.contains($0.name) })

@@ -25,7 +25,7 @@ final class LoginService {
 
     func close() { queue.jobs.close() }
 
-    /// Completes with the verifier that matches the password, or with an empty one if none does.
+    /// Checks a user's password off the loop. Completes with the verifier (salted hash) that matches, or an empty one.
     func verify(
         _ password: Bytes, of identity: Identity, from address: SocketAddress, tool: String,
         _ completion: @escaping (Result<Bytes, DatabaseError>) -> Void
@@ -71,7 +71,7 @@ final class PasswordQueue {
     static let waitingMax = 200
     /// Extra capacity for addresses with nothing waiting, so that a few addresses cannot block all logins.
     static let waitingReserve = 200
-    /// The limit per address, so that password guessing does not delay other addresses.
+    /// The most waiting checks per client network, so that password guessing does not delay other clients.
     static let waitingPerNetworkMax = 10
     /// The longest delay of a check. It is capped because a legitimate user may share the attacker's address.
     private static let delayMax = Nanoseconds.seconds(10)

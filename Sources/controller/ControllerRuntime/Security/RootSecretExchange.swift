@@ -19,7 +19,7 @@ final class RootSecretExchange {
     }
 
     private static let requestTimeout = Nanoseconds.seconds(2)
-    /// Even a controller that has the secret is asked again after this time, because it may have lost its disk.
+    /// How often the root secret is sent again to a controller that has it, in case it has lost its disk.
     private static let refreshInterval = Nanoseconds.seconds(30)
 
     private let core: CoreDriver

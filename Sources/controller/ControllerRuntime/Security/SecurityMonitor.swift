@@ -76,7 +76,7 @@ final class SecurityMonitor {
         }
     }
 
-    /// Gives the core this controller's own state, as long as the metadata has none.
+    /// Offers the core this controller's own security state to store, as long as the metadata has none.
     private func offerInitialState() {
         guard core.controller?.security.state.number == 0, keyring.state.number > 0 else { return }
         core.step(.foundSecurity(keyring.state))
@@ -97,8 +97,8 @@ final class SecurityMonitor {
         }
     }
 
-    /// `security.mode` applies to new clusters only. A controller that joins a cluster without
-    /// authentication adopts that cluster's mode.
+    /// Turns authentication off if this controller's settings require it but it has joined an existing cluster without
+    /// a security state. `security.mode` applies to new clusters only.
     private func adoptOpenMode(_ copy: RevisionedState) {
         guard keyring.state.number == 1, !core.backend.formatUpgrade.isInitial,
             !copy.range(prefix: Security.nodePrefix).isEmpty
@@ -203,7 +203,7 @@ final class SecurityMonitor {
         }
     }
 
-    /// Called for each new connection, because tools disconnect before the next `check`.
+    /// Records the peer of a new connection if it is unauthenticated. Tools disconnect before the next `check`.
     func recordIfUnauthenticated(_ session: ControllerSession) {
         guard session.connection.speaker == .anonymous, let peer = session.connection.peer else {
             return
@@ -243,7 +243,7 @@ private final class TLSProbe: TCPConnectionDelegate {
 
     private var completion: ((Identity?) -> Void)?
 
-    /// `completion` is called once, from the loop.
+    /// Connects to `address`, and calls `completion` once, on the loop, with the peer's identity or nil on failure.
     static func dial(
         _ address: SocketAddress, _ context: TLSContext, loop: EventLoop,
         _ completion: @escaping (Identity?) -> Void

@@ -21,7 +21,7 @@ final class AdvertisedAddress {
 
     var text: String { SocketAddress.text(configured, reachedAt: host ?? "127.0.0.1") }
 
-    /// Returns the machine on which the peer runs, which is empty if it is this one.
+    /// Returns the peer's machine, which is empty if it is this one, and the host at which other machines reach it.
     func sighting(of connection: RPCConnection) -> NodeRegistration.Origin {
         let there = connection.remoteAddress
         guard !there.isLoopback, there.host != connection.localAddress?.host else {
@@ -30,7 +30,8 @@ final class AdvertisedAddress {
         return NodeRegistration.Origin(machine: there.host, host: there.host)
     }
 
-    /// Returns true if the host was learned just now. Tools do not count, because they may take a route that daemons lack.
+    /// Learns `host` from the local address of a connection from another machine, and returns true if it was not known
+    /// before. Connections of tools do not count, because they may take a route that daemons lack.
     func learn(from connection: RPCConnection) -> Bool {
         guard host == nil, let role = connection.peer?.role, role != .operatorTool,
             !sighting(of: connection).machine.isEmpty,

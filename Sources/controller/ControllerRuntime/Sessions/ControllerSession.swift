@@ -28,7 +28,7 @@ final class ControllerSession: RPCConnectionDelegate {
     /// The peer asked for the whole map, which is being encoded.
     var waitsForMap = false
     var mapScope = MapScope.whole
-    /// The unsent bytes when the peer began to follow. They do not count against its limit, since a whole map is large.
+    /// The unsent bytes when the peer began to get map updates. Its backlog limit excludes them, since a map is large.
     var wholeMapBytes = 0
     /// Table requests that wait until the map has been sent.
     var held: [(request: TableRequest, origin: RequestOrigin?, token: UInt32)] = []

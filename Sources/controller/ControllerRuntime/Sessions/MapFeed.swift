@@ -18,7 +18,7 @@ final class MapFeed {
 
     /// An encoded map that is unused for this long is dropped.
     private static let cacheLifetime = Nanoseconds.seconds(30)
-    /// A follower with more unsent bytes is disconnected. It asks for the map again when it returns.
+    /// A subscriber to map updates with more unsent bytes is disconnected. It asks for the map again when it returns.
     private static let followerBytesMax = 64 << 20
 
     private let core: CoreDriver

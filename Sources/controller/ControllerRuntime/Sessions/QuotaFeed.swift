@@ -47,7 +47,7 @@ final class QuotaFeed {
         }
     }
 
-    /// The shares that have changed. The caller must send them.
+    /// Divides the quotas among the routers, and returns the shares that have changed. It records them as sent.
     private func updates(
         of quotas: [Quota], for routers: [ControllerSession], now: Instant
     ) -> [(ControllerSession, [QuotaShare])] {

@@ -18,7 +18,7 @@ final class SessionTable {
 
     subscript(id: ConnectionID) -> ControllerSession? { byID[id] }
 
-    /// Nil once the connection has closed or the HTTP call has its response.
+    /// Returns the connection or HTTP call with this ID, or nil once it has closed or has its response.
     func caller(_ id: ConnectionID) -> (any AdminCaller)? { byID[id] ?? httpCalls[id] }
 
     func issueID() -> ConnectionID {
@@ -40,7 +40,7 @@ final class SessionTable {
     /// The connected routers, with wildcard addresses replaced by ones that other machines can reach.
     var routers: [Hello] { values.compactMap(router(on:)) }
 
-    /// Nil unless the peer is a router.
+    /// Returns the peer's hello with wildcard addresses replaced by reachable ones, or nil unless it is a router.
     func router(on session: ControllerSession) -> Hello? {
         guard var router = session.connection.peer, router.role == .router else { return nil }
         let host = address.sighting(of: session.connection).host ?? "127.0.0.1"

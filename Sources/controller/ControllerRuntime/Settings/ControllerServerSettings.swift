@@ -24,7 +24,7 @@ struct ControllerServerSettings: Sendable {
     var diskNoticePercent: UInt64?
     var core: ControllerSettings
     var metadataRaft: MetadataRaftNode.Settings
-    /// Nil when the metadata is not in etcd.
+    /// The settings of the etcd backend, or nil if the metadata is not in etcd.
     var etcd: EtcdNode.Settings?
     /// The backend that the settings name, which a migration may have superseded.
     var configured: MetadataBackendKind
@@ -36,11 +36,11 @@ struct ControllerServerSettings: Sendable {
     var etcdSettingsAt: @Sendable ([String], String) throws(DatabaseError) -> EtcdNode.Settings
     var rpcAddress: SocketAddress
     var keyring: KeyringSettings
-    /// Controllers that may admit this one.
+    /// The addresses of the other controllers, which this one may ask for a certificate.
     var joinAddresses: [SocketAddress]
     /// The address of the admin HTTP server, or empty if there is none.
     var adminAddress: String
-    /// `http` or `https`.
+    /// The URL scheme of the admin server: `http` or `https`.
     var adminScheme: String
     /// Nil unless a metadata backup is configured.
     var backup: Backup?
@@ -50,7 +50,7 @@ struct ControllerServerSettings: Sendable {
     struct Backup: Sendable {
         var destination: any ObjectStore
         var keys: ArchiveKeys
-        /// The value of `backup.destination`.
+        /// The value of `backup.destination`, which the data backup shares. Nil if the metadata backup has its own.
         var sharedDestination: String?
         var settings: BackupSettings
     }

@@ -39,7 +39,7 @@ final class UpgradeCoordinator {
     private let defaultWait: Nanoseconds
     private let versionGauge: Gauge
     private var versions = DaemonVersions()
-    /// The finalization for which each controller's copy of the metadata is marked, by controller name.
+    /// The number of the upgrade finalization that each controller has recorded on its disk, by controller name.
     private var marked: [String: UInt64] = [:]
     /// The controllers that have not yet responded with their marker.
     private var asked: Set<String> = []
@@ -92,8 +92,8 @@ final class UpgradeCoordinator {
         peers.metadataRaft?.mark(upgrade.admitted, for: upgrade.closing?.number ?? 0)
     }
 
-    /// Asks each other controller whether it has marked its copy. This is repeated, because one may return with an
-    /// empty disk.
+    /// Asks each other controller whether it has stored the new format version marker in its copy of the metadata. This
+    /// is repeated, because one may return with an empty disk.
     private func askForMarks() {
         guard peers.metadataRaft != nil else { return }
         for view in peers.views() where view.name != core.name {
@@ -130,7 +130,7 @@ final class UpgradeCoordinator {
 
     // MARK: Routers
 
-    /// A router counts as up if the current `check` has seen it.
+    /// Returns the remembered routers. Only those that were connected at `now` count as up.
     private func routerDaemons(_ now: Instant) -> [FormatUpgrade.Daemon] {
         versions.routers.sorted { $0.key < $1.key }.map { _, router in
             FormatUpgrade.Daemon(

@@ -34,7 +34,8 @@ struct AuditVerbs {
         }
     }
 
-    /// `known` is the head that this controller remembers, which the stored log must contain.
+    /// Verifies the hash chain of the stored audit log. It must contain `anchor`, which the operator gave, if any, and
+    /// `known`, the head that this controller remembers.
     private static func verdict(
         on stored: [MetadataRecord], _ anchor: AuditAnchor?, known: AuditHead
     ) throws(DatabaseError) -> AuditVerdictView {

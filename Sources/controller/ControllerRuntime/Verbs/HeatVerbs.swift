@@ -38,7 +38,8 @@ struct HeatVerbs {
         ifKnown(client: client, call) { [question] in showLoad(question, call) }
     }
 
-    /// Refuses a client that is not in the history, so that a mistyped name does not look like an idle client.
+    /// Calls `next` if the client is in the load history, and otherwise fails the call, so that a mistyped name does
+    /// not look like an idle client. `silence` is a note about unreachable routers for the error message.
     private func ifKnown(
         client: String, silence: String? = nil, _ call: APICall<API.Heat>,
         then next: @escaping () throws(DatabaseError) -> Void
@@ -181,7 +182,7 @@ struct HeatVerbs {
         context.ifKnown(.table(name), call.context) { call.succeed($0.heat(map, question)) }
     }
 
-    /// Controllers call this to replicate the history.
+    /// Responds to another controller with this one's load history after the requested position, for replication.
     func copyHeat(_ call: APICall<API.CopyHeat>) throws(DatabaseError) {
         heat.copy(for: call.request) { call.finish($0) }
     }

@@ -20,7 +20,7 @@ struct OperationVerbs {
     let splitChecks: SplitChecks
     let keyring: Keyring
 
-    /// Starts an operation of a verb that has plans, or shows its plan.
+    /// Starts the operation that the call requests or, for a dry run, responds with its plan.
     func startPlanned(_ call: APICall<some PlacementRequest>) throws(DatabaseError) {
         let views = try context.views()
         let operation = try call.request.operation(in: views)

@@ -1,5 +1,3 @@
-// Translates placement calls into requests to the controller's core.
-
 import AdminAPI
 import ClusterReports
 import ControllerCore

@@ -85,7 +85,7 @@ struct SecurityVerbs {
         call.succeed(view)
     }
 
-    /// The controller never sees the token's secret, only its hash.
+    /// Stores a join token that the caller has generated. The request carries only the hash of its secret.
     func createToken(_ call: APICall<API.CreateJoinToken>) throws(DatabaseError) {
         let request = call.request
         let seconds = request.seconds
@@ -222,7 +222,7 @@ struct SecurityVerbs {
         return role
     }
 
-    /// Passwords arrive as verifiers. A controller sees the plaintext only at login.
+    /// Returns the password change that the request asks for. It carries a verifier (salted hash), never plaintext.
     private func password(_ request: API.ChangeUser) throws(DatabaseError) -> UserChange.Password {
         let verifier = try request.secret.map { (text) throws(DatabaseError) in
             try HexText.decode(text)

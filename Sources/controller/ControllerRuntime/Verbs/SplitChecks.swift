@@ -5,8 +5,9 @@ import RPC
 import ShardCore
 import WireProtocol
 
-/// Asks the leader of `_keys` whether it would accept a split, for a dry run. Only it knows whether there are pages.
-/// The core is not involved, because a dry run must leave no trace in it.
+/// Asks the leader of `_keys` whether it would accept a split, for a dry run. Only the leader knows whether the table
+/// holds pages of large collections, which a split could separate from their keys. The core is not involved, because a
+/// dry run must leave no trace in it.
 final class SplitChecks {
     enum Verdict {
         case accepted
@@ -36,7 +37,7 @@ final class SplitChecks {
         self.sessions = sessions
     }
 
-    /// Calls `completion` exactly once.
+    /// Asks the shard's leader whether it would accept a split, and calls `completion` once, within `timeout`.
     func check(_ shard: ShardID, completion: @escaping (Verdict) -> Void) {
         let id = nextID
         nextID -= 1
@@ -45,7 +46,7 @@ final class SplitChecks {
         send(id)
     }
 
-    /// Ignores the outcomes of other commands.
+    /// Handles a node's response to a split check, and ignores the outcomes of other commands.
     func receive(_ outcome: CommandOutcome) {
         guard pending[outcome.id] != nil else { return }
         guard let error = outcome.error else { return finish(outcome.id, .accepted) }

@@ -84,7 +84,8 @@ final class WhatIfVerbs {
         if let page { pending[page] = cancellation }
     }
 
-    /// `copy` is slow, and must be called off the loop.
+    /// Returns a function that copies the cluster's state for a simulation, and a description of the controllers. The
+    /// function is slow, and must be called off the loop.
     private func clusterCopy() throws(DatabaseError) -> (
         copy: @Sendable () throws(DatabaseError) -> ClusterCopy, census: ControllerCensus
     ) {
@@ -118,7 +119,7 @@ private final class ClusterCopies {
 
     func close() { jobs.close() }
 
-    /// `make` returns the whole response.
+    /// Responds to `call` with the JSON that `make` builds off the loop, or with that of a copy already in progress.
     func respond(
         _ call: APICall<API.CopyCluster>,
         _ make: @escaping @Sendable () throws(DatabaseError) -> Bytes

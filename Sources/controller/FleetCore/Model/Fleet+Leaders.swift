@@ -178,7 +178,7 @@ extension Fleet {
         groups.update(id) { ($0.leader, $0.leaderNode) = (.none, nil) }
     }
 
-    /// Begins an outage of the group.
+    /// Removes the group's leader, and records the start of an outage.
     mutating func stepDown(_ id: GroupID) {
         clearLeader(of: id)
         outages.append(SimulatedOutage(group: id, from: now, to: nil))

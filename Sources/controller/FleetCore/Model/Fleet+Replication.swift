@@ -36,8 +36,8 @@ extension Fleet {
         return !nodes[node].isCutOff && group.backlogs[voter.replica, default: 0] <= entries
     }
 
-    /// Clients offer `entries` to a group, which appends those that it can serve. A follower with a slow link falls
-    /// behind. One with a healthy link also receives up to `catchUp` entries of its backlog.
+    /// Simulates clients that send `entries` writes to a group, which appends those that it can serve. A follower with
+    /// a slow link falls behind. One with a healthy link also receives up to `catchUp` entries of its backlog.
     public mutating func replicate(_ entries: UInt64, in id: GroupID, catchUp: UInt64) {
         guard let group = groups[id], group.leaderNode != nil else { return }
         let appended = entries * servedPercent(of: group) / 100

@@ -89,7 +89,7 @@ extension Fleet {
         return nodes[node].disks(holding: bytes)
     }
 
-    /// Declares that the initial disk reports include what the replicas hold now.
+    /// Records the replicas' current sizes as the baseline that the initial disk reports already include.
     public mutating func calibrateDisks() {
         for node in nodes.indices { nodes[node].bytesBefore = bytesPerDisk(of: node) }
     }

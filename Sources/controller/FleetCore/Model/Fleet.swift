@@ -38,14 +38,14 @@ public struct Fleet {
     public private(set) var indexOfNode: [NodeID: Int] = [:]
     var elections: [Election] = []
     var links = SimulatedLinks()
-    /// When timed copies end.
+    /// The end time of each running copy, as computed when it started.
     private(set) var copiesEnd: [Instant] = []
 
     /// The outages of groups, in the order in which they began.
     public internal(set) var outages: [SimulatedOutage] = []
     /// Bytes of finished and running copies.
     private(set) var copiedBytes: UInt64 = 0
-    /// The same bytes, counted once for each replica that receives them.
+    /// The bytes of finished and running copies, counted once for each replica that receives them.
     public private(set) var receivedBytes: UInt64 = 0
     /// Completed leader transfers.
     public internal(set) var transferCount = 0

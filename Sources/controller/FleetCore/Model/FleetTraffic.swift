@@ -1,15 +1,13 @@
-// The source of a simulated fleet's load and size reports.
-
 import KVBase
 import ShardCore
 
 /// Supplies simulated load. Forecasts replay a real cluster's, and the scoreboard generates it.
 public protocol FleetTraffic {
-    /// The controller has published these changes.
+    /// Applies changes of the cluster map that the controller has published.
     mutating func follow(_ changes: [MapChange])
-    /// A group has applied a command. Its effect on the map is published later.
+    /// Notes a shard command that a group has applied. Its effect on the cluster map is published later.
     mutating func apply(_ command: ShardCommand)
-    /// A new controller has taken over, and needs all sizes again.
+    /// Marks all shard sizes as unreported, because a new controller has taken over.
     mutating func resendSizes()
 
     /// The load report for the next heartbeat of `node`, which leads `groups`; nil if none is due.

@@ -1,11 +1,9 @@
-// What simulated nodes measure on their links to each other.
-
 import KVBase
 import ShardCore
 
-/// Simulates link reports. Nodes are addressed by their index in the fleet. Healthy links are
-/// evidence only beside troubled ones, so to save time, links are reported only during trouble and
-/// for a while afterwards.
+/// Simulates what nodes measure on their links to each other. Nodes are addressed by their index in the fleet. To save
+/// time, links are reported only while one is slow or down, and for a while afterwards, since healthy links matter only
+/// for comparison.
 struct SimulatedLinks {
     private struct Trouble {
         var isSlow = false
@@ -19,7 +17,7 @@ struct SimulatedLinks {
     }
 
     private static let memory = Nanoseconds.seconds(300)
-    /// Segments per second between nodes that share a group, and between others, which only exchange pings.
+    /// TCP segments per second between nodes that share a group, and between others, which only exchange pings.
     private static let segmentRates: (busy: UInt64, idle: UInt64) = (500, 1)
     /// The percentage of packets that a slow link drops, which is how it slows its senders down.
     private static let slowLossPercent: UInt64 = 10

@@ -110,7 +110,7 @@ public struct SimulatedNode: Sendable {
     /// A disk is full if it has less than this many bytes free, or less than a 32nd of its size if that is smaller.
     private static let freeBytesMin: UInt64 = 1 << 30
 
-    /// The disks, given what the replicas on each have now.
+    /// Returns the node's disk reports, given the bytes of records that each disk holds now.
     func disks(holding bytes: [UInt64]) -> [DiskReport] {
         disks.indices.map { index in
             // Disks on one file system share its free space.

@@ -1,5 +1,3 @@
-// A replica on a simulated node.
-
 import KVBase
 import ShardCore
 

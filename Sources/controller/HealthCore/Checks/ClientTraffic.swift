@@ -1,5 +1,3 @@
-// The input of the error and latency checks.
-
 import KVBase
 import TelemetryCore
 
@@ -10,7 +8,8 @@ public struct ClientTraffic: Sendable {
     let total: TelemetryWindow
     private let byRouter: [(name: String, window: TelemetryWindow)]
 
-    /// Takes a window of at most half of `sustain`, so that a single event leaves it before it could be reported.
+    /// Takes the telemetry of the last `spanMax`, or of half of `sustain` if that is shorter. A problem must last for
+    /// `sustain` to be reported, so a single event leaves the window before that.
     public init(
         _ telemetry: ClusterTelemetry, routers: [String], sustain: Nanoseconds, now: Instant
     ) {

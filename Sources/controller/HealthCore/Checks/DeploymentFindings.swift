@@ -1,5 +1,3 @@
-// Findings about gaps in a deployment that would otherwise go unnoticed until a failure.
-
 /// Finds missing routers, zones and backups. It applies only to clusters on several machines,
 /// because a single machine is treated as a trial.
 public struct DeploymentFindings {

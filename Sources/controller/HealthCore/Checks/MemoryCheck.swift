@@ -4,7 +4,7 @@ import KVBase
 import TelemetryCore
 
 public enum MemoryCheck {
-    /// Above this share of the limit, little is left for the page cache. The alert KVMemoryPressure uses it too.
+    /// From this percentage of the memory limit, little is left for the page cache. The alert KVMemoryPressure uses it.
     private static let nearPercent: UInt64 = 90
     /// Above this percentage of the limit, the kernel must evict pages that are in use, and the daemon stalls.
     private static let exhaustedPercent: UInt64 = 97

@@ -11,10 +11,10 @@ public struct NoisyTenantCheck: Sendable {
     private static let trackedMax = 256
     /// How long all load counts as usual at first, until every router has reported.
     private static let warmUp = Nanoseconds.seconds(ClientLoads.roundSeconds + 1)
-    /// Load that lasts this long is the client's new average.
+    /// A client's high load that lasts this long is accepted as its new average, and no longer reported.
     private static let acceptAfter = Nanoseconds.seconds(3_600)
 
-    /// Each client's average cost per round, times `smoothing`.
+    /// Each client's moving average of `ClientLoads.Client.cost`, times `smoothing`.
     private var averages: [String: UInt64] = [:]
     private var firstTraffic: Instant?
     private var suspect: String?

@@ -24,7 +24,8 @@ public enum PartitionCheck {
     /// A node without heartbeats for this long is down rather than partitioned.
     private static let silenceMax = Nanoseconds.seconds(2)
 
-    /// Attributes each link to the end that has lost more peers, so an isolated daemon gets a single finding.
+    /// Returns the findings for broken links. Each link is attributed to the end that has lost more peers, so an
+    /// isolated daemon gets a single finding. Links to nodes that are down are ignored.
     public static func findings(_ reported: [BrokenLink]) -> [Finding] {
         let links = reported.filter { $0.silence < silenceMax }
         var lost: [Subject: Set<Subject>] = [:]

@@ -30,7 +30,8 @@ public struct StuckOperationCheck: Sendable {
         }
     }
 
-    /// What operations can wait for. Indexed, because thousands may be open.
+    /// Finds out whether an operation waits for another: for its child, or for one that works on the same group. It
+    /// uses sets, because thousands of operations may be open.
     private struct Blockers {
         private var parents: Set<UInt32> = []
         private var busyGroups: Set<GroupID> = []
@@ -60,7 +61,8 @@ public struct StuckOperationCheck: Sendable {
 
     public init() {}
 
-    /// Returns the stuck operations. Those that wait for another are left out, so the result names the cause.
+    /// Returns the operations that have made no progress for `limit`, or longer if their step shows none. Those that
+    /// wait for another operation are left out, so the result names the cause.
     public mutating func observe(
         _ operations: [Operation], after limit: Nanoseconds, now: Instant
     ) -> [(id: UInt32, idle: Nanoseconds)] {

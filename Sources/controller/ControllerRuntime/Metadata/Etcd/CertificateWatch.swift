@@ -90,7 +90,7 @@ final class CertificateWatch {
 }
 
 extension CertificateWatch {
-    /// The files that hold certificates.
+    /// Returns the configured files with etcd's CA certificate and this controller's client certificate.
     static func files(of etcd: EtcdSettings) -> [File] {
         let files = [("etcd_ca", etcd.authorityFile), ("etcd_client", etcd.certificateFile)]
         return files.compactMap { use, path in path.map { File(use: use, path: $0) } }

@@ -43,7 +43,7 @@ final class EtcdNode: MetadataBackend {
     private let session: EtcdSession
     private let sessionFile: String
     private let rollbackDetector: EtcdRollbackDetector
-    /// The content of etcd is consistent with `rollbackDetector`.
+    /// Whether etcd's content has passed the check that it is not older than what this controller saw before.
     private var isRecognized = false
     private let mailbox: Mailbox<Void>
     private var leaseWritten: UInt64 = 0
@@ -51,7 +51,7 @@ final class EtcdNode: MetadataBackend {
     private var leaderships: UInt64 = 0
     /// The create revision of the election key in which this controller leads.
     private var leadsIn: UInt64?
-    /// The election in which this controller was deposed, although its session does not know yet.
+    /// The create revision of the election key that this controller has lost, while its session may still report it.
     private var lostIn: UInt64 = 0
     private var outageSince: Instant?
     private var loggedDuplicateName = ""
@@ -59,16 +59,16 @@ final class EtcdNode: MetadataBackend {
     private var isClosed = false
     private let transfer: EtcdTransfer
     private let jobs: BackgroundJobs
-    /// The prefix holds metadata, or may be initialized.
+    /// Whether the etcd key prefix holds usable metadata, or is empty and may be initialized.
     private var isValid = false
     private var isInspecting = false
-    /// The prefix holds nothing from a newer release, or etcd did not respond. Only then may the session be written
-    /// there.
+    /// Whether an inspection of the etcd key prefix has ended without finding data of a newer release, even if only
+    /// because etcd did not respond. The session is not written there before.
     private var hasInspected = false
     private var inspectAt = Instant.origin
-    /// Migrated metadata is not read before the migration is committed.
+    /// Whether the store may be used. Metadata that is migrated to etcd is not read before the migration commits.
     private var isOpen: Bool { isValid || settings.move == nil }
-    /// The reason why the content is not valid, if one is known.
+    /// Why the content under the etcd key prefix is not usable, if a reason is known.
     private var invalidity: String?
 
     var onChange: () -> Void = {}
@@ -293,7 +293,8 @@ final class EtcdNode: MetadataBackend {
 
     // MARK: Moves
 
-    /// Inspects the prefix. It completes a migration to this backend, and follows one away from it.
+    /// Checks in the background what the etcd key prefix holds. This completes a pending migration to etcd, and detects
+    /// one away from it.
     private func inspectPrefix() {
         guard !isInspecting, !isClosed, loop.now >= inspectAt else { return }
         isInspecting = true

@@ -1,14 +1,11 @@
-// What a controller remembers of its metadata in etcd over a restart, so that an etcd that was emptied or
-// restored from an older backup meanwhile is not taken for the truth.
-
 import EventLoop
 import KVBase
 import ReplicatedLog
 import SystemdSupport
 
-/// Detects that etcd has lost or rolled back the metadata. It writes the file `seen` off the loop, with one line: the
-/// cluster ID in hexadecimal, the last revision, and `etcd.prefix`. Revisions survive every migration, so a lower one
-/// under the same prefix is an older state.
+/// Detects, also across restarts, that etcd was emptied or restored from an older backup. It writes the file `seen` off
+/// the loop, with one line: the cluster ID in hexadecimal, the last revision, and `etcd.prefix`. Revisions survive
+/// every migration, so a lower one under the same prefix is an older state.
 final class EtcdRollbackDetector {
     struct Record: Hashable, Sendable {
         var cluster: UInt64
@@ -56,7 +53,7 @@ final class EtcdRollbackDetector {
         if new != saved { try? DurableFile.replace(path, with: new.encode()) }
     }
 
-    /// Whether it is time for `record`.
+    /// Whether the last seen revision should be saved again: no write is running, and `interval` has passed.
     func isDue(_ now: Instant) -> Bool {
         guard !isWriting else { return false }
         return writtenAt.map { now - $0 >= Self.interval } ?? true

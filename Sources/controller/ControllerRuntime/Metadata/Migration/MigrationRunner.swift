@@ -42,7 +42,7 @@ final class MigrationRunner {
     private let progress = Progress()
     private var onChecked: ((Result<Void, DatabaseError>) -> Void)?
 
-    /// Throws if the etcd settings are invalid.
+    /// Prepares a migration to `target` without starting it. Throws if the etcd settings are invalid.
     init(
         _ target: MetadataMigration.Target, request: MigrationMarker.Request,
         core: CoreDriver, peers: ControllerPeers, participant: MigrationParticipant,

@@ -28,11 +28,11 @@ final class MigrationService: MigrationRunnerDelegate {
     private var runner: MigrationRunner?
     /// A failed migration, which is added to the audit log when this controller is active again.
     private var unaudited: (error: DatabaseError, request: MigrationMarker.Request)?
-    /// The finished migration that this controller follows, and since when.
+    /// The finished migration whose backend this controller is about to restart on, and when it learned of it.
     private var following: (move: MetadataMove, since: Instant)?
     private var isLeaving = false
     private var leaderlessSince: Instant?
-    /// This controller has no metadata, and has logged that its settings name the old backend.
+    /// Whether this controller, which has no metadata, has logged that its settings name the old backend.
     private var hasWarned = false
 
     init(
@@ -162,7 +162,7 @@ final class MigrationService: MigrationRunnerDelegate {
 
     func freeze(_ reason: DatabaseError) { election.freeze(reason) }
 
-    /// Lets this controller take over again, unless it is following another migration.
+    /// Handles a failed migration. This controller may take over again, unless another migration has finished.
     func didFail(_ error: DatabaseError, _ request: MigrationMarker.Request) {
         log.warning("the metadata migration failed", [LogField("reason", error.message)])
         unaudited = (error, request)
@@ -216,7 +216,8 @@ final class MigrationService: MigrationRunnerDelegate {
         following = (move, core.loop.now)
     }
 
-    /// Called with each tick. The leader restarts only once its followers have the marker too.
+    /// Restarts the process on the new backend after a migration. Called with each tick. The leader of the embedded
+    /// group first waits for its live followers to receive the migration marker.
     func restartIfMoved() {
         guard !core.isStopping, !isLeaving, followMarker(), let (move, since) = following
         else {
@@ -242,8 +243,8 @@ final class MigrationService: MigrationRunnerDelegate {
         reexecute("the metadata was moved to \(move.to)")
     }
 
-    /// A controller that was down during a migration finds no leader, and one that lost its disk finds no group. Both
-    /// ask the others where the metadata is.
+    /// Asks the other controllers whether the metadata was migrated, if the embedded group has had no leader for
+    /// `leaderTimeout`. That happens to a controller that was down during a migration or has lost its disk.
     func pollPeers() {
         guard let metadataRaft = peers.metadataRaft, following == nil, core.backend.leader == nil,
             core.backend.leadership == nil

@@ -83,7 +83,8 @@ extension MetadataRaftNode: MetadataBackend {
         }
     }
 
-    /// Reports a foreign replica of this name, or else the last error of the connection.
+    /// Describes what is wrong with a member: a controller of its name belongs to another Raft group, or the connection
+    /// to it has failed. Nil if neither applies.
     private func problem(of member: ControllerMember) -> String? {
         if let stray = strays(now: loop.now).first(where: { $0.place.name == member.name }) {
             let finding = describe(stray).finding(seenBy: settings.name)

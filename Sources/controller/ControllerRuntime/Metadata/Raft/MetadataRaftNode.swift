@@ -23,7 +23,8 @@ final class MetadataRaftNode {
         var address: String
         /// The initial members, including this controller. Empty for a single controller.
         var peers: [Peer]
-        /// False after a migration to this backend, so that lost metadata is not replaced by a new cluster.
+        /// Whether a controller without metadata may bootstrap a new group. It is false after a migration to this
+        /// backend, so that lost metadata is not replaced by a new cluster.
         var mayFound = true
         /// The format version of a new cluster. Only the simulator lowers it.
         var initialFormatVersion = FormatVersion.highest
@@ -58,7 +59,7 @@ final class MetadataRaftNode {
     let jobs: BackgroundJobs
     private(set) var links: MetadataRaftLinks
     private(set) var identity: MetadataRaftIdentity?
-    /// The upgrade finalization for which the directory is marked; 0 for none.
+    /// The number of the upgrade finalization whose format version marker is stored in the directory, or 0.
     private(set) var marked: UInt64 = 0
     private var isMarking = false
     /// Whether the last write of the identity failed, so that the file may have either the old or the new marker.
@@ -367,8 +368,8 @@ final class MetadataRaftNode {
         }
     }
 
-    /// Set while the log cannot be written for lack of disk space or descriptors, which is transient. A controller that
-    /// still leads in this state is needed for a majority.
+    /// The error that stalls the log: a lack of disk space or descriptors, which is transient. Nil otherwise. A
+    /// controller that still leads in this state is needed for a majority.
     var resourceShortage: DatabaseError? {
         replica?.isStalled(at: loop.now) == true ? replicated?.writeLatency.obstacle : nil
     }
@@ -441,8 +442,8 @@ final class MetadataRaftNode {
         isChanged = true
     }
 
-    /// Also connects to controllers that introduced themselves but are not in the roster, because a lagging copy may
-    /// not know the leader yet.
+    /// Connects to the other members of the roster, and to controllers that introduced themselves and joined later,
+    /// because a lagging copy of the roster may not include the leader yet.
     private func dial(_ identity: MetadataRaftIdentity) {
         var places = known
         for place in heard {
@@ -533,8 +534,8 @@ final class MetadataRaftNode {
         return sender
     }
 
-    /// On the leader, updates the roster, which all controllers dial from, with their advertised
-    /// addresses. `own`: this controller's advertised address.
+    /// On the leader, updates the addresses in the roster to those that the controllers advertise, since all dial from
+    /// the roster. `address` is this controller's own.
     func correctRoster(own address: String) {
         guard let replica, replica.isServing else { return }
         for (id, address) in heard.map({ ($0.replica, $0.address) }) + [(replica.id, address)] {

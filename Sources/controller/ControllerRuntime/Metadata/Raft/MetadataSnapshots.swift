@@ -65,7 +65,7 @@ struct MetadataSnapshotReceiver {
 
     var isComplete: Bool { UInt64(bytes.count) == total }
 
-    /// Ignores the chunk unless it is the next one. Returns the offset of the next expected chunk.
+    /// Appends the chunk if it is the next one, and returns the offset of the chunk that is expected next.
     mutating func append(_ chunk: MetadataChunk) -> UInt64 {
         if chunk.offset == UInt64(bytes.count), chunk.total == total,
             UInt64(bytes.count + chunk.bytes.count) <= total
