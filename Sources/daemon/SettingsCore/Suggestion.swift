@@ -1,8 +1,8 @@
 // "Did you mean": the nearest known word to a mistyped one.
 
 public enum Suggestion {
-    /// Returns `; did you mean "x"?` for the nearest setting or key of `known`, or nothing if none
-    /// is near.
+    /// Returns `; did you mean "x"?` with the setting or key in `known` that is closest to `word`, or an empty string
+    /// if none is close.
     public static func phrase(for word: String, among known: [String]) -> String {
         guard let (name, edits) = nearest(to: word, among: known),
             edits <= max(1, min(3, name.count / 2))
@@ -10,13 +10,13 @@ public enum Suggestion {
         return "; did you mean \"\(name)\"?"
     }
 
-    /// Returns `; did you mean x?` for a misspelled word of a command line, or nothing if none is
-    /// near.
+    /// Returns `; did you mean x?` for a misspelled word of a command line, or "" if no word in `known` is close.
     public static func text(for word: String, in known: [String]) -> String {
         match(for: word, in: known).map { "; did you mean \($0)?" } ?? ""
     }
 
-    /// The word that a command line misspells. Stricter than `phrase`, since commands are short and often similar.
+    /// Returns the word in `known` that `word` probably misspells, or nil. It allows one edit per three characters,
+    /// usually fewer than `phrase` does, because commands are short and often similar.
     public static func match(for word: String, in known: [String]) -> String? {
         guard let (name, edits) = nearest(to: word, among: known), edits <= max(1, word.count / 3)
         else { return nil }

@@ -17,7 +17,7 @@ public enum TextLines {
         for index in 0...content.count {
             let isEnd = index == content.count
             guard isEnd || content[index] == 0x0A || content[index] == 0x0D else { continue }
-            // The second half of a line's end.
+            // The LF of a CRLF line ending.
             if !isEnd, content[index] == 0x0A, index > 0, content[index - 1] == 0x0D {
                 start = index + 1
                 continue
@@ -38,7 +38,8 @@ public enum TextLines {
         return lines
     }
 
-    /// Converts to UTF-8 without a byte order mark. UTF-16 is detected by that or its first letter.
+    /// Converts the text to UTF-8 without a byte order mark. UTF-16 is recognized by its byte order mark, or by a zero
+    /// byte in its first character.
     private static func utf8(_ content: Bytes) -> Bytes {
         if content.starts(with: [0xEF, 0xBB, 0xBF]) { return Bytes(content.dropFirst(3)) }
         guard content.count >= 2, content.count % 2 == 0 else { return content }

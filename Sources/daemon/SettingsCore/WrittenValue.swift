@@ -22,7 +22,7 @@ public struct WrittenValue {
             rest.first == ";" && written.first?.isWhitespace == true
             || rest.dropFirst().first?.isWhitespace != false
         var beginsElement = true
-        // Up to here white space was quoted.
+        // The length of `text` up to the end of the last quoted part, which is not trimmed.
         var keptCount = 0
         while var character = rest.first {
             if isBehindSpace, SettingsFile.remarkSigns.contains(character) {
@@ -63,7 +63,8 @@ public struct WrittenValue {
         return !words.isEmpty && words.allSatisfy(setting.isElement)
     }
 
-    /// Whether an element may end in front of `rest`.
+    /// Whether a value or list element may end just before `rest`: apart from white space, it is empty or begins with a
+    /// comma, a comment or, in a list, `]`.
     private static func isEnd(_ rest: Substring, inList isList: Bool = false) -> Bool {
         guard let next = rest.trimmed.first else { return true }
         return next == "," || isList && next == "]" || SettingsFile.remarkSigns.contains(next)

@@ -1,5 +1,3 @@
-// The structured log: one message, some fields, to wherever standard error goes, and never a flood.
-
 import Glibc
 import KVBase
 import Synchronization

@@ -1,5 +1,3 @@
-// The kinds of events in the log that programs look for.
-
 /// A kind of logged event. Its id is the journal's MESSAGE_ID, so that `journalctl MESSAGE_ID=...`
 /// finds every event of the kind, whatever its text. Ids are never reused, and are listed in
 /// docs/reference/diagnostics.md.
@@ -30,7 +28,7 @@ public struct LogEvent: Sendable {
     /// Startup has failed, and the process ends.
     public static let startFailed = LogEvent(
         name: "start_failed", id: "bc5e2c89e7a7400a8ff97cded0611e75")
-    /// A watched stage makes no progress.
+    /// A part of the daemon that the watchdog monitors, such as an event loop, has stopped making progress.
     public static let stageStalled = LogEvent(
         name: "stage_stalled", id: "0f71b1e8b49e4d9d8563c77372d9e1ec")
     /// Messages of one kind exceeded the rate limit and were dropped.
@@ -73,7 +71,6 @@ public struct LogEvent: Sendable {
     public static let decision = LogEvent(
         name: "decision", id: "f3155033de7348c4a12112d388d3590f")
 
-    /// All kinds, in the order above.
     public static let all: [LogEvent] = [
         .started, .stopping, .stopped, .settingsRead, .settingsRejected, .logLevelChanged,
         .startFailed, .stageStalled, .messagesLeftOut, .slowRequest, .diskFailed,

@@ -1,5 +1,3 @@
-// The levels of log messages.
-
 /// The severity of a log message, highest first. Raw values are syslog's priorities.
 public enum LogLevel: UInt8, Sendable, CaseIterable, Comparable {
     /// The program failed at one of its tasks.

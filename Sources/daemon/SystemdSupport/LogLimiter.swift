@@ -1,5 +1,3 @@
-// Keeps one kind of message from drowning the log, and its disk.
-
 import Glibc
 import KVBase
 import Synchronization

@@ -1,4 +1,4 @@
-// One log message in its three forms.
+// One log message, which can be formatted as text, as JSON or as a journal entry.
 
 import CSystemd
 import Glibc

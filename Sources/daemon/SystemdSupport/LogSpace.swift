@@ -1,5 +1,3 @@
-// Checks whether the log's destination can accept more without blocking.
-
 import Glibc
 import KVBase
 
@@ -7,7 +5,8 @@ import KVBase
 /// may stall, and so may a journal whose disk hangs. Writers, which include event loops, must not
 /// block, so messages that do not fit are dropped.
 enum LogSpace {
-    /// The bytes that a writable pipe or socket accepts at once. A file accepts a whole line.
+    /// The most bytes to pass to one `write`: 4 KiB, which a writable pipe or socket accepts without blocking, or no
+    /// limit for a regular file.
     static func pieceBytes(of descriptor: Int32) -> Int {
         var status = stat()
         let isFile = fstat(descriptor, &status) == 0 && status.st_mode & S_IFMT == S_IFREG
@@ -19,8 +18,8 @@ enum LogSpace {
         return poll(&state, 1, milliseconds) != 0
     }
 
-    /// Connects a socket to `path` that never sends, and is writable while that socket's queue has
-    /// space. Nil on failure.
+    /// Returns a socket connected to the Unix datagram socket `path`, or nil on failure. It is only polled: it is
+    /// writable while the receiver's queue has space.
     static func probe(of path: String) -> Int32? {
         var target = sockaddr_un()
         target.sun_family = sa_family_t(AF_UNIX)

@@ -1,7 +1,6 @@
-// The service manager's datagram socket: the protocol of sd_notify(3).
-//
-// Spoken here rather than by libsystemd, which looks the address up in the environment at each call:
-// so it can be removed there, and no child speaks in this service's name.
+// Implements the protocol of sd_notify(3) without libsystemd, which reads the socket's address from the environment at
+// each call. The address can thus be removed from the environment, so that child processes cannot send notifications in
+// this service's name.
 
 import Glibc
 import KVBase

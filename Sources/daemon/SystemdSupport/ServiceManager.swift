@@ -10,9 +10,8 @@ import Threads
 public enum ServiceManager {
     private static let environment = ServiceEnvironment.take()
 
-    /// Reads what the service manager put into the environment, and removes it there, so that
-    /// children neither speak for the service nor take its sockets. Call it before any thread
-    /// exists.
+    /// Reads systemd's environment variables and removes them, so that child processes neither send notifications for
+    /// the service nor take its sockets. Call it before any other thread exists.
     public static func adopt() { _ = environment }
 
     /// Restores the environment that `adopt` removed, except for sockets, before a re-execution.
@@ -24,7 +23,7 @@ public enum ServiceManager {
         }
     }
 
-    /// Whether a service manager is listening.
+    /// Whether systemd has passed this process a notification socket (`NOTIFY_SOCKET`).
     public static var isPresent: Bool { environment.socket != nil }
 
     /// Reports that startup or a reload is over.
@@ -80,7 +79,7 @@ struct ServiceEnvironment: Sendable {
     var watchdogInterval: Nanoseconds?
     var sockets: [ServiceManager.ListeningSocket] = []
 
-    /// Reads the variables and removes them.
+    /// Reads systemd's variables for notifications, the watchdog and sockets, and removes them from the environment.
     static func take() -> ServiceEnvironment {
         var environment = ServiceEnvironment()
         var microseconds: UInt64 = 0

@@ -1,5 +1,3 @@
-// A controller's record of the telemetry of all nodes and routers: latest values, recent windows and history.
-
 import KVBase
 
 /// The telemetry of all daemons. Times are kept on a timeline of milliseconds that starts at the
@@ -9,10 +7,10 @@ public struct ClusterTelemetry: Sendable {
     /// The most daemons that are tracked. Further ones are ignored until others expire.
     public static let daemonsMax = 4_096
     private static let step = TelemetrySeries.stepMillis
-    /// The age in milliseconds beyond which parts of a report do not enter the history.
+    /// How late, in milliseconds, a report may arrive and still enter the history. Older steps are closed.
     private static let latenessMax = 60_000
-    /// The milliseconds after which a step of the history is shown, so that every daemon has had
-    /// time to report its end.
+    /// The delay in milliseconds between the end of a history step (10 s) and its appearance in a series. It gives
+    /// every daemon time to send the report that covers the end of the step.
     private static let settleMillis = TelemetryReport.interval.millis + 500
     private static let forecastDaysMax: UInt64 = 3_650
 
@@ -141,11 +139,11 @@ public struct ClusterTelemetry: Sendable {
 
     // MARK: History
 
-    /// The growth of all nodes' disks. Nil in the first half hour, and without growth.
+    /// The growth of used space on all nodes' disks, in bytes per day. Nil in the first half hour, or if there is none.
     public var diskBytesPerDay: UInt64? { growth.bytesPerDay }
 
-    /// How long `freeBytes` last at the recent growth of all disks. Nil in the first half hour, and if it is more
-    /// than ten years.
+    /// The days until `freeBytes` are used up at the recent growth rate of all disks. Nil in the first half hour,
+    /// without growth, or if it is more than ten years.
     public func daysUntilFull(freeBytes: UInt64) -> UInt64? {
         guard let rate = growth.bytesPerDay, freeBytes / rate <= Self.forecastDaysMax else {
             return nil
@@ -153,7 +151,8 @@ public struct ClusterTelemetry: Sendable {
         return freeBytes / rate
     }
 
-    /// The steps that overlap `since..<until`, of one daemon or (nil) the cluster, dated by the current wall clock.
+    /// Returns the history of the daemon `name`, or of the cluster if it is nil, as one point per 10 s step that
+    /// overlaps `since..<until`. Times are converted to the current wall clock.
     public func series(
         of name: DaemonName?, since: Timestamp? = nil, until: Timestamp? = nil, now: Instant,
         wallClock: Timestamp
@@ -177,8 +176,9 @@ public struct ClusterTelemetry: Sendable {
         return series
     }
 
-    /// For each kind, the lines of the `limit` daemons with the highest peaks, highest first. Requests and latencies are
-    /// those of nodes, because routers count the same requests again. `series` is the cluster's at the same time.
+    /// Returns, for each metric in `kinds`, the values of the `limit` daemons with the highest peaks, highest first,
+    /// over the same steps as the cluster's `series`. Requests, errors and latencies are taken only from nodes, because
+    /// routers count the same requests again.
     public func lines(
         beside series: TelemetrySeries, of kinds: [SeriesKind], limit: Int, now: Instant,
         wallClock: Timestamp

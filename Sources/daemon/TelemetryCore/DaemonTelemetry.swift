@@ -1,5 +1,3 @@
-// What a controller knows about one node or router.
-
 import KVBase
 
 /// Identifies a daemon by kind and name, since a node and a router may share a name.
@@ -63,7 +61,8 @@ struct DaemonTelemetry: Sendable {
         streams.append(stream)
     }
 
-    /// Adds the last `span` milliseconds, and returns whether a process is running and reporting.
+    /// Adds the daemon's traffic and CPU time of the last `span` milliseconds to `window`. Returns whether a process of
+    /// this name is running and reporting.
     func addRecent(_ span: Int, at time: Int, to window: inout TelemetryWindow) -> Bool {
         let lastStart = streams.map(\.origin).max() ?? 0
         var hasLive = false

@@ -1,5 +1,3 @@
-// How fast the cluster's disks have been filling over the last day.
-
 /// Estimates the growth of the cluster's disk usage. It sums the changes that each node reports, so
 /// that a node that joins or goes silent does not look like growth.
 struct DiskGrowth: Sendable {
@@ -13,7 +11,7 @@ struct DiskGrowth: Sendable {
     private var samples: [(time: Int, total: UInt64)] = []
 
     mutating func record(from old: ResourceUsage, to new: ResourceUsage, at time: Int) {
-        // Otherwise a disk was added or lost. The size of some file systems varies slightly.
+        // A change in size of over 1 % means that a disk was added or lost. Some file systems vary slightly in size.
         if max(old.limit, new.limit) - min(old.limit, new.limit) <= old.limit / 100 {
             total &+= new.used &- old.used
         }
@@ -22,9 +20,9 @@ struct DiskGrowth: Sendable {
         samples.append((time, total))
     }
 
-    /// The daily growth, as the median over all spans of a quarter of the history. One jump, as
-    /// from an import or a repair, lies in too few of them to count. Nil without enough history or
-    /// without growth.
+    /// The growth in bytes per day: the median rate over all periods that are a quarter as long as the sampled history.
+    /// One jump, as from an import or a repair, lies in too few of them to count. Nil with less than half an hour of
+    /// samples, or without growth.
     var bytesPerDay: UInt64? {
         guard samples.count >= Self.samplesMin else { return nil }
         let rates = zip(samples, samples.dropFirst(samples.count / 4)).map { early, late in

@@ -1,5 +1,3 @@
-// Request latencies that can be merged across daemons and intervals.
-
 /// A compact histogram of request latencies in microseconds, which daemons send and controllers
 /// merge. It has the buckets of the daemons' request duration metrics: bounds double from 100 µs to
 /// 6.5536 s, and the last bucket is unbounded.
@@ -11,7 +9,7 @@ public struct LatencyHistogram: Hashable, Sendable {
     public private(set) var counts: [UInt64]
     public private(set) var maximum: UInt64
 
-    /// A maximum outside the highest occupied bucket is moved to that bucket's nearest bound.
+    /// Creates a histogram from bucket counts. `maximum`, in microseconds, is clamped to the highest occupied bucket.
     public init(counts: [UInt64] = [], maximum: UInt64 = 0) {
         var counts = Array(counts.prefix(Self.bucketCount))
         while counts.last == 0 { counts.removeLast() }

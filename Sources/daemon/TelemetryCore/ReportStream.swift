@@ -16,16 +16,16 @@ struct ReportStream: Sendable {
     private static let entriesMax =
         TelemetryWindow.spanMax.millis / TelemetryReport.interval.millis + 2
     private static let delayTolerance = 1_000
-    /// How long messages may arrive late, in milliseconds, before the sender's clock is assumed to
-    /// have been paused. A backlog instead arrives at once.
+    /// If messages keep arriving late for this many milliseconds, the sender's clock is assumed to have been paused,
+    /// and `origin` is reset. A backlog of delayed messages would instead arrive all at once.
     private static let lateMillisMax = 3_000
 
     let incarnation: UInt64
-    /// When the sender's uptime was zero, judging by the message that was delayed least.
+    /// The process's start on the controller's timeline, in milliseconds, estimated from the least delayed message.
     private(set) var origin: Int
     private var lateSince: Int?
     private(set) var latest = TelemetryReport()
-    /// The end of the newest interval.
+    /// The end of the newest report's interval, in milliseconds on the controller's timeline.
     private(set) var end: Int
     private var entries: [Entry] = []
 
@@ -52,7 +52,8 @@ struct ReportStream: Sendable {
         }
     }
 
-    /// Returns the report's interval, and the time from which no earlier report covers it. Nil for a duplicate.
+    /// Adds a report. Returns its interval on the controller's timeline, and the time at which the part that no earlier
+    /// report covers starts. Returns nil for a duplicate, or if there is no such part.
     mutating func append(_ report: TelemetryReport) -> (interval: Range<Int>, start: Int)? {
         guard report.uptime > latest.uptime else { return nil }
         latest = report

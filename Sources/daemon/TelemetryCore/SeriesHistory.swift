@@ -43,11 +43,11 @@ public struct TelemetrySeries: Sendable {
 
     /// The beginning of the first point's step.
     public var start: Timestamp
-    /// Consecutive steps. Neither the first nor the last is empty.
+    /// One point per consecutive step of `stepMillis`. Neither the first nor the last is empty.
     public var points: [SeriesPoint]
 }
 
-/// One daemon's values of one kind, for the steps of the cluster's series.
+/// One line of a graph: a daemon's values of one metric, with one value per point of the cluster's series.
 public struct DaemonLine: Sendable {
     public var daemon: DaemonName
     public var values: [UInt64?]
@@ -139,11 +139,11 @@ struct SeriesHistory: Sendable {
     static let stepsMax = 360
 
     private var open: [Int: OpenStep] = [:]
-    /// A ring of the steps before `closedEnd`.
+    /// A ring buffer with the points of the last `stepsMax` steps before `closedEnd`, which accept no more reports.
     private var closed = [SeriesPoint](repeating: SeriesPoint(), count: stepsMax)
     private var closedEnd = 0
 
-    /// The step with this number, which must not have been closed.
+    /// Accesses the step with this number while it still accepts reports. It must not have been closed.
     subscript(open step: Int) -> OpenStep {
         get { open[step] ?? OpenStep() }
         set { open[step] = newValue }
@@ -161,7 +161,7 @@ struct SeriesHistory: Sendable {
         closedEnd = end
     }
 
-    /// The highest value of each kind.
+    /// Returns a point that holds each metric's highest value over the steps with these numbers.
     func peak(in steps: Range<Int>) -> SeriesPoint {
         steps.reduce(into: SeriesPoint()) { $0.raise(to: point(at: $1)) }
     }

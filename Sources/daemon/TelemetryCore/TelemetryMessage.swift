@@ -9,7 +9,7 @@ public struct TelemetryMessage: Hashable, Sendable {
 
     /// Identifies one start of the process.
     public var incarnation: UInt64
-    /// The sender's uptime.
+    /// The sender's uptime when it sent the message.
     public var sentAt: Nanoseconds
     /// The reports, oldest first.
     public var reports: [TelemetryReport]
@@ -201,7 +201,7 @@ extension ByteReader {
             latency: LatencyHistogram(counts: counts, maximum: maximum))
     }
 
-    /// Reads at most `limit` elements of a list. Nothing can be read after it.
+    /// Reads at most `limit` elements of a list. The rest is not skipped, so the list must be the last thing read.
     fileprivate mutating func readFirst<Element>(
         _ limit: Int, _ element: (inout ByteReader) throws(DatabaseError) -> Element
     ) throws(DatabaseError) -> [Element] {

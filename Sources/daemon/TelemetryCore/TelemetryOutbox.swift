@@ -33,8 +33,8 @@ public struct TelemetryOutbox: Sendable {
         started = now
     }
 
-    /// Ends the interval: completes `report` with the increase of the totals. `slowest` is the interval's longest
-    /// request.
+    /// Ends the current reporting interval: fills in `report` with the increase of the totals since the previous call,
+    /// and queues it for sending. `slowest` is the duration of the interval's longest request.
     public mutating func add(
         _ report: TelemetryReport, totals new: TelemetryTotals, slowest: Nanoseconds, now: Instant
     ) {
@@ -61,7 +61,7 @@ public struct TelemetryOutbox: Sendable {
         reports = reports.suffix(TelemetryMessage.reportsMax - 1) + [report]
     }
 
-    /// The reports after `cursor`, which is advanced. Nil if there are none.
+    /// Returns a message with the reports not yet sent on `cursor`'s connection, or nil if none, and advances `cursor`.
     public func message(after cursor: inout Cursor, now: Instant) -> TelemetryMessage? {
         let unsent = reports.filter { $0.uptime > cursor.sentThrough }
         guard let last = unsent.last else { return nil }

@@ -1,5 +1,3 @@
-// What a daemon reports about its load and resources.
-
 import KVBase
 
 /// The telemetry of a node or router for one interval. Counts cover the interval; the rest is as of
@@ -12,7 +10,7 @@ public struct TelemetryReport: Hashable, Sendable {
     public static let followersMax = 32
     public static let fileSystemsMax = 256
 
-    /// The end of the interval, on the daemon's monotonic clock.
+    /// The daemon's uptime at the end of the report's interval.
     public var uptime: Nanoseconds
     public var duration: Nanoseconds
     public var traffic = Traffic()
@@ -61,8 +59,8 @@ public struct ResourceUsage: Hashable, Sendable {
 }
 
 public struct MemoryState: Hashable, Sendable {
-    /// The memory that the kernel cannot reclaim, in the fullest control group around the process
-    /// or in its machine.
+    /// The unreclaimable memory and the memory limit, in bytes, of whichever is fullest: one of the control groups that
+    /// contain the process, or the machine.
     public var usage: ResourceUsage
     /// Whether the kernel killed the previous process of this daemon for lack of memory.
     public var followsKill: Bool
@@ -83,7 +81,7 @@ public struct DiskTraffic: Hashable, Sendable {
     }
 }
 
-/// The certificate of a daemon that expires first.
+/// The expiry of whichever of a daemon's certificates expires first.
 public struct CertificateValidity: Hashable, Sendable {
     /// Which certificate it is: "daemon" for the daemon's own, or "ca" for one of its issuers.
     public var use: String

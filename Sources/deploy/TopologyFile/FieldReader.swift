@@ -1,11 +1,11 @@
-// Reads typed values from a YAML tree, and collects the mistakes instead of stopping at the first.
 import KVBase
 import SettingsCore
 
 /// A key of a YAML mapping, with its value and line.
 typealias Field = YAMLNode.Entry
 
-/// Reads typed fields. Accessors return nil or nothing for an absent or invalid field.
+/// Reads typed values from YAML fields, and collects all mistakes in `problems` instead of stopping at the first.
+/// Accessors return nil or an empty collection for an absent or invalid field.
 final class FieldReader {
     private static let problemsMax = 50
     /// The keys that may be empty. Other empty values could silently turn off encryption or select
@@ -62,8 +62,8 @@ final class FieldReader {
         }
     }
 
-    /// The fields of a mapping that have a value. Keys that start with `x-` are free to hold anchors.
-    /// With `allowsShorthand`, a single value stands for the first required key.
+    /// Returns a mapping's non-null fields by key, and reports unknown or missing keys. Keys that start with `x-` are
+    /// ignored, so they can hold anchors. With `allowsShorthand`, a scalar stands for the first required key.
     func fields(
         _ field: Field?, required: [String] = [], optional: [String], allowsShorthand: Bool = false
     ) -> [String: Field] {

@@ -1,4 +1,3 @@
-// What names, addresses and paths may contain.
 import Glibc
 import KVBase
 
@@ -7,7 +6,7 @@ import KVBase
 enum TextRule {
     case any, name, daemonName, user, version, address, endpoint, ssh, directory, variable
 
-    /// Whether someone might put a secret there by mistake, which a message must not repeat.
+    /// Whether a value under this rule might be a secret entered by mistake, so that error messages must not quote it.
     var mayBeSecret: Bool { self == .any || self == .variable || self == .ssh }
 
     /// Returns why `text` is invalid, as a predicate such as `is not HOST:PORT`, or nil if it is

@@ -1,16 +1,14 @@
-// The requests that the worker thread sends to etcd, and their results.
-
-/// The work of one worker job: one request to etcd, or a few related ones.
+/// One job for the thread that talks to etcd: a request, or a few related ones.
 enum EtcdCall: Sendable {
     case load(known: UInt64?)
-    /// Reads the head, after which all earlier mutations are visible.
+    /// Reads the head key, which has the newest mutation's number, to learn how far the local copy must catch up.
     case confirm
-    /// Like `confirm`, but also tests that etcd has space for a record.
+    /// Reads the head key like `confirm`, and also tests that etcd has space for a write.
     case probe
     case write(EtcdTransaction)
-    /// Stages one part of a large transaction.
+    /// Stores one part of a mutation that is too large for one etcd transaction under a temporary key.
     case stage(EtcdTransaction)
-    /// Applies one staged part of a large transaction to its keys, and sets the head to `head`.
+    /// Copies one staged part of a large mutation to the real keys, and records that progress by writing `head`.
     case place(EtcdTransaction, head: EtcdHead)
     case sweep(EtcdTransaction)
     case grant(seconds: UInt64)

@@ -55,25 +55,25 @@ struct EtcdError: Error, Hashable {
     /// and unavailable.
     private static let passing: Set<UInt64> = [1, 2, 4, 8, 9, 10, 13, 14]
     private static let unauthenticated: UInt64 = 16
-    /// The messages that mean an outdated or missing token. Etcd reports them as invalid arguments.
+    /// etcd's error messages for an outdated or missing auth token, which it reports with the code "invalid argument".
     private static let tokenErrors: Set = [
         "etcdserver: revision of auth store is old", "etcdserver: user name is empty",
     ]
     private static let authDisabled = "etcdserver: authentication is not enabled"
     /// The message of a full etcd. It has the same code as too many requests, but lasts until an operator frees space.
     private static let full = "etcdserver: mvcc: database space exceeded"
-    /// The message after which the same member is asked again: it knows the new leader, while the next endpoint may be
-    /// the failed one.
+    /// etcd's error message for a leader change. The same member is then asked again, because it knows the new leader,
+    /// whereas the next endpoint may be the failed one.
     private static let leaderChanged = "etcdserver: leader changed"
     private static let textMax = 200
 
-    /// Wraps a failure to get any response.
+    /// Creates the error for an attempt that got no HTTP response. It is retried at another endpoint.
     init(_ error: DatabaseError) {
         remedy = .elsewhere
         message = error.message
     }
 
-    /// Wraps an unsuccessful response.
+    /// Creates the error for an HTTP response with a failure status, which may carry a gRPC error or plain text.
     init(_ response: HTTPResponse, from endpoint: String) {
         if let error = try? EtcdStatus(parsing: response.body) {
             self = EtcdError(error, status: response.status, from: endpoint)
@@ -112,9 +112,9 @@ enum EtcdFailure: Error, Hashable, Sendable {
     case refused(code: UInt64, String)
 
     static let notFound: UInt64 = 5
-    /// The code for a full etcd. Other errors with this code are transient.
+    /// The gRPC code (resource exhausted) with which a full etcd refuses writes. Its other uses are transient errors.
     static let full: UInt64 = 8
-    /// A revision that cannot be read: compacted, in the future, or too far back for a watch.
+    /// The gRPC code for a revision that cannot be read: compacted, in the future, or too far back for a watch.
     static let outOfRange: UInt64 = 11
 
     init(_ error: EtcdError) {

@@ -13,9 +13,9 @@ final class EtcdGateway: Sendable {
         var endpoint = 0
         /// The authentication token. It is nil if a login is due, and empty while etcd's authentication is disabled.
         var token: String?
-        /// Until an endpoint has responded, a connection error may mean a port that only serves gRPC.
+        /// Whether any endpoint has responded. Until then, a connection error may mean a port that only serves gRPC.
         var hasResponded = false
-        /// By endpoint: the longest that a login took to fail since the last one that succeeded.
+        /// By endpoint index, the duration of the longest failed login since a success. The next gets twice as long.
         var failedLogins: [Int: Duration] = [:]
     }
 
@@ -42,7 +42,8 @@ final class EtcdGateway: Sendable {
     /// Aborts running requests, and fails all later ones.
     func close() { ending.abort() }
 
-    /// Retries until there is a response or `timeout`, by default that of the settings, runs out.
+    /// Posts `body` to etcd's API `path` and decodes the response. Transient failures are retried, across endpoints,
+    /// until `timeout`, by default the settings' `totalTimeout`, runs out.
     func call<Message: EtcdMessage>(
         _ path: String, _ body: Bytes, timeout: Duration? = nil
     ) throws(EtcdFailure) -> Message {

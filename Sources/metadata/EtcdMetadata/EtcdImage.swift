@@ -1,5 +1,3 @@
-// Everything below the prefix at one etcd revision, read page by page.
-
 import KVBase
 import MetadataCore
 
@@ -10,7 +8,7 @@ struct EtcdImage: Sendable {
     var cluster: UInt64 = 0
     var head = EtcdHead()
     var headModRevision: UInt64 = 0
-    /// The state, or nil if the head's sequence number shows that the caller already has it.
+    /// All metadata records and leases, or nil if the head's sequence number shows that the caller already has them.
     var state: RevisionedState?
     var leases: [LeaseID: EtcdLease] = [:]
     var alive: Set<LeaseID> = []
@@ -19,13 +17,13 @@ struct EtcdImage: Sendable {
     var election: EtcdElectionRecord?
 }
 
-/// Reads an image. Blocks; runs on a worker's thread.
+/// Reads all keys under the cluster's prefix at one etcd revision, page by page. It blocks, so a worker thread runs it.
 struct EtcdImageReader {
     let gateway: EtcdGateway
     let layout: EtcdLayout
     /// The sequence number of the state that the caller holds, or nil if it holds none.
     let known: UInt64?
-    /// The migration whose staged metadata is read, or nil for committed metadata.
+    /// The ID of the migration whose staged, not yet valid metadata is read, or nil for committed metadata.
     let incoming: UInt64?
 
     /// The timeout of each page. It is long, because the caller needs all pages.
@@ -33,7 +31,7 @@ struct EtcdImageReader {
     private static let pageRecordsMax = 2_000
     private static let pageBytesWanted = 8 << 20
 
-    /// Throws `outOfRange` if etcd was compacted during the read, which must then start over.
+    /// Reads all metadata at one etcd revision. Throws `outOfRange` if it is compacted meanwhile; the caller retries.
     func read() throws(EtcdFailure) -> EtcdImage {
         do throws(DatabaseError) {
             return try readImage()
@@ -135,7 +133,7 @@ struct EtcdImageReader {
                 leaseHighest: image.head.leaseHighest, now: .origin)
         }
         guard let staged = image.head.staged else { return state(image.head.revision) }
-        // Some parts of the newest mutation are not in their places: as if they were.
+        // Some parts of the newest mutation are still only staged, so they are applied here.
         var changes: [MetadataChange] = []
         let set = image.parts.first {
             $0.writer == image.head.writer && $0.sequence == image.head.sequence
@@ -151,7 +149,7 @@ struct EtcdImageReader {
         }
         var whole = state(Revision(image.head.revision.rawValue - 1))
         whole.apply(.changes(changes), now: .origin)
-        // The event would hold what is left of the mutation only.
+        // Its event would hold only those parts, so it is dropped from the history.
         whole.compact(below: image.head.revision.next())
         return whole
     }
@@ -225,12 +223,12 @@ struct EtcdWindow {
     /// Moves the window past `keys`, the page that was requested with `limit`.
     mutating func advance(_ keys: [Bytes], hasMore: Bool, limit: Int) {
         if hasMore, let first = keys.first, let last = keys.last {
-            // As many again.
+            // The next window is as wide as this page was.
             width = max(1, number(of: last) - number(of: first))
             from = last + [0]
         } else if let next = windowEnd {
             from = next
-            // Sparse: further next time, until it is dense or the end.
+            // The page was less than half full, so the next window is wider.
             if keys.count * 2 < limit, let width {
                 let (wider, overflows) = width.multipliedReportingOverflow(by: 16)
                 self.width = overflows ? nil : wider

@@ -1,8 +1,6 @@
-// Carries results from the threads that wait for etcd to a store's owner, which never waits.
-
 import Synchronization
 
-/// An ordered queue of events from other threads.
+/// An ordered queue that carries results from the threads that wait for etcd to the store's thread, which never waits.
 final class EtcdInbox<Event: Sendable>: Sendable {
     private let events = Mutex<[Event]>([])
     private let wake: @Sendable () -> Void

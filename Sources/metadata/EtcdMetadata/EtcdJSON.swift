@@ -13,7 +13,7 @@ extension EtcdMessage {
         try self.init(EtcdJSON(fields: decoder.container(keyedBy: EtcdJSON.Name.self)))
     }
 
-    /// Throws `.malformed`.
+    /// Decodes a message from JSON. Throws `.malformed` if it is invalid.
     init(parsing bytes: Bytes) throws(DatabaseError) {
         do {
             self = try JSONDecoder().decode(Self.self, from: Data(bytes))
@@ -23,7 +23,7 @@ extension EtcdMessage {
     }
 }
 
-/// The fields of one message.
+/// The JSON fields of one message from etcd's gateway.
 struct EtcdJSON {
     struct Name: CodingKey, ExpressibleByStringLiteral {
         let stringValue: String
@@ -54,7 +54,7 @@ struct EtcdJSON {
         return try? fields.decodeIfPresent(UInt64.self, forKey: name)
     }
 
-    /// Returns a nonnegative `int64`, so incrementing it cannot overflow.
+    /// Returns an integer field, or 0 if omitted. Throws unless it is in 0...Int64.max, so adding 1 cannot overflow.
     func number(_ name: Name) throws -> UInt64 {
         guard has(name) else { return 0 }
         guard let number = unsigned(name), number <= UInt64(Int64.max) else {

@@ -22,7 +22,7 @@ struct EtcdLayout: Hashable, Sendable {
     let controller: Bytes
     let election: Bytes
 
-    /// `prefix` gets a slash at its end if it has none.
+    /// Creates the layout of the keys under the prefix `text`, to which a final slash is added if it has none.
     init(prefix text: String) {
         prefix = Bytes(text.utf8) + (text.hasSuffix("/") ? [] : Bytes("/".utf8))
         head = prefix + Bytes("head".utf8)
@@ -90,16 +90,17 @@ struct EtcdLayout: Hashable, Sendable {
     }
 }
 
-/// The store's current position. Every mutation compares this key's etcd revision and rewrites it,
-/// which serializes all mutations.
+/// The value of the head key in etcd, which identifies the newest metadata mutation. Every mutation compares this key's
+/// etcd revision and rewrites it, which serializes all mutations.
 struct EtcdHead: Hashable, Sendable {
     private static let version: UInt8 = 1
-    /// This version appends a `FormatVersionMarker`, which the first release cannot read.
+    /// The encoding version of a head that ends with a `FormatVersionMarker`. The first release cannot read it.
     private static let markedVersion: UInt8 = 2
 
-    /// Marks a head staged by a migration. The migration id (8), cluster (8) and head follow.
+    /// The first byte of a head staged by a migration into etcd. The migration and cluster IDs (8 each) and head
+    /// follow.
     static let incomingVersion: UInt8 = 254
-    /// Replaces the head once the metadata has moved. The `MetadataMove` follows, except from 0.1.
+    /// The first byte of the head key once the metadata has left etcd. A `MetadataMove` follows, unless 0.1 wrote it.
     static let movedVersion: UInt8 = 255
 
     /// The content of the head key: a valid head, one staged by a migration, or the record of a migration away.
@@ -199,7 +200,7 @@ struct EtcdHead: Hashable, Sendable {
             let count = try reader.readUInt32()
             let next = try reader.readUInt32()
             if count > 0 { head.staged = Staged(count: count, next: next) }
-            // Others count on from all of these.
+            // These counters are incremented later, and must not overflow.
             let highest = max(
                 head.sequence, head.revision.rawValue, head.leaseHighest.rawValue)
             guard highest <= UInt64(Int64.max), count == 0 || next < count,
@@ -273,8 +274,7 @@ struct EtcdLease: Hashable, Sendable {
 
 /// Encodes part of a large transaction, in the same way as the other backends' logs.
 enum EtcdPart {
-    /// The most changes in one request. Etcd accepts 128 operations (`--max-txn-ops`), and as many
-    /// bytes as one record may have.
+    /// The most changes in one etcd transaction, which stays below etcd's limit of 128 operations (`--max-txn-ops`).
     static let changesMax = 96
     static let bytesMax = Limits.etcdRecordBytesMax
 
@@ -297,7 +297,7 @@ enum EtcdPart {
 
     static func byteCount(_ change: MetadataChange) -> Int {
         switch change {
-        // Lengths, header and the prefix are bounded by the 64.
+        // 64 bytes are allowed for the lengths, the header and the key prefix.
         case .put(let key, let value, _): key.count + value.count + 64
         case .delete(let key): key.count + 64
         }

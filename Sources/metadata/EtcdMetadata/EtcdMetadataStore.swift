@@ -1,7 +1,5 @@
-// The metadata store in etcd, behind the same protocol as the other forms.
-//
-// Owned by one thread, which never waits: requests are carried out by a worker's thread, one at a time,
-// in the order of their submission; the watch has a thread of its own. See docs/internals/metadata-etcd.md.
+// The store is owned by one thread, which never waits: a worker thread sends the requests, one at a time and in the
+// order of submission, and the watch has its own thread. See docs/internals/metadata-etcd.md.
 
 import KVBase
 import MetadataCore
@@ -17,11 +15,11 @@ import Threads
 public final class EtcdMetadataStore: MetadataStore {
     /// Which mutations this store may make.
     public enum Fence: Hashable, Sendable {
-        /// All mutations are allowed, because there is no election.
+        /// All mutations are allowed, without checking which controller is elected.
         case open
         /// No mutation is allowed.
         case closed
-        /// Mutations succeed only while the election key has this create revision.
+        /// Mutations succeed only while this controller is elected: etcd's election key has this create revision.
         case held(UInt64)
     }
 
@@ -33,7 +31,7 @@ public final class EtcdMetadataStore: MetadataStore {
 
     /// The pause before a retry after etcd failed to respond, or refused a request.
     static let retryPause = Nanoseconds.milliseconds(250)
-    /// How long the watch may lag behind a head that was read, before the store switches to another endpoint.
+    /// How long the etcd watch may lag behind a mutation that is known to exist before it switches to another endpoint.
     static let lagMax = Nanoseconds.seconds(1)
 
     let layout: EtcdLayout
@@ -65,13 +63,13 @@ public final class EtcdMetadataStore: MetadataStore {
     var calling: EtcdCall?
     /// The sequence number of the newest known mutation when `calling` was sent.
     private(set) var sequenceAtCall: UInt64 = 0
-    /// The sequence number that the local copy must reach before work continues.
+    /// The sequence number of the mutation that the local copy must reach before the next request is processed.
     var awaited: UInt64 = 0
-    /// The newest mutation that the caller has observed outside this store.
+    /// The sequence number of the newest mutation that the caller has seen in etcd by other means (see `expect`).
     private var polled: UInt64 = 0
     private var lagsSince: Instant?
     private var needsLoad = false
-    /// Whether the caller observed an older head than this copy has.
+    /// Whether etcd's head key must be read again, because the caller saw an older mutation there than in this copy.
     var needsHeadCheck = false
     /// The store's own background requests are not sent before this time.
     private var retryAt = Instant.origin
@@ -125,16 +123,16 @@ public final class EtcdMetadataStore: MetadataStore {
         mirror.election.map { ($0.entry, $0.createRevision) }
     }
 
-    /// Reports a mutation that is known to exist, and that the watch must therefore reach.
+    /// Reports that the mutation `sequence` exists in etcd. If the watch does not deliver it in time, it reconnects.
     public func expect(sequence: UInt64) { polled = max(polled, sequence) }
 
     /// The sequence number of the newest mutation in the local copy.
     public var sequence: UInt64 { mirror.head.sequence }
 
-    /// Schedules a check, because etcd was seen to hold less than this copy.
+    /// Schedules a read of etcd's head key to detect a rollback, because the caller saw it behind the local copy.
     public func requestHeadCheck() { needsHeadCheck = true }
 
-    /// Fails the store permanently, because etcd holds the wrong metadata.
+    /// Fails the store permanently because etcd's history was rolled back, deleted or replaced by another cluster's.
     public func abandon(_ reason: String) {
         isHistoryLost = true
         fence = .closed
@@ -342,7 +340,7 @@ public final class EtcdMetadataStore: MetadataStore {
             return abandon(
                 "etcd's cluster id has changed, or the endpoints belong to different clusters")
         }
-        // The watch was faster: it is read again.
+        // The watch has already passed this image, so a newer one is read.
         guard isFirst || image.head.sequence >= mirror.head.sequence else { return }
         cluster = image.cluster
         needsLoad = false
@@ -353,7 +351,7 @@ public final class EtcdMetadataStore: MetadataStore {
         if isReplaced, !isFirst {
             endWatches(.compacted(oldest: mirror.state.historyStart))
             if let sent = work?.sent, image.head.sequence > sent, let lost = work {
-                // Whose the mutation of that number was cannot be seen any more.
+                // It can no longer be seen which store wrote the mutation with that number.
                 work = nil
                 finish(
                     lost.request,

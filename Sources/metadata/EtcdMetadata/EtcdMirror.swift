@@ -1,5 +1,3 @@
-// A copy of everything below the prefix, kept up to date by own transactions and by the watch.
-
 import KVBase
 import MetadataCore
 
@@ -14,14 +12,14 @@ struct EtcdMirror {
     private(set) var leases: [LeaseID: EtcdLease] = [:]
     /// The leases whose etcd lease has not expired. Its iteration order must not affect results.
     private(set) var alive: Set<LeaseID> = []
-    /// The staged parts of large mutations: of the one that the head names, and of those that may follow it.
+    /// The pieces of mutations too large for one etcd transaction: of the newest mutation, and of any being staged.
     private(set) var parts: [PartSet] = []
     /// Controllers with a session, sorted by name.
     private(set) var controllers: [EtcdControllerEntry] = []
     private(set) var election: EtcdElectionRecord?
     /// The sequence number of the newest mutation that this store wrote.
     private(set) var ownSequence: UInt64 = 0
-    /// Why the contents of etcd do not continue this copy, which is invalid from then on.
+    /// Set to the reason once the metadata in etcd was deleted or rolled back. The copy is invalid from then on.
     private(set) var loss: String?
     let layout: EtcdLayout
     let writer: UInt64
@@ -46,7 +44,7 @@ struct EtcdMirror {
 
     // MARK: Whole images
 
-    /// Adopts an image. Returns true if it skips mutations, whose events are then lost.
+    /// Adopts a full read of etcd. Returns true if that replaced the records, so watchers have missed events.
     mutating func take(_ image: EtcdImage) -> Bool {
         let isReplaced = image.state != nil
         if let state = image.state { self.state = state }
@@ -63,7 +61,8 @@ struct EtcdMirror {
 
     // MARK: Mutations
 
-    /// Applies the mutation that leads to the head `new`. Returns its event if it made a revision.
+    /// Applies the next mutation, which wrote the head `new` at the etcd revision `modRevision`. `lease` is the etcd
+    /// lease of a grant. Returns the event for watchers, or nil if no record changed.
     mutating func apply(
         _ mutation: MetadataMutation, lease: EtcdLease?, head new: EtcdHead,
         modRevision: UInt64
@@ -103,7 +102,7 @@ struct EtcdMirror {
 
     mutating func compact(below revision: Revision) { state.compact(below: revision) }
 
-    /// Records a head that was read. It may show more parts of the same mutation as applied.
+    /// Adopts a newer value of the head key for the current mutation, which shows more of its staged parts as applied.
     mutating func observe(_ new: EtcdHead, modRevision: UInt64) {
         guard new.sequence == head.sequence, modRevision > headModRevision else { return }
         head = new
@@ -113,7 +112,7 @@ struct EtcdMirror {
         }
     }
 
-    /// The changes of one part of the mutation that the head names.
+    /// Returns the changes in part `index` of the newest mutation, which was too large for one etcd transaction.
     func stagedChanges(_ index: UInt32) throws(DatabaseError) -> [MetadataChange] {
         guard
             let set = parts.first(where: {
@@ -167,7 +166,7 @@ struct EtcdMirror {
         return made
     }
 
-    /// Applies an event for a key that is not part of the mutations.
+    /// Applies a watch event for a non-metadata key: lease liveness, a staged part, a controller or the election.
     private mutating func applyControlEvent(_ place: EtcdLayout.Place, _ event: EtcdEvent) {
         switch place {
         case .alive(let id):
@@ -272,10 +271,10 @@ struct EtcdMirror {
     }
 }
 
-/// The holder of the election key.
+/// The content of etcd's election key, which names the elected controller.
 struct EtcdElectionRecord: Hashable, Sendable {
     var entry: EtcdControllerEntry
-    /// Identifies one tenure of the election key. Later transactions compare it.
+    /// The etcd revision that created the election key. Writes compare it, so that a deposed controller's writes fail.
     var createRevision: UInt64
     var lease: UInt64
 

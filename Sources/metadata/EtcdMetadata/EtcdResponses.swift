@@ -1,5 +1,3 @@
-// The responses of etcd's JSON gateway.
-
 import KVBase
 
 /// A response or a line of a stream. Either can hold an error despite HTTP status 200.
@@ -64,7 +62,7 @@ struct EtcdRecord: Hashable, Sendable {
     var key: Bytes
     var value: Bytes
     var createRevision: UInt64
-    /// In a delete event, the revision of the deletion.
+    /// The etcd revision of the key's last change, or of its deletion in a delete event.
     var modRevision: UInt64
     var lease: UInt64
 
@@ -117,7 +115,7 @@ enum EtcdWatchMessage: EtcdMessage, Sendable {
     case events(EtcdHeader, [EtcdEvent])
     /// The requested revision has been compacted. The watch is over.
     case compacted(oldest: UInt64)
-    /// The watch is over.
+    /// The watch was cancelled by etcd, for the given reason.
     case ended(String)
 
     init(_ json: EtcdJSON) throws {

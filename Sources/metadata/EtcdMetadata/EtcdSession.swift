@@ -11,7 +11,7 @@ import Threads
 public final class EtcdSession {
     private struct KeepAliveResult: Sendable {
         var lease: UInt64 = 0
-        /// The lease's remaining time according to etcd, counted from before the request.
+        /// The lease's remaining seconds according to etcd. To be safe, they count from before the request was sent.
         var seconds: UInt64 = 0
         var isNamed = false
         /// Whether another process has registered this controller's name.
@@ -32,14 +32,14 @@ public final class EtcdSession {
     private var beganAt = Instant.origin
     private var isNamed = false
     private var isClosed = false
-    /// The lease of an earlier process on the same data, which has certainly exited.
+    /// The etcd lease of this controller's previous process, or 0. That process has exited, so it is revoked at once.
     private var earlier: UInt64
 
     /// Whether a keep-alive is in flight.
     public private(set) var isKeepAliveInFlight = false
     /// The session's etcd lease, or 0 while there is none.
     public private(set) var lease: UInt64 = 0
-    /// No other controller can be elected in place of this session before this time.
+    /// The time until which the session's lease is certain to live, so that no other controller can take its election.
     public private(set) var validUntil = Instant.origin
     /// The create revision of the election key, when this session holds it.
     public private(set) var electionRevision: UInt64?
@@ -47,16 +47,17 @@ public final class EtcdSession {
     public private(set) var isNameTaken = false
     /// The sequence number of the newest mutation that the session has seen.
     public private(set) var sequence: UInt64 = 0
-    /// Whether the last keep-alive found an older head in etcd than was known when it began.
+    /// Whether the last keep-alive found etcd at an older mutation than was already known, which suggests a rollback.
     public private(set) var isBehind = false
     private var known: UInt64 = 0
-    /// The consecutive responses that arrived after half of the session had elapsed.
+    /// The number of consecutive keep-alive responses that arrived with less than half of the lease's lifetime left.
     private var lateBeats = 0
-    /// Whether the session may end before the next response, as after an outage. If etcd is always
-    /// this slow, waiting gains nothing.
+    /// Whether the lease may expire before the next renewal, because the last keep-alive response was late, as after an
+    /// outage. False if the one before was late too: if etcd is always this slow, waiting gains nothing.
     public var isNearlyOver: Bool { lateBeats == 1 }
 
-    /// `wake` is called, on any thread, when `flush` has a result to process.
+    /// Creates a session whose lease lasts `seconds`. `earlierLease` is the previous process's lease, or 0. `wake` is
+    /// called, on any thread, when `flush` has a result to process.
     public init(
         settings: EtcdSettings, entry: EtcdControllerEntry, seconds: UInt64, earlierLease: UInt64,
         wake: @escaping @Sendable () -> Void
@@ -73,8 +74,8 @@ public final class EtcdSession {
         inbox = EtcdInbox(wake: wake)
     }
 
-    /// Renews the session and checks the election; with `campaigns`, it claims a vacant one. Call
-    /// it a few times per session length. `known` is the newest known mutation.
+    /// Starts to renew the lease and read the election key; with `campaigns`, it claims the key if that is vacant. Call
+    /// it a few times per lease lifetime. `known` is the sequence number of the newest known mutation.
     public func keepAlive(now: Instant, known: UInt64, campaigns: Bool) {
         guard !isKeepAliveInFlight, !isClosed else { return }
         isKeepAliveInFlight = true

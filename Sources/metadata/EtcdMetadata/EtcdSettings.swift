@@ -1,19 +1,16 @@
-// How to reach etcd.
-
 /// The settings for connecting to etcd.
 public struct EtcdSettings: Sendable {
-    /// `http://HOST:PORT` or `https://HOST:PORT`, at least one.
+    /// etcd's client URLs, as `http://HOST:PORT` or `https://HOST:PORT`. There is at least one.
     public var endpoints: [String]
     /// The prefix of every key, which is unique to a Rangekeeper cluster.
     public var prefix: String
-    /// PEM files: the authority that etcd's certificate is checked against, the client's certificate
-    /// and its key.
+    /// The path of the PEM file with the CA that verifies etcd's certificate. The next two are the client's PEM files.
     public var authorityFile: String?
     public var certificateFile: String?
     public var keyFile: String?
     public var user: String?
     public var password: String?
-    /// How long a request is tried at one endpoint, and at all of them together.
+    /// How long a request may take at one endpoint. `totalTimeout` bounds all its attempts together.
     public var attemptTimeout = Duration.seconds(2)
     public var totalTimeout = Duration.seconds(5)
 

@@ -1,10 +1,8 @@
-// Moving a cluster's metadata into etcd and out of it, and what a controller that starts finds there.
-
 import KVBase
 import MetadataCore
 
-/// Moves metadata into or out of etcd. Calls block, and every step compares the head, so that it
-/// cannot interleave with other writers.
+/// Moves metadata into or out of etcd. Calls block. Every write is conditional on the head key, which all mutations
+/// rewrite, so it cannot interleave with other writers.
 public struct EtcdTransfer: Sendable {
     private let gateway: EtcdGateway
     private let layout: EtcdLayout
@@ -66,8 +64,8 @@ public struct EtcdTransfer: Sendable {
 
     // MARK: Into etcd
 
-    /// Checks that the metadata of `cluster` may move here. Throws `.refused` if the prefix holds
-    /// anything of value, or etcd's error if it cannot be read and written. `name` is the caller's.
+    /// Checks that the metadata of `cluster` may move into etcd. Throws `.refused` if the prefix holds other metadata
+    /// or is in use, or etcd's error if a test key, named after this controller's `name`, cannot be written.
     public func check(cluster: UInt64, name: String) throws(DatabaseError) {
         try checkEmpty(try head(), cluster)
         let key = layout.prefix + Bytes("trial/\(name)".utf8)
@@ -117,7 +115,7 @@ public struct EtcdTransfer: Sendable {
         new.revision = state.revision
         new.leaseHighest = state.leaseHighest
         new.mark = state.formatMarker
-        // First of all: no controller founds a cluster here from now on.
+        // The head is written first, so that from now on no controller creates a cluster here.
         let mark = EtcdHead.Mark.incoming(id: id, cluster: cluster, new).encode()
         let mod = try step(
             [.put(key: layout.head, value: mark, lease: 0)]
@@ -132,7 +130,7 @@ public struct EtcdTransfer: Sendable {
             state.records.withEntry(at: position) { raw, _ in key = Bytes(raw) }
             position = state.records.next(position)
             guard let record = state.get(key) else { continue }
-            // By the same measure as later changes of it.
+            // The size limit is the same as for later changes of the record.
             let change = MetadataChange.put(key: key, value: record.value, lease: .none)
             if let objection = EtcdPart.objection(to: change) { throw objection }
             let byteCount = EtcdPart.byteCount(change)
@@ -148,7 +146,7 @@ public struct EtcdTransfer: Sendable {
         }
         _ = try step(batch, head: mod)
         progress(done + batch.count)
-        // A probe of what is there now, and of nothing else.
+        // Read the copy back and verify it.
         let there = try read(id: id)
         guard there.revision == state.revision, there.leaseHighest == state.leaseHighest,
             there.records.count == state.records.count,
@@ -186,9 +184,9 @@ public struct EtcdTransfer: Sendable {
 
     // MARK: Out of etcd
 
-    /// Closes the metadata for good with a last mutation, which writes `records` for `move`. Throws
-    /// `.refused` if the state changed since it was read, or the elected controller was deposed.
-    /// After any other failure, the mutation may have succeeded.
+    /// Commits the migration `move` out of etcd: writes `records`, and replaces the head key so that no mutation can
+    /// follow. Throws `.refused` if the metadata has changed since it was read, or the election key's create revision
+    /// is no longer `election`. After any other failure, the write may have succeeded.
     public func close(
         with records: [MetadataRecord], move: MetadataMove, election: UInt64
     ) throws(DatabaseError) {
@@ -240,8 +238,8 @@ public struct EtcdTransfer: Sendable {
         return (record, places)
     }
 
-    /// Runs one transaction if the head is unchanged, and returns the head's new etcd revision. It
-    /// is safe to resend, since its own effect is not a conflict.
+    /// Runs `operations` in one transaction if the head key is still at the etcd revision `head` and `others` hold, and
+    /// returns etcd's new revision. It is safe to resend, since its own effect is not a conflict.
     private func step(
         _ operations: [EtcdOperation], head: UInt64, and others: [EtcdComparison] = []
     ) throws(DatabaseError) -> UInt64 {

@@ -9,18 +9,18 @@ enum EtcdWatchUpdate: Sendable {
     case following
     /// All events of one or more whole revisions, in order.
     case events([EtcdEvent])
-    /// The missed revisions are compacted, or too large to receive. The watcher waits for `start`.
+    /// The missed revisions are compacted, or too large to receive. The watch ends, and the store must reload all keys.
     case needsReload
     case interrupted(String)
-    /// Etcd has a different history, with this head if any. The watcher has ended.
+    /// Etcd's history is not the watched one, as after a restore. The value is its head key, if any. The watch ends.
     case replaced(EtcdRecord?)
 }
 
-/// The position up to which etcd's history is known.
+/// How far the watch has followed etcd's history, with the head key at that point to detect a replaced history.
 struct EtcdAnchor: Sendable {
     /// Everything up to this etcd revision was seen.
     var revision: UInt64
-    /// The value of the head at that revision, and the revision of its last change.
+    /// The value of the head key at `revision`, or nil if it did not exist. It was last written at `headModRevision`.
     var head: Bytes?
     var headModRevision: UInt64 = 0
 
@@ -40,7 +40,7 @@ struct EtcdAnchor: Sendable {
 /// Watches a key prefix on a dedicated thread, surviving disconnects and member failures.
 final class EtcdWatcher: Sendable {
     private static let pauseMicroseconds: useconds_t = 100_000
-    /// The most lines that may wait for the owner before the watcher blocks.
+    /// The most updates that may be queued for the store's thread before the watcher blocks.
     private static let backlogMax = 4_096
 
     private struct State {
@@ -56,7 +56,7 @@ final class EtcdWatcher: Sendable {
     private let state = Mutex(State())
     private let worker: WorkerThread
 
-    /// Updates are tagged with the number that `start` returned.
+    /// Creates an idle watcher. It posts updates to `inbox`, tagged with the number that their `start` call returned.
     init(
         gateway: EtcdGateway, layout: EtcdLayout, inbox: EtcdInbox<(UInt64, EtcdWatchUpdate)>
     ) throws(DatabaseError) {
@@ -112,8 +112,8 @@ final class EtcdWatcher: Sendable {
                 while inbox.count > Self.backlogMax, !abort.isAborted { usleep(1_000) }
                 switch message {
                 case .created:
-                    // Only now: what this connection brings comes from a server that lived when it was
-                    // looked at.
+                    // The history is checked only now, so that the server behind this connection was already running at
+                    // the check.
                     switch examine(place.withLock { $0 }) {
                     case .following?: inbox.post((generation, .following))
                     case nil: return false

@@ -1,5 +1,3 @@
-// How one request of the store is carried out: what is asked of etcd next, and what its answer means.
-
 import KVBase
 import MetadataCore
 import MetadataStore
@@ -26,9 +24,9 @@ struct EtcdWork {
     }
 
     let request: Request
-    /// Whether the local copy includes everything that etcd held when the request was submitted.
+    /// Whether etcd's head key has been read for this request, so that a response from the local copy is not stale.
     var isConfirmed = false
-    /// The etcd lease of a grant.
+    /// For a lease grant, the ID of the etcd lease that was obtained for it, or 0 if there is none yet.
     var granted: UInt64 = 0
     var plan: EtcdPlan?
     /// The sequence number of the mutation that was sent. It succeeded if the mutation with that number turns out to be
@@ -38,13 +36,13 @@ struct EtcdWork {
     init(_ request: Request) { self.request = request }
 }
 
-/// A mutation that is prepared for one specific head.
+/// A mutation with its etcd transaction, which succeeds only while the head key is at the etcd revision `base`.
 struct EtcdPlan {
     var mutation: MetadataMutation
     var lease: EtcdLease?
     var base: UInt64
     var head: EtcdHead
-    /// The parts of a large mutation.
+    /// The mutation's changes in pieces, if they are too large for one etcd transaction. Otherwise empty.
     var parts: [[MetadataChange]] = []
     var staged = 0
     var transaction = EtcdTransaction()
@@ -95,7 +93,7 @@ extension EtcdMetadataStore {
         }
     }
 
-    /// Runs `body` once the copy is known to be new enough.
+    /// Runs `body` if the local copy is confirmed to be current for this request, or else starts that confirmation.
     private func confirmed(_ body: () -> Void) {
         if work?.isConfirmed == true { body() } else { call(.confirm) }
     }
@@ -106,7 +104,7 @@ extension EtcdMetadataStore {
         finish(work.request, error)
     }
 
-    /// Responds from the copy, which now includes the mutation and possibly later ones.
+    /// Completes the current request successfully. The local copy has its mutation, if any, and maybe later ones.
     private func succeeded(_ request: EtcdWork.Request) {
         let revision = work?.plan?.head.revision ?? mirror.state.revision
         let lease = work?.plan?.head.leaseHighest ?? .none
@@ -197,7 +195,7 @@ extension EtcdMetadataStore {
         return plan
     }
 
-    /// Makes `operations` conditional on the known head, and on the fence's election.
+    /// Builds a transaction of `operations` that requires an unchanged head key and, if fenced, the same election.
     private func guarded(_ operations: [EtcdOperation]) -> EtcdTransaction {
         var comparisons: [EtcdComparison] = [
             .modRevision(key: layout.head, mirror.headModRevision)
@@ -268,7 +266,7 @@ extension EtcdMetadataStore {
         call(.place(guarded(operations), head: head))
     }
 
-    /// Does cleanup work while no request is pending.
+    /// Does idle work: probes etcd after an outage, and finishes or deletes staged parts of large mutations.
     func cleanUp() {
         if outage != nil {
             // Whether etcd is back.
@@ -285,7 +283,7 @@ extension EtcdMetadataStore {
         call(.sweep(guarded([.deletePrefix(layout.part)])))
     }
 
-    /// Ends the leases whose etcd lease has expired.
+    /// Queues the revocation of the store's leases whose underlying etcd lease has expired.
     func endLeases() {
         guard fence != .closed else { return }
         for lease in mirror.endedLeases where !ending.contains(lease) {

@@ -1,5 +1,3 @@
-// The controllers' names and addresses, which are replicated with the metadata.
-
 import KVBase
 
 /// One controller of the metadata group, which may be a voter or a learner.
@@ -8,9 +6,9 @@ public struct ControllerMember: Hashable, Sendable {
     public var replica: ReplicaID
     /// The controller's name, which is unique among the members.
     public var name: String
-    /// `host:port` where the others reach it.
+    /// The `host:port` at which the other controllers reach this one.
     public var address: String
-    /// Whether its disk has stored `replica`. From then on, no empty controller is given this id.
+    /// Whether the controller has stored its replica ID on disk. From then on, no empty controller gets that ID.
     public var isJoined: Bool
     /// Whether the controller is being removed from the group.
     public var isLeaving: Bool
@@ -27,7 +25,7 @@ public struct ControllerMember: Hashable, Sendable {
     }
 }
 
-/// The members, sorted by replica id, and the highest id issued.
+/// The replicated list of controllers with their names and addresses, sorted by replica ID, and the highest ID issued.
 public struct ControllerRoster: Hashable, Sendable {
     /// The most controllers that a cluster may have.
     public static let membersMax = 5

@@ -1,5 +1,3 @@
-// What the log of the metadata group carries: requests, decided when they are applied.
-
 import KVBase
 
 /// An entry of the replicated log. Whether it succeeds is decided at apply, alike on every replica.
@@ -11,7 +9,7 @@ public enum MetadataCommand: Hashable, Sendable {
     case endLease(LeaseID)
     /// Adds a controller under a new replica ID.
     case admit(name: String, address: String)
-    /// Records that the controller's disk holds its identity.
+    /// Records that a new controller has stored its replica ID on disk, so that it can be added to the Raft group.
     case joined(ReplicaID)
     /// Changes the controller's address.
     case moved(ReplicaID, address: String)

@@ -1,5 +1,3 @@
-// Everything the log of the metadata group adds up to at one position.
-
 import KVBase
 import ReplicationCore
 
@@ -41,7 +39,7 @@ public struct MetadataImage: Sendable {
         try roster.admit(name: name, address: address)
     }
 
-    /// Returns this image with other voters, all counted as joined, for a group created at once.
+    /// Returns this image with `voters` as its Raft membership, all marked as joined, for a new group.
     public func with(voters: [Member]) -> MetadataImage {
         var image = self
         image.membership = Membership(voters: voters)
@@ -66,7 +64,7 @@ public struct MetadataImage: Sendable {
         state = try RevisionedState(from: &reader, now: now)
     }
 
-    /// Applies a command, and returns its result and the event if it made a revision.
+    /// Applies a command. Returns its result and, if any record changed, the event for watchers.
     mutating func apply(_ command: MetadataCommand, now: Instant) -> (
         Result<MetadataResponse, MetadataError>, MetadataEvent?
     ) {

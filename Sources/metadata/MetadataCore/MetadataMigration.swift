@@ -1,18 +1,17 @@
-// The active controller's state machine for moving live metadata to the other backend.
-// See docs/internals/metadata-move.md.
-
 import KVBase
 
-/// Runs one migration as a state machine, whose effects the caller performs.
+/// The active controller's state machine for moving the metadata between the embedded store and etcd. The caller
+/// performs its effects. See docs/internals/metadata-move.md.
 public struct MetadataMigration {
     public enum Phase: String, Sendable {
         /// Every reachable controller tests the target. Nothing has changed yet.
         case check
         /// The controller goes inactive but keeps its leadership, so the metadata cannot change.
         case freeze
-        /// The state and the marker are staged in the target and verified. The backup catches up.
+        /// The metadata, with the record of this migration (the marker), is staged and verified in the target backend.
+        /// The backup catches up.
         case copy
-        /// The marker becomes the old backend's last mutation, which commits the migration.
+        /// The record of this migration (the marker) is written as the old backend's last mutation, which commits it.
         case mark
     }
 
@@ -66,13 +65,13 @@ public struct MetadataMigration {
         case read(afterRevoking: [LeaseID])
         case copyToEtcd(RevisionedState, MetadataMove)
         case digest(RevisionedState, MetadataMove)
-        /// The controller stages a replica from its own mirror of etcd and the marker.
+        /// Has a controller stage its embedded replica from its copy of etcd plus `marker`, the migration's record.
         case prepare(Participant, MetadataMove, marker: [MetadataChange])
         case pollBackup(before: Revision, delay: Nanoseconds)
         case commitToEmbedded(MetadataTransaction, MetadataMove)
         case commitToEtcd([MetadataRecord], MetadataMove)
         case follow(MetadataMove)
-        /// Resume on the old backend. A marker that was committed after all is found there.
+        /// Resume on the old backend. If the migration was committed despite the error, its record is found there.
         case abort(DatabaseError)
     }
 
@@ -96,7 +95,7 @@ public struct MetadataMigration {
     public private(set) var failure: DatabaseError?
     /// The number of records to copy, which is 0 before the copy phase.
     public private(set) var records = 0
-    /// The progress of staging the replicas, scaled to `records`.
+    /// The progress of a move to the embedded store: `records` times the share of controllers that have a copy.
     public private(set) var recordsPrepared = 0
     /// Controllers that are known to be down.
     public private(set) var absent: [String] = []
@@ -107,7 +106,7 @@ public struct MetadataMigration {
     private var peers: [Participant] = []
     private var objections: [String] = []
     private var pendingReplies = 0
-    /// The leadership at the freeze. If it changes, another controller may have been active.
+    /// Identifies this controller's leadership at the freeze. If it changes, another controller may have been active.
     private var leadership: UInt64?
     private var marker: Marker?
     private var digest: String?
@@ -280,7 +279,8 @@ public struct MetadataMigration {
         }
     }
 
-    /// The new backend's history starts at the marker, so the backup needs all earlier revisions first.
+    /// Returns the effect that checks after `delay` whether the metadata backup has all revisions before the migration.
+    /// It needs them first, because the new backend's history starts at the migration's record.
     private func pollBackup(delay: Nanoseconds) -> Effect {
         .pollBackup(before: staged.move.revision, delay: delay)
     }

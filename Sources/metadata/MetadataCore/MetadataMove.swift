@@ -13,14 +13,14 @@ public enum MetadataBackendKind: UInt8, Sendable, CustomStringConvertible {
     public var description: String { self == .etcd ? "etcd" : "embedded" }
 }
 
-/// The record of the metadata's last migration. It is the old store's last mutation and closes it.
-/// The new store has it from the start, at the same revision, and is open because it is named.
+/// The record of the metadata's last migration between backends. It is the old store's last mutation, and makes it
+/// read-only. The new store has it from the start, at the same revision, and stays writable because `to` names it.
 public struct MetadataMove: Hashable, Sendable {
     /// A controller of the embedded group to which the metadata migrates.
     public struct Member: Hashable, Sendable {
         public var replica: ReplicaID
         public var name: String
-        /// `host:port` where the others reach it.
+        /// The `host:port` at which the other controllers reach this one.
         public var address: String
 
         public init(replica: ReplicaID, name: String, address: String) {
@@ -130,7 +130,7 @@ extension RevisionedState {
 }
 
 extension MetadataImage {
-    /// The identical first image of all `members` of a group that a migration creates.
+    /// Creates the initial image of the embedded Raft group that a migration creates. It is the same on all `members`.
     public init(
         members: [MetadataMove.Member], state: RevisionedState
     ) throws(DatabaseError) {
@@ -161,11 +161,11 @@ public enum MetadataStartAction: Hashable, Sendable {
     case configured
     /// Use etcd, with the migration's prefix.
     case etcd(MetadataMove)
-    /// Use this controller's copy of the group that the migration created, adopting it if needed.
+    /// Use this controller's embedded replica from the migration. With `adopts`, it is staged and must be moved in.
     case embedded(MetadataMove, adopts: Bool)
 
-    /// `hasGroup` means that a group's copy is in use, and `hasIncoming` that one was staged for
-    /// this move. Throws advice if the settings name another location, or if there is no copy.
+    /// Chooses the backend at startup from the last migration, `move`. `hasGroup`: the data directory has an embedded
+    /// replica; `hasIncoming`: it has one staged for `move`. Throws if the etcd prefix differs or the replica is gone.
     public static func find(
         _ move: MetadataMove?, configured: MetadataBackendKind, prefix: String, name: String,
         hasGroup: Bool, hasIncoming: Bool

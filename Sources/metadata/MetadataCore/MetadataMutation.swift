@@ -1,11 +1,9 @@
-// One step of a metadata store of one process, and its bytes in the log.
-
 import KVBase
 
 /// One change to the store, as it is logged. Applying the same mutations in the same order to the same state gives the
 /// same result.
 public enum MetadataMutation: Hashable, Sendable {
-    /// Changes under one new revision.
+    /// Puts and deletes that are applied atomically under one new revision.
     case changes([MetadataChange])
     case leaseGranted(LeaseID, ttl: Nanoseconds)
     /// Ends the lease; its keys are deleted under one new revision when there are any.

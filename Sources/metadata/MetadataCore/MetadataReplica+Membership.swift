@@ -1,7 +1,7 @@
-// Bringing the membership in step with the roster: welcome, learner, voter; or voter, learner, gone.
+// Brings the Raft membership in line with the roster. A new controller gets its replica ID, becomes a learner and then
+// a voter; a leaving one becomes a learner and is then removed.
 //
-// The leader does one step at a time and looks again, so that a change which a leader began is
-// finished by the next one.
+// The leader derives each step from the current state, so the next leader finishes an interrupted change.
 
 import KVBase
 import ReplicationCore

@@ -17,9 +17,9 @@ public enum MetadataReplicaEvent: Sendable {
     /// everything that any leader acknowledged before it was requested.
     case read(token: UInt64)
     case keepAlive(token: UInt64, LeaseID)
-    /// An image from a leader is durable here and replaces the state.
+    /// A snapshot from the leader `from` has been stored durably here, and replaces the state unless it is outdated.
     case installed(MetadataImage, from: ReplicaID)
-    /// A new controller has durably recorded that it is this replica.
+    /// A new controller has confirmed that it stored this replica ID on its disk.
     case welcomed(ReplicaID)
 }
 
@@ -32,11 +32,11 @@ public struct MetadataEffects: Sendable {
     /// The events of the revisions that this step applied.
     public var events: [MetadataEvent] = []
     public var responses: [(token: UInt64, result: Result<MetadataResponse, MetadataError>)] = []
-    /// The state was replaced as a whole: there are no events for what changed.
+    /// Whether a snapshot replaced the whole state, in which case there are no events for what changed.
     public var isStateReplaced = false
     /// The new controllers that must be sent their replica ID. Set only while no other leader can exist.
     public var welcomes: [ControllerMember] = []
-    /// Role, term, known leader or `isServing` changed.
+    /// Whether the role, the term, the known leader or `isServing` changed.
     public var roleChanged = false
     /// Set if the log holds an entry that this program cannot read. The replica must then stop.
     public var failure: DatabaseError?
@@ -94,8 +94,8 @@ public struct MetadataReplica: Sendable {
             group: Self.group, id: id, tuning: tuning, restored: restored, seed: seed, now: now)
     }
 
-    /// Raft timeouts for controllers. There are no nominations, so the election timeout is short.
-    /// Pre-votes and promises keep a late heartbeat from deposing a healthy leader.
+    /// The Raft timeouts of the metadata group. The election timeout is short because, unlike in data groups, no
+    /// controller nominates a new leader. Pre-votes and leases keep a late heartbeat from deposing a healthy leader.
     public static var tuning: Tuning {
         var tuning = Tuning()
         tuning.fallbackElectionTimeout = .milliseconds(400)
@@ -345,7 +345,8 @@ public struct MetadataReplica: Sendable {
         run(.propose(commands.map { $0.encoded() }), now: now, into: &effects)
     }
 
-    /// Records the entries' log positions. Own commands are proposed only while no request waits.
+    /// Assigns the log positions of the entries just proposed to the waiting requests, in order. The replica proposes
+    /// its own commands only while no request waits, so they cannot be confused.
     private mutating func logged(_ proposed: (term: Term, first: LogIndex, count: Int)) {
         var index = proposed.first
         for position in pending.indices where pending[position].isUnproposed {

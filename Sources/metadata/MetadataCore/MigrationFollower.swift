@@ -1,11 +1,9 @@
-// What each controller decides about a metadata migration, whether or not it runs that migration.
-
 import KVBase
 
 /// Makes one controller's decisions about a migration, from its copy of the metadata in the current backend.
 public struct MigrationFollower {
     private static let mirrorTimeout = Nanoseconds.seconds(10)
-    /// Time for followers to learn that the marker is committed.
+    /// The old leader's shortest wait before it restarts, so that followers learn that the migration is committed.
     private static let handoverMin = Nanoseconds.milliseconds(300)
     private static let handoverMax = Nanoseconds.seconds(2)
 
@@ -14,7 +12,7 @@ public struct MigrationFollower {
     private let state: RevisionedState?
     private let lastMove: MetadataMove?
 
-    /// `state`: the local copy of the metadata. `lastMove`: the migration recorded in the data directory.
+    /// `backend` is the one in use, `state` its local copy, and `lastMove` the migration recorded on disk.
     public init(
         backend: MetadataBackendKind, cluster: UInt64, state: RevisionedState?,
         lastMove: MetadataMove?
@@ -24,7 +22,8 @@ public struct MigrationFollower {
         )
     }
 
-    /// The state from which to stage a replica. Nil while the mirror of etcd may still catch up.
+    /// Returns the metadata from which to stage this controller's embedded replica for `move`, or nil while its copy of
+    /// etcd is catching up. Throws once that has taken 10 s (`waited`), or if the metadata has changed.
     public func stateToStage(
         for move: MetadataMove, waited: Nanoseconds
     ) throws(DatabaseError) -> RevisionedState? {
@@ -43,7 +42,7 @@ public struct MigrationFollower {
                 + "lags at revision \(state.revision); retry")
     }
 
-    /// The migration out of the embedded backend whose marker is in the local replica.
+    /// Returns the migration to etcd if its record has been applied to this controller's embedded replica, or else nil.
     public func committedMove() throws(DatabaseError) -> MetadataMove? {
         guard backend == .embedded, let move = try state?.move(), move.to != backend else {
             return nil
@@ -57,7 +56,7 @@ public struct MigrationFollower {
         move.to != backend && move.cluster == cluster && move.revision > state?.revision ?? .none
     }
 
-    /// Throws if following the marker would lead back to outdated metadata.
+    /// Throws unless `move` leads to the other backend and is newer than this controller's last recorded migration.
     public func validate(_ move: MetadataMove) throws(DatabaseError) {
         guard move.to != backend, move.revision > lastMove?.revision ?? .none else {
             throw DatabaseError(
@@ -67,7 +66,8 @@ public struct MigrationFollower {
         }
     }
 
-    /// Whether the old group's leader may restart. It waits a bounded time for its live followers to get the marker.
+    /// Whether the embedded group's leader may restart on etcd, `waited` after committing the migration. It waits 300
+    /// ms, or up to 2 s while a live follower lacks that entry.
     public static func mayLeaderRestart(waited: Nanoseconds, hasLaggingFollower: Bool) -> Bool {
         waited >= (hasLaggingFollower ? handoverMax : handoverMin)
     }

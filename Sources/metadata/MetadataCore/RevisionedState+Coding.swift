@@ -1,5 +1,3 @@
-// The bytes of a metadata state, as snapshots hold them.
-
 import KVBase
 
 extension RevisionedState {

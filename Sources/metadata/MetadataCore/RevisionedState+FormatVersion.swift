@@ -1,5 +1,3 @@
-// The finalized format version, as any copy of the metadata has it.
-
 import KVBase
 
 extension RevisionedState {

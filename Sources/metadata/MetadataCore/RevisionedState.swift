@@ -1,5 +1,3 @@
-// The state behind a local metadata store: records, history and leases. No I/O.
-
 import KVBase
 
 /// Records by key, the events of the latest revisions, and leases.
@@ -33,8 +31,8 @@ public struct RevisionedState: Sendable {
 
     public init() {}
 
-    /// Creates the state of a snapshot, without history and with leases restarted at `now`. After a
-    /// migration it begins with the marker's event, so that watchers of the old store can continue.
+    /// Creates the state of a snapshot, without history and with leases restarted at `now`. If the last revision
+    /// recorded a migration, its event is kept in the history, so that watchers of the old store can continue.
     public init(
         revision: Revision, records: [MetadataRecord], leases: [(LeaseID, Nanoseconds)],
         leaseHighest: LeaseID, now: Instant
@@ -49,7 +47,7 @@ public struct RevisionedState: Sendable {
             store(record)
             if record.lease != .none { attach(record.key, to: record.lease) }
         }
-        // A mark puts records and deletes none: what was changed last is all of it.
+        // Recording a migration deletes nothing, so the records of that revision are its whole event.
         if let move = try? move(), move.revision == revision {
             history = [
                 MetadataEvent(
@@ -142,7 +140,7 @@ public struct RevisionedState: Sendable {
 
     // MARK: Changing
 
-    /// Applies one mutation; returns the event when it made a revision.
+    /// Applies one mutation. Returns the event for watchers, or nil if the mutation created no revision.
     @discardableResult
     public mutating func apply(_ mutation: MetadataMutation, now: Instant) -> MetadataEvent? {
         switch mutation {

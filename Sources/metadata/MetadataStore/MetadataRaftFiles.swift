@@ -106,8 +106,8 @@ public final class MetadataRaftFiles: Sendable {
         try DurableFile.replace(path("identity"), with: writer.take())
     }
 
-    /// Initializes the directory for a replica: the founder with its first image, or an empty new
-    /// member. A crash leaves it without an identity. The image's format version is marked.
+    /// Initializes the directory for a replica: with the group's first `image`, or empty for a member that joins later.
+    /// The identity, which gets the image's format version marker, is written last, so a crash leaves none.
     public func create(
         _ identity: MetadataRaftIdentity, image: MetadataImage?
     ) throws(DatabaseError) {
@@ -241,7 +241,8 @@ public final class MetadataRaftFiles: Sendable {
 
     private func path(_ name: String) -> String { "\(directory)/\(name)" }
 
-    /// Truncates an existing temporary file instead of removing it, so that tests can link it to /dev/full.
+    /// File operations that truncate an existing temporary file rather than remove it, so tests can link it to
+    /// /dev/full.
     private static let overwriting: FileOperations = {
         var operations = FileOperations.system
         operations.remove = { _ in 0 }

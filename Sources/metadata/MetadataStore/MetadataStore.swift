@@ -1,7 +1,5 @@
-// The metadata store as the controllers see it: revisioned keys, transactions, watch, lease.
-//
-// Every answer comes by a completion on the thread that owns the store, in the order of the
-// submissions, during `flush` or later: a form that asks a quorum or another process fits.
+// Every response arrives by a completion on the thread that owns the store, in the order of submission, during `flush`
+// or later. This suits backends that must ask a quorum or another process.
 
 import KVBase
 
@@ -12,11 +10,11 @@ public struct WatchID: Hashable, Comparable, Sendable {
     public static func < (left: WatchID, right: WatchID) -> Bool { left.number < right.number }
 }
 
-/// A small, strongly consistent store. Owned by one thread; not `Sendable`.
+/// The controllers' small, strongly consistent store, with revisioned keys, transactions, watches and leases.
 ///
-/// Guarantees: transactions are atomic and totally ordered by revision; a completion with success
-/// comes after the change is durable; reads see every transaction submitted before them; a watch
-/// delivers every change once, in order, and only durable ones.
+/// Guarantees: transactions are atomic and totally ordered by revision; a completion with success comes after the
+/// change is durable; reads see every transaction submitted before them; a watch delivers every change once, in order,
+/// and only durable ones. It is owned by one thread, and not `Sendable`.
 public protocol MetadataStore: AnyObject {
     typealias Completion<Value> = (Result<Value, MetadataError>) -> Void
 

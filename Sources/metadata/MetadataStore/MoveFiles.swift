@@ -69,7 +69,8 @@ public struct MoveFiles: Sendable {
         try MetadataRaftFiles.refuseNewer(in: incoming(move))
     }
 
-    /// Brings the directory in line with `startAction`. It can be repeated after a crash at any point.
+    /// Renames the embedded replica's directories as `startAction` requires: sets aside a replica whose metadata has
+    /// moved, and puts a staged one in its place. It can be repeated after a crash at any point.
     public func settle(_ startAction: MetadataStartAction) throws(DatabaseError) {
         switch startAction {
         case .configured, .embedded(_, adopts: false): break
@@ -85,8 +86,8 @@ public struct MoveFiles: Sendable {
         try rename(quorum, aside(quorum + ".moved-\(move.revision)"))
     }
 
-    /// Stages and verifies this controller's copy of the group that `move` creates, with `state`.
-    /// It takes effect only once the move is recorded.
+    /// Writes `state` as the staged replica of the controller `name` for `move`, and returns the state read back from
+    /// disk. The replica is used only once the move is recorded.
     public func prepare(
         _ move: MetadataMove, name: String, state: RevisionedState
     ) throws(DatabaseError) -> RevisionedState {

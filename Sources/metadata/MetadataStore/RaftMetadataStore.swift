@@ -1,6 +1,3 @@
-// The Raft-backed metadata store: one replica of the controllers' group. It delegates all disk and
-// network I/O to its outlet.
-
 import KVBase
 import MetadataCore
 import ReplicationCore
@@ -14,7 +11,7 @@ public protocol MetadataRaftOutlet: AnyObject {
     func sendImage(to replica: ReplicaID)
     /// Sends a new controller its replica ID.
     func welcome(_ member: ControllerMember)
-    /// Called when the role, the leader or the readiness has changed.
+    /// Called when the replica's role, term, known leader or ability to serve requests has changed.
     func roleChanged()
     func storeFailed(_ error: DatabaseError)
 }
@@ -39,7 +36,7 @@ public final class RaftMetadataStore: MetadataStore {
     private let watches = WatchList()
     private var isDelivering = false
 
-    /// `clock` is monotonic.
+    /// Creates a store around `replica`. `outlet` performs all its disk and network I/O, and `clock` must be monotonic.
     public init(
         replica: MetadataReplica, outlet: any MetadataRaftOutlet, clock: @escaping () -> Instant
     ) {

@@ -1,5 +1,3 @@
-// The watches of one store: which there are, what each sees of an event, and their end.
-
 import KVBase
 
 /// The watches of one store, used on its thread. The store decides when to deliver an event, by

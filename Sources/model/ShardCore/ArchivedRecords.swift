@@ -1,5 +1,3 @@
-// Names the backed-up records from which a shard is restored.
-
 import KVBase
 
 /// Identifies a table's records in the backup at a recovery point. The reader finds the objects

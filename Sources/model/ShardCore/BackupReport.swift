@@ -6,12 +6,12 @@ import KVBase
 public struct BackupReport: Hashable, Sendable {
     /// One report for each group whose changes this node uploads.
     public var assignments: [UploadReport]
-    /// The groups whose replica here lacks changes that are not uploaded yet. Another replica
-    /// should upload, if there is one.
+    /// The groups whose replica on this node no longer has all the changes that are still to be backed up. Another
+    /// replica should upload them, if there is one.
     public var lacking: [GroupID]
     /// Why nothing can be uploaded now, or empty.
     public var problem: String
-    /// The size of the changes held here until this node or another one uploads them.
+    /// The bytes of captured changes that this node retains until it or another node has uploaded them.
     public var heldBytes: UInt64
     /// The size of the objects that wait on disk for their upload.
     public var spooledBytes: UInt64

@@ -22,7 +22,7 @@ public enum OperationCode: UInt8, Sendable {
     case transact = 8
     /// Several `readRecord` reads at one log position, encoded like a `Transaction`. Never logged.
     case readRecords = 9
-    /// Redis commands that the leader evaluates; the value is an encoded `Program`. Its effects are logged, not itself.
+    /// Redis commands that the leader evaluates; the value is an encoded `Program`. Only their effects are logged.
     case execute = 10
     /// Like `execute`, but for read-only commands, so it is safe to repeat.
     case query = 11
@@ -68,7 +68,7 @@ public enum OperationCode: UInt8, Sendable {
 }
 
 public struct OperationFlags: OptionSet, Hashable, Sendable {
-    /// Release 0.1 has all its flags in the low byte, and ignores the high byte.
+    /// The flag bits. Release 0.1 has all its flags in the low byte, and ignores the high byte.
     public var rawValue: UInt16
     public init(rawValue: UInt16) { self.rawValue = rawValue }
     /// Takes effect only when the record's sequencer is the expected one (`.zero`: no record).
@@ -77,9 +77,8 @@ public struct OperationFlags: OptionSet, Hashable, Sendable {
     public static let wantsPrevious = OperationFlags(rawValue: 2)
     /// The leader confirms the read with a quorum instead of relying on its lease.
     public static let quorumRead = OperationFlags(rawValue: 4)
-    /// The response to a get omits the value. Where records are returned with their kind and expiry
-    /// time, as also in lists, it omits all content except the table id of a key that names a
-    /// table.
+    /// The response to a get omits the value. Responses that have a record's kind and expiry time, as for `readRecord`
+    /// and lists, keep those and omit the content, except for the table ID of a key that names a table.
     public static let withoutValue = OperationFlags(rawValue: 8)
     /// An imported record is a tombstone.
     public static let tombstone = OperationFlags(rawValue: 16)
@@ -91,11 +90,12 @@ public struct OperationFlags: OptionSet, Hashable, Sendable {
     /// Any replica may serve this get if its data is no older than the operation's value allows.
     /// The response then states how stale it may be.
     public static let stale = OperationFlags(rawValue: 256)
-    /// The acknowledgements a write needs, if not a majority (`WriteAcks`).
+    /// A write is acknowledged by the leader alone or, with `acksAll`, by all replicas, not by a majority
+    /// (`WriteAcks`).
     public static let acksLeader = OperationFlags(rawValue: 512)
     public static let acksAll = OperationFlags(rawValue: 1_024)
-    /// Marks the read of a WATCH. For a missing key, the response's sequencer is a token of
-    /// `AbsenceWatches`.
+    /// Marks a read for Redis WATCH. For a missing key, the response has a token in place of a sequencer, with which
+    /// the leader later checks that the key was not written in between (`AbsenceWatches`).
     public static let watches = OperationFlags(rawValue: 2_048)
     /// Within a transaction: if this write fails, the whole transaction fails with its error.
     public static let abortsOnError = OperationFlags(rawValue: 4_096)

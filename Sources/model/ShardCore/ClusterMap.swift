@@ -1,5 +1,3 @@
-// The whole cluster map in memory, as routers hold it and controllers publish it.
-
 import KVBase
 import QuorumCore
 
@@ -8,10 +6,10 @@ extension Revision {
     public var mapText: String { "\(rawValue >> 32).\(rawValue & 0xFFFF_FFFF)" }
 }
 
-/// Tables with their shards, groups with their leaders, and nodes, at one revision.
+/// The cluster's routing information at one revision: tables with their shards, groups with their leaders, and nodes.
 ///
-/// Records are kept sorted by id, active tables by name with their shards packed (`ShardIndex`), so
-/// that every walk over them is in a fixed order.
+/// Records are kept sorted by ID, and active tables by name with their shards packed (`ShardIndex`), so that iteration
+/// always has the same order.
 public struct ClusterMap: Sendable {
     public private(set) var revision: Revision = .none
     public private(set) var tables = SortedRecords<TableID, Table>()
@@ -69,12 +67,12 @@ public struct ClusterMap: Sendable {
     private struct Incoming: Sendable {
         var update: MapUpdate
         var nextPiece: UInt32
-        /// Collects the pieces of a full map in its only element; an array, because a struct cannot
-        /// contain itself. Empty for an incremental update.
+        /// Holds the full map that is being assembled from pieces, or nothing for an incremental update. It is an array
+        /// because a struct cannot contain itself.
         var map: [ClusterMap]
     }
 
-    /// A map whose scope excludes shards ignores any that an update contains.
+    /// Creates an empty map. If `scope` excludes shards, the map ignores any that an update contains.
     public init(_ scope: MapScope = .whole) { self.scope = scope }
 
     // MARK: Updates
@@ -286,7 +284,8 @@ public struct ClusterMap: Sendable {
 }
 
 extension [ClusterMap.NamedTable] {
-    /// Like `ClusterMap.route`, but avoids copying the map, as routers call it for each operation.
+    /// Returns the shard and group for `key` in the active table `name`, or nil if there is no such table. Routers call
+    /// it for each operation, and unlike `ClusterMap.route` it avoids copying the map.
     public func route(tableNamed name: UnsafeRawBufferPointer, key: UnsafeRawBufferPointer)
         -> ClusterMap.Route?
     {

@@ -1,5 +1,3 @@
-// The other records of the cluster map: shards, groups and nodes.
-
 import KVBase
 
 /// A shard as the cluster map holds it. Invariant: the shards of a table tile its routed keys.
@@ -181,7 +179,7 @@ public struct Node: Hashable, Sendable, ByteCodable {
 public struct GroupLeader: Hashable, Sendable {
     public var group: GroupID
     public var term: Term
-    /// `.none` means that the leader of this term is known to be gone.
+    /// The leader's node, or `.none` if the leader of this term is known to be gone.
     public var node: NodeID
 
     public init(group: GroupID, term: Term, node: NodeID) {

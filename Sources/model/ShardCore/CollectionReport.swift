@@ -4,12 +4,12 @@ import KVBase
 
 public struct CollectionReport: Hashable, Sendable {
     public struct DamagedKey: Hashable, Sendable, ByteCodable {
-        /// Reports travel in heartbeats and are stored in operations, so longer keys are truncated.
+        /// The most bytes of a key that are kept, because reports travel in heartbeats and are stored in operations.
         public static let keyBytesMax = 256
 
         public let key: Bytes
         public let isTruncated: Bool
-        /// Describes the first defect.
+        /// A description of the first defect that was found in the key's collection.
         public let problem: String
 
         public init(_ key: Bytes, problem: String) {

@@ -13,7 +13,7 @@ public struct Colocation: Hashable, Sendable {
     /// Whether an operator declared the set, so that all its shards belong in one group. Otherwise
     /// it was inferred from a transaction that a router saw.
     public var isDeclared = false
-    /// The client that sent the transaction, or empty for a declared set.
+    /// The name of the client whose transaction caused the set to be inferred, or empty for a declared set.
     public var client = ""
     /// Whether a transaction was refused because an automatic move had separated its keys, and they
     /// are not in one group again yet.

@@ -1,5 +1,3 @@
-// Redis's numbered databases, and the system tables that hold them.
-
 import KVBase
 
 /// A Redis database number. Database 0 is the table `_keys`, and database N the table `_dbN`. Only

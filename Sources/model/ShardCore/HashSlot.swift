@@ -3,8 +3,8 @@
 public enum HashSlot {
     public static let count = 16_384
 
-    /// The CRC-16/XMODEM of the key's hash tag, or of the whole key if it has none. The tag lies between the first `{`
-    /// and the next `}`, and must not be empty.
+    /// Returns the key's slot: the CRC-16/XMODEM of its hash tag, or else of the whole key, modulo 16,384. The tag is
+    /// the nonempty text between the first `{` and the next `}`. A `ReservedKey` contains its slot instead.
     public static func of(_ key: UnsafeRawBufferPointer) -> UInt16 {
         if let slot = ReservedKey.slot(of: key) { return slot }
         var hashed = key[...]

@@ -18,13 +18,13 @@ public struct Heat: Hashable, Sendable {
         self.time = time
     }
 
-    /// The CPU time, in microseconds, that a plain read or write may take beyond its weight if it
-    /// is not batched with others.
+    /// The CPU time, in microseconds, by which a plain read or write may exceed its estimate (`LoadCost.Weights`) when
+    /// it is not batched with others.
     private static let unbatched: (read: UInt64, write: UInt64) = (200, 2_000)
 
-    /// The load as an equivalent number of small requests: one per request and per KiB, plus the
-    /// CPU time that plain requests cannot explain. Routers of all releases agree on the first two,
-    /// whereas they weigh requests differently in `time`.
+    /// The load as an equivalent number of small requests: one per request and per KiB, plus one per 10 µs of CPU time
+    /// beyond what that many plain requests could take. The request and byte counts are the basis because routers of
+    /// all releases agree on them, whereas they compute `time` differently.
     public var smallRequests: UInt64 {
         let counted = NodeTime(
             reads: reads, writes: writes, bytesRead: writes == 0 ? bytes : 0,

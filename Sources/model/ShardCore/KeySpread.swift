@@ -1,11 +1,9 @@
-// A compact summary of how a shard's bytes or load are distributed over its keys.
-
 import KVBase
 
 /// The distribution of a weight, such as bytes or requests, over a shard's keys, as a few
 /// quantiles. It estimates how a split would divide the weight.
 public struct KeySpread: Hashable, Sendable {
-    /// The denominator of all shares.
+    /// The denominator of all shares, which are therefore in thousandths.
     public static let whole: UInt64 = 1_000
     /// The number of roughly equal parts into which the quantiles (`marks`) divide the weight.
     public static let parts: UInt64 = 4
@@ -29,8 +27,8 @@ public struct KeySpread: Hashable, Sendable {
 
     public init(_ marks: [Mark] = []) { self.marks = marks }
 
-    /// Keeps the sorted `candidates` that come closest to dividing `total` into equal parts, and
-    /// `greatest`, the last key with any weight. `own` is the weight of that key.
+    /// Builds the quantiles from sorted `candidates`, each a key with the weight below it. Keeps the first that reaches
+    /// each of `parts` equal shares of `total`, and `greatest`, the last key with any weight, which weighs `own`.
     public init(
         _ candidates: some Sequence<(key: Bytes, below: UInt64)>, greatest: Bytes, own: UInt64,
         of total: UInt64, parts: UInt64 = KeySpread.parts

@@ -1,9 +1,7 @@
-// What a node measures on its connection to another node.
-
 import KVBase
 
-/// The latency and packet loss to one peer since the previous report about it, which is one second
-/// in most clusters.
+/// A node's latency and packet loss to one other node since its previous report about that link, which in most clusters
+/// was one second earlier.
 public struct LinkMeasurement: Hashable, Sendable, ByteCodable {
     /// The most links in one report. A node with more peers reports them in turn, so that its links
     /// take about 600 bytes a second at most.

@@ -1,11 +1,9 @@
-// The CPU cost of requests: the unit in which the controller balances nodes.
-
 import KVBase
 
-/// CPU time per second, in microseconds.
+/// The CPU time that a group's or shard's requests take on the leader and on each follower, in microseconds per second.
 ///
 /// Requests that nodes do not time are counted, with fixed weights. The controller converts those to time with the
-/// measured `RequestPrice`. All nodes therefore use one unit, and plans can add costs up.
+/// measured `RequestPrice`. All nodes therefore use one unit, and balancing plans can add costs up.
 public struct LoadCost: Hashable, Sendable {
     /// The assumed CPU time of each unit of work, in nanoseconds. Every replica applies a write,
     /// and the leader also replicates it.
@@ -22,7 +20,7 @@ public struct LoadCost: Hashable, Sendable {
     public static let zero = LoadCost(leader: 0, follower: 0)
 
     public var leader: UInt32
-    /// The cost on each follower.
+    /// The CPU time on each follower, in microseconds per second.
     public var follower: UInt32
 
     public init(leader: UInt32, follower: UInt32) {

@@ -9,7 +9,7 @@ public struct GroupLoad: Hashable, Sendable {
     public var writes: UInt32
     public var cost: LoadCost
 
-    /// Without a `cost`, it is estimated from the request counts, assuming small requests.
+    /// Creates a group's load from requests per second. A nil `cost` is estimated from them, assuming small requests.
     public init(group: GroupID, reads: UInt32, writes: UInt32, cost: LoadCost? = nil) {
         self.group = group
         self.reads = reads
@@ -39,7 +39,7 @@ public struct ShardLoad: Hashable, Sendable {
     public var spread: KeySpread
     public var cost: LoadCost
 
-    /// Without a `cost`, it is estimated from the request counts, assuming small requests.
+    /// Creates a shard's load from requests per second. A nil `cost` is estimated from them, assuming small requests.
     public init(
         shard: ShardID, epoch: Epoch, reads: UInt32, writes: UInt32, median: Bytes? = nil,
         hottest: Bytes? = nil, hottestPercent: UInt8 = 0, spread: KeySpread = KeySpread(),
@@ -63,8 +63,8 @@ public struct ShardLoad: Hashable, Sendable {
 public struct LoadReport: Hashable, Sendable, ByteCodable {
     /// The most shards in a report, which names only the busiest so that its size is bounded.
     public static let shardsMax = 64
-    /// The most entries in `heat`. They are smaller than shard loads, so a report may have more of
-    /// them.
+    /// The most shards in a report's `heat`, the input of the load history. Its entries are smaller than those of
+    /// `shards`, so a report may have more of them.
     public static let heatMax = 1_024
     /// The number of costliest shards whose key distribution has `KeySpread.fineParts` parts.
     public static let fineSpreadsMax = 8
@@ -100,7 +100,8 @@ public struct LoadReport: Hashable, Sendable, ByteCodable {
         self.transactionalTables = transactionalTables
     }
 
-    /// Whether the report holds more than a reader can derive from the request counts.
+    /// Whether `encodeCosts` is needed: the report has vitals, timings, transactional tables, or costs that differ from
+    /// the estimate that a reader derives from the request counts.
     var hasCosts: Bool {
         func isDerived(_ cost: LoadCost, _ reads: UInt32, _ writes: UInt32) -> Bool {
             cost == LoadCost(reads: UInt64(reads), writes: UInt64(writes))

@@ -1,8 +1,6 @@
-// The measured CPU times that accompany a load report from format version 7.
-
 import KVBase
 
-/// The measured part of a load report. All times are in microseconds.
+/// The measured CPU times that accompany a node's load report from format version 7. All are in microseconds.
 public struct LoadTimings: Hashable, Sendable {
     /// For each entry of the report's `groups`, `shards` and `heat`, in the same order, the part of
     /// its leader cost or time that was measured rather than estimated.
@@ -12,7 +10,7 @@ public struct LoadTimings: Hashable, Sendable {
     /// The process's CPU time since the previous report, without scripts, collection commands,
     /// lists and idle work.
     public var untimed: UInt32 = 0
-    /// The `NodeTime.weight` of the requests that the node admitted since the previous report.
+    /// The estimated microseconds of CPU time (`NodeTime.weight`) of the untimed requests since the previous report.
     public var weight: UInt32 = 0
 
     public init() {}

@@ -1,5 +1,3 @@
-// A controller's reminder to a node of its past, which reveals a disk restored from an old copy.
-
 import KVBase
 
 /// A committed log entry that a replica is known to have stored. The controller sends it to a

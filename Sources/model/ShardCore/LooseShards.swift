@@ -1,9 +1,5 @@
-// Buffers the shards of a table that is not served yet. The pieces of a full map deliver shards
-// before their table.
-
 import KVBase
 
-/// One change of a table's shards.
 enum ShardChange {
     case set(Shard)
     case removed(ShardID)
@@ -16,7 +12,8 @@ enum ShardChange {
     }
 }
 
-/// A packed log of added and removed shards, in which the last entry for an id wins.
+/// Collects a table's shards until they cover its key space and can become a `ShardIndex`. It is a packed log of added
+/// and removed shards, in which the last entry for an ID wins.
 struct LooseShards: Sendable {
     private struct Entry: Sendable {
         var location: ShardLocation

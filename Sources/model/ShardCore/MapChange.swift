@@ -1,5 +1,3 @@
-// The changes that controllers send to subscribers of the cluster map.
-
 import KVBase
 import QuorumCore
 

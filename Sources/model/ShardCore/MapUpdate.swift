@@ -64,7 +64,7 @@ public struct MapUpdate: Hashable, Sendable {
 /// The part of the map that a subscriber wants.
 public enum MapScope: UInt8, Sendable {
     case whole = 0
-    /// Tables, groups, leaders and nodes. Nodes learn their shards from their groups instead.
+    /// Only tables, groups, leaders and nodes. Nodes use this, because they learn their shards from their groups' logs.
     case withoutShards = 1
 
     public func includes(_ change: MapChange) -> Bool {

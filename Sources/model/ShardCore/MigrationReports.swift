@@ -1,5 +1,3 @@
-// Nodes' reports on moving shards.
-
 import KVBase
 
 /// The progress of a shard copy. The target's leader sends it in every heartbeat until the copy is
@@ -15,7 +13,7 @@ public struct CopyReport: Hashable, Sendable, ByteCodable {
     public var records: UInt64
     /// Whether the copy is paused because requests on the nodes involved take too long.
     public var isThrottled: Bool
-    /// Why reading the backup keeps failing. Sent only with `NodeHeartbeat.backup`.
+    /// For a restore, why reading the backup keeps failing, or empty. It is sent only with `NodeHeartbeat.backup`.
     public var problem = ""
 
     public init(
@@ -83,8 +81,8 @@ public struct ShardDigest: Hashable, Sendable, ByteCodable {
     /// A hash of the keys, sequencers, tombstones and values, in key order.
     public var digest: UInt64
     public var records: UInt64
-    /// The highest sequencer logged up to `index`, which is the recovery point at which a backup
-    /// has the same records. Sent only with `NodeHeartbeat.backup`, and zero if unknown.
+    /// The highest sequencer that the group logged up to `index`. A backup restored to that point has the same records,
+    /// and so the same digest. Sent only with `NodeHeartbeat.backup`, and zero if unknown.
     public var floor = Sequencer.zero
     /// The result of checking the shard's collections. Nil unless the command was `inspect`.
     public var collections: CollectionReport?

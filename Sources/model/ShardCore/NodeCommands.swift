@@ -27,8 +27,8 @@ public struct NodeCommand: Hashable, Sendable {
         case removeReplica(GroupID, ReplicaID, reason: String)
         /// Split, move or restore a shard, through the log of this group.
         case shard(GroupID, ShardCommand)
-        /// To the leader of a group that copies this shard: pause for `holdTime`. It is neither
-        /// durable nor replicated, so the controller repeats it.
+        /// To the leader of a group that is copying this shard's records: pause the copy for `holdTime`. This is
+        /// neither durable nor replicated, so the controller repeats it.
         case holdCopy(GroupID, ShardID)
         /// To a replica of a group that permanently lost its majority: continue with only these
         /// voters, in a term above the given one. Format version 2.
@@ -45,9 +45,9 @@ public struct NodeCommand: Hashable, Sendable {
         /// To the group's uploading node: copy these keys again, because the backup can no longer
         /// restore them up to the present. Not durable. Format version 4.
         case renewPages(GroupID, TableID, KeyRange)
-        /// To each replica in a shard's current or former placement: store this placement, or
-        /// delete the shard if no longer listed. `isFirst` means that the replica was created with
-        /// the table, and so lacks nothing. Format version 5.
+        /// To each replica in a quorum shard's current or former placement: store this placement, or delete the shard
+        /// if no longer listed. `isFirst` means that the replica was created with the table, and so lacks nothing.
+        /// Format version 5.
         case hold(Shard, Partitioning, ReplicaID, QuorumPlacement, QuorumPolicy, isFirst: Bool)
         /// To one owner of a quorum shard being restored: keep sending these backed-up records to
         /// its owners for `holdTime`. All of `awaited` must get each record. Not durable. Format
@@ -69,9 +69,10 @@ public struct NodeCommand: Hashable, Sendable {
         /// To the group's leader: respond with `refused` if it would refuse to split this shard. Changes nothing.
         /// Only for nodes that support format version 7.
         case checkSplit(GroupID, ShardID)
-        /// To each node of both groups, after the fence at this epoch: whether its replica of `to` can take the records
-        /// from its replica of `from`, or has taken them. The node waits up to `handoverCheckTime` for the fence to be
-        /// applied, and then responds with `unavailable`. `refused` is final. Changes nothing. Format version 7.
+        /// To each node of both groups, before a shard changes groups without a copy: check that its replica of `to`
+        /// can take the records from its replica of `from`, or has taken them. It waits up to `handoverCheckTime` for
+        /// the fence at this epoch to be applied, and then responds with `unavailable`. `refused` is final. Changes
+        /// nothing. Format version 7.
         case checkHandover(ShardID, Epoch, from: GroupID, to: GroupID)
     }
 
@@ -95,7 +96,7 @@ public struct NodeCommands: Hashable, Sendable {
     /// The sequence number of the newest heartbeat received from the node.
     public var sequence: UInt64
     public var commands: [NodeCommand]
-    /// All upload assignments of the node, in order of group. Nil leaves them unchanged.
+    /// The groups whose changes the node must upload to the data backup, in order of group. Nil leaves them unchanged.
     public var assignments: [UploadAssignment]?
     /// The time between uploads to the data backup, sent only with `assignments`. Nil means one
     /// second.
@@ -341,9 +342,9 @@ public struct NodeCommands: Hashable, Sendable {
 public struct CommandOutcome: Hashable, Sendable, ByteCodable {
     public var id: UInt64
     public var controllerTerm: Term
-    /// Nil means that the command succeeded, durably.
+    /// Why the command failed, or nil if it succeeded.
     public var error: DatabaseError?
-    /// After a fence: the highest sequencer that the group issued for the shard.
+    /// For a `fence` command, the highest sequencer that the group issued for the shard. The new owner issues above it.
     public var floor: Sequencer
     /// The group's shards, if the command asked for them. They may fill a frame, so such an outcome
     /// is sent in a frame of its own.

@@ -38,7 +38,7 @@ public struct ShardInventory: Hashable, Sendable, ByteCodable {
         }
     }
 
-    /// Whether the group serves requests for the shard.
+    /// Whether the shard is not fenced in this group. That includes a shard being restored, which serves nothing yet.
     public var isServing: Bool {
         if case .fenced = ownership { return false }
         return true
@@ -161,7 +161,7 @@ public struct NodeInventory: Hashable, Sendable {
     /// The node's encoded `SecurityState`. Empty if it has none, or if the node or the tool
     /// predates format version 3.
     public var security: Bytes = []
-    /// The format version that the node writes. It comes from its hello, not from this frame.
+    /// The format version that the node writes. It comes from the connection's handshake, and is not encoded here.
     public var formatVersion = FormatVersionRange.first.lowest
 
     public init(

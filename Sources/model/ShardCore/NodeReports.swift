@@ -17,7 +17,7 @@ public struct NodeRegistration: Hashable, Sendable {
     /// Whether the node is configured as a spare. This is heeded only for a new node.
     public var isSpare: Bool
     public var diskPaths: [String]
-    /// The program's version and formats, which come from the node's hello, not from this frame.
+    /// The node's release, followed by the format versions it supports. Both come from the connection's handshake.
     public var version = ""
     public var formatVersions = FormatVersionRange.first
     /// Where the node connected from. It is not sent, but filled in by the receiving controller.
@@ -126,8 +126,8 @@ public struct DiskReport: Hashable, Sendable {
         case full = 4
     }
 
-    /// Caps all sizes here, so that sums and percentages cannot overflow. Some file systems claim
-    /// to be unlimited.
+    /// The cap on each size in a disk report, so that sums and percentages cannot overflow. Some file systems claim to
+    /// be unlimited.
     public static let bytesMax: UInt64 = 1 << 55
 
     public var path: String
@@ -139,8 +139,8 @@ public struct DiskReport: Hashable, Sendable {
     public var freeBytes: UInt64
     /// The size of this directory's engine and log.
     public var dataBytes: UInt64
-    /// How long the newest probe took or has been waiting: an fsynced write through the log, and a
-    /// read through the engine.
+    /// How long the newest latency probe of the log, an fsynced write, took or has been waiting. `engineDelay` is the
+    /// same for a read through the engine.
     public var logDelay: Nanoseconds
     public var engineDelay: Nanoseconds
 
@@ -242,7 +242,7 @@ public struct ReplicaReport: Hashable, Sendable {
     /// version 6 on, because older controllers would misread the heartbeat as having a backup
     /// report.
     public var shortage: SpaceShortage?
-    /// For a quorum group, the shards changed since the last heartbeat, or all on a new connection.
+    /// For a quorum group, the state of each shard changed since the last heartbeat, or of all on a new connection.
     public var ranges: [RangeReport] = []
 
     public init(
@@ -270,14 +270,14 @@ public struct RangeReport: Hashable, Sendable, ByteCodable {
     public var shard: ShardID
     /// The epoch of the placement that the replica has stored.
     public var epoch: Epoch
-    /// Whether this replica has copied its data to the joining owner, so that owners may switch.
+    /// Whether this replica has copied the shard's data to the joining owner, so that the owners may be switched.
     public var isFilled: Bool
     /// The number of hints that the replica holds for owners.
     public var hintCount: UInt32
     /// The time of the oldest tombstone that cannot be purged yet, in Unix nanoseconds, or 0.
     public var oldestDelete: UInt64
-    /// The replicas that are unreachable, or that anti-entropy has not compared since they were.
-    /// Only the replica that runs the shard's anti-entropy reports them.
+    /// The replicas that are unreachable, or that anti-entropy has not compared since they became reachable again. Only
+    /// the replica that runs the shard's anti-entropy reports them.
     public var unreachable: [ReplicaID]
 
     public init(
@@ -363,15 +363,15 @@ public struct NodeHeartbeat: Hashable, Sendable {
     public var load: LoadReport?
     public var copies: [CopyReport]
     public var digests: [ShardDigest]
-    /// The number of the upgrade finalization (`ControllerRole.FormatVersions`) for which all disks
-    /// of the node have their version marker, or 0.
+    /// The number of the upgrade finalization (`ControllerRole.FormatVersions`) for which the node has written the new
+    /// format version's marker to all its disks, or 0.
     public var marked: UInt64
     /// The unresponsive followers of the groups led here. Nil from nodes of release 0.1.
     public var silentFollowers: [ReplicaID]?
     /// The few groups led by this node whose sequencers are furthest in the future. Sent only with
     /// `silentFollowers`.
     public var datedAhead: [DatedAhead] = []
-    /// Nil from nodes that have no data backup destination, or do not support one.
+    /// The node's data backup status. Nil if it has no backup destination, or its release has no data backup.
     public var backup: BackupReport?
 
     public init(

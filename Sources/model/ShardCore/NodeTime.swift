@@ -1,5 +1,3 @@
-// The CPU time that nodes spend on requests.
-
 import KVBase
 
 /// The CPU time that requests take on nodes. Most requests are timed. Those to quorum tables, and
@@ -11,8 +9,8 @@ public struct NodeTime: Hashable, Sendable {
 
     /// The measured time, in nanoseconds.
     public var timed: UInt64
-    /// The estimated time of the untimed work on all replicas, in nanoseconds by
-    /// `LoadCost.Weights`.
+    /// The estimated CPU time of the requests that were not timed, on all their replicas together, in nanoseconds. It
+    /// is computed from the fixed costs in `LoadCost.Weights`.
     public var weight: UInt64
 
     public init(timed: UInt64 = 0, weight: UInt64 = 0) {
@@ -52,17 +50,17 @@ public struct NodeTime: Hashable, Sendable {
     }
 }
 
-/// The CPU time that a unit of `NodeTime.weight` really takes, which depends on the hardware and on batching.
+/// The ratio of the real CPU time of untimed requests to their estimate (`NodeTime.weight`). It depends on the hardware
+/// and on batching.
 public struct RequestPrice: Hashable, Sendable {
     public static let nominal = RequestPrice(cpuTime: 0, weight: 0, over: .seconds(1))
 
-    /// A load, in thousandths of a core, that is added at the nominal price when the price is
-    /// computed. Without it, a few requests would be charged for all background work.
+    /// A load, in thousandths of a core, that is added to both the measured and the estimated time before they are
+    /// divided. Without it, a few requests would be charged for all background work.
     private static let assumedLoad: UInt64 = 5
     private static let bounds: ClosedRange<UInt64> = 100...10_000
 
-    /// The price in thousandths of the nominal price, at which a unit of weight takes one
-    /// nanosecond.
+    /// The real CPU time in thousandths of the estimated time, so 1,000 means that the estimate is exact.
     public let permille: UInt64
 
     /// Computes the price from the nanoseconds that all nodes together used for untimed work during

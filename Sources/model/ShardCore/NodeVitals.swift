@@ -1,5 +1,3 @@
-// What a node measures about its own process.
-
 import KVBase
 
 /// How much CPU time a node used since its previous load report, and how much time it lost.

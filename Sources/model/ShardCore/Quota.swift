@@ -2,9 +2,9 @@
 
 import KVBase
 
-/// The user or table that a quota limits. It goes by name, so recreating a table does not escape its quota.
+/// The user or table that a quota limits. It is identified by name, so a recreated table keeps its quota.
 public struct QuotaSubject: Hashable, Comparable, Sendable, CustomStringConvertible {
-    /// Raw values are stored and on the wire: never renumber.
+    /// Whether the quota limits a user or a table. Raw values are stored and on the wire: never renumber.
     public enum Kind: UInt8, Sendable, CaseIterable {
         case user = 1
         case table = 2
@@ -133,7 +133,7 @@ public struct QuotaShare: Hashable, Sendable {
 public struct QuotaUsage: Hashable, Sendable {
     public var subject: QuotaSubject
     public var used: QuotaAmounts
-    /// The amount that the router used, or the whole limit if its share was too small.
+    /// What the router asks for: the amount that it used, or the quota's whole limit if its share was too small.
     public var demand: QuotaAmounts
     /// The number of refused commands, by the resource that was exhausted.
     public var refused: QuotaAmounts

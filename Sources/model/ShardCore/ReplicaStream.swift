@@ -26,9 +26,9 @@ extension ReplicaID {
     public init(stream: TableID) { self.init(stream.rawValue & ~streamBit) }
 }
 
-/// The keys under which the data backup stores a quorum replica's data. They start with the table
-/// (4 bytes, big-endian) and the virtual range (2 bytes). That alone is the key of the range's
-/// agreed floor; a record adds the byte 1 and the user's key.
+/// Builds the keys under which the data backup stores a quorum replica's data. They start with the table (4 bytes,
+/// big-endian) and the virtual range (2 bytes); a record adds the byte 1 and the user's key. Those six bytes alone are
+/// the key of the range's agreed floor, the version up to which its owners may purge tombstones.
 public enum StreamKey {
     private static let markOffset = 6
 
@@ -43,13 +43,13 @@ public enum StreamKey {
             end: range.end.map { prefix(table) + $0 } ?? prefix(TableID(table.rawValue + 1)))
     }
 
-    /// Returns the key of the agreed floor of the virtual range that contains a routed key or
-    /// bound. It is the lowest stream key of that range.
+    /// Returns the backup key that stores the agreed floor (the version up to which tombstones may be purged) of the
+    /// virtual range with this routed key or bound. It is the lowest stream key of that range.
     public static func ofFloor(_ table: TableID, _ routedKey: Bytes) -> Bytes {
         ofFloor(prefix(table) + routedKey)
     }
 
-    /// Returns the key of the agreed floor for a stream key or bound.
+    /// Returns the backup key of the agreed floor (the tombstone purge limit) of this stream key's virtual range.
     public static func ofFloor(_ key: Bytes) -> Bytes {
         // The first virtual range begins with the empty key.
         Bytes((key + [0, 0]).prefix(markOffset))

@@ -5,9 +5,9 @@
 import KVBase
 
 public enum ReservedKey {
-    /// This prefix is not valid UTF-8, and is an unlikely integer, so user keys rarely have it.
+    /// The prefix of all reserved keys. It is not valid UTF-8 and an unlikely integer, so user keys rarely have it.
     public static let prefix: Bytes = [0xFF, 0xFE, 0xC1, 0x52, 0x4B, 0x9D, 0xF5, 0x06]
-    /// The owner ID of stored scripts. No collection has this ID.
+    /// The value of the key's owner field for stored scripts. Pages have their collection's ID there, which is never 0.
     public static let scriptOwner: UInt64 = 0
 
     private static let prefixWord: UInt64 = 0xFFFE_C152_4B9D_F506

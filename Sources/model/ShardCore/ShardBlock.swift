@@ -1,5 +1,3 @@
-// A run of neighbouring shards, packed: the leaf of a table's shard index.
-
 import KVBase
 
 /// The shard that holds a routed key, with its epoch and group.
@@ -37,7 +35,7 @@ struct ShardBlock: Sendable {
 
     private(set) var entries: [Entry] = []
     private(set) var keys: Bytes = []
-    /// For every eighth start key, the `KeyWord` that follows the common prefix.
+    /// For every eighth start key, the 8 bytes after the common prefix as an integer (`KeyWord`), to speed up searches.
     private var words: [UInt64] = []
     /// The length of the prefix that all start keys share, and with which `keys` therefore begins.
     /// The empty start key of a table's first shard does not count.
@@ -48,7 +46,7 @@ struct ShardBlock: Sendable {
         keys.reserveCapacity(keyBytes)
     }
 
-    /// Makes the block ready to be searched. Nothing is appended afterwards.
+    /// Computes the search prefixes, which makes the block ready for lookups. Nothing may be appended afterwards.
     mutating func seal() {
         let first = keyRange(keyRange(0).isEmpty ? min(1, count - 1) : 0)
         commonBytes = commonByteCount(keys[first], keys[keyRange(count - 1)])
@@ -167,8 +165,8 @@ struct ShardBlock: Sendable {
 
 /// Eight bytes of a key as an integer that sorts like those bytes, for fast comparison.
 enum KeyWord {
-    /// The bytes from `offset` on, padded with zeros. If two keys agree before `offset`, the one
-    /// with the lower word is lower. Equal words decide nothing.
+    /// Returns the 8 bytes of `key` from `offset` on as a big-endian integer, padded with zeros. If two keys agree
+    /// before `offset`, the one with the lower result is lower. Equal results decide nothing.
     @inline(__always)
     static func of(_ key: UnsafeRawBufferPointer, at offset: Int) -> UInt64 {
         if key.count >= offset + 8 {

@@ -1,11 +1,9 @@
-// Commands that split a shard, move it between groups or restore it. Each goes through the log of one group.
-
 import KVBase
 
-/// One step of a split, a move or a restore, as a group's log holds it.
+/// One step of a shard's split, merge, move or restore, as a group's log holds it.
 ///
-/// Every command names the shard and the epoch it starts from, so that a repeated, late or
-/// reordered one is either without effect or refused (docs/internals/migration.md).
+/// Commands name the epoch that they start from, so that a repeated, late or reordered one is either without effect or
+/// refused (docs/internals/migration.md). Only `flush` is not safe to repeat.
 public enum ShardCommand: Hashable, Sendable {
     /// Cuts the shard of this epoch in two at a routed key: it keeps the keys below, the new shard
     /// `into` gets the others. Both have the next epoch; no record moves.
@@ -22,16 +20,16 @@ public enum ShardCommand: Hashable, Sendable {
     case advance(ShardID, Epoch, from: Bytes, to: Bytes?)
     /// The copy is complete and verified: the shard is owned like any other, with the next epoch.
     case finish(ShardID, Epoch)
-    /// The former owner, fenced two epochs below this one, deletes the shard, because the new owner
-    /// has finished. It serves no more dual reads.
+    /// The former owner deletes its copy of a moved shard, which ends dual reads. The epoch is the one that the new
+    /// owner has after `finish`, two above that of the fence.
     case release(ShardID, Epoch)
     /// The group, which does not hold the shard, refuses to accept it at this epoch or a lower one.
     /// This abandons a move before its activation.
     case decline(ShardID, Epoch)
     /// Every replica computes a digest of the shard at this log position, and reports it.
     case verify(ShardID, Epoch)
-    /// The shard absorbs its right neighbour `with`, of epoch `at`, in the same group. Its new
-    /// epoch is above both, and the neighbour is given up through that epoch. No record moves.
+    /// The shard absorbs its right neighbour `with`, of epoch `at`, in the same group. Its new epoch is above both, and
+    /// the group no longer accepts the neighbour at any epoch up to that one. No record moves.
     case merge(ShardID, Epoch, with: ShardID, at: Epoch)
     /// The group takes over the shard at the shard's epoch, with records from a backup. It serves
     /// no requests until `finish`. Format version 4.
@@ -53,8 +51,8 @@ public enum ShardCommand: Hashable, Sendable {
     /// A handover: has the effect of `activate` and `finish` together, but copies nothing. Each replica takes the
     /// records from the fenced replica of `from` on its own disk. Format version 7.
     case takeOver(Shard, Partitioning, from: GroupID, floor: Sequencer)
-    /// `release` after a handover. Each replica applies it only once the new owner's replica on its disk no longer needs
-    /// the records. Format version 7.
+    /// Deletes the former owner's shard after a move without a copy (`takeOver`). Each replica applies it only once the
+    /// new owner's replica on its disk no longer needs the records. Format version 7.
     case releaseHandedOver(ShardID, Epoch)
 
     public var shard: ShardID {

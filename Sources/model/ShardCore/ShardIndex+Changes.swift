@@ -45,8 +45,8 @@ extension ShardIndex {
         return latest
     }
 
-    /// Removes a run of adjacent shards from the start of `rest`, or returns nil if they do not fit
-    /// the index. `ids` may be replaced, and those that will be are added to `replaced`.
+    /// Removes the leading adjacent shards from `rest`. Returns nil unless they exactly cover existing shards whose IDs
+    /// are all in `ids`, the sorted IDs that the batch changes. The covered shards' IDs are added to `replaced`.
     private func nextRun(
         _ rest: inout ArraySlice<Shard>, _ ids: [ShardID], _ replaced: inout [ShardID]
     ) -> ArraySlice<Shard>? {

@@ -1,5 +1,3 @@
-// The shards of one table, packed in blocks: found by binary search over their start keys.
-
 import KVBase
 
 /// Maps the routed keys of one table to its shards. It takes about 18 bytes per shard, plus the
@@ -20,7 +18,7 @@ public struct ShardIndex: Sendable {
     private(set) var blocks: [ShardBlock] = []
     /// The length of the prefix shared by the first keys of all blocks but the first.
     private var commonBytes = 0
-    /// For each block, the `KeyWord` of its first key after the common prefix.
+    /// For each block, the 8 bytes of its first key after the common prefix as an integer, for the binary search.
     private var fences: [UInt64] = []
     public private(set) var count = 0
     /// The highest shard id that this index has ever held. A higher one is new, and needs no

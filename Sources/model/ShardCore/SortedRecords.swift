@@ -1,5 +1,3 @@
-// Records by id, walked in order of id.
-
 import KVBase
 
 /// An ordered map from ids to records, stored in chunks so that updates stay cheap with 200,000
@@ -112,7 +110,7 @@ public struct SortedRecords<ID: IntegerIdentity, Record> {
         return (chunk, low, low < count && chunks[chunk].ids[low] == id)
     }
 
-    /// Halves a full chunk. The last chunk keeps all but its newest record, as ids mostly increase.
+    /// Splits a full chunk in half. The last chunk instead keeps all but its highest record, as IDs mostly increase.
     @inlinable
     mutating func split(_ chunk: Int) {
         let count = chunks[chunk].ids.count
@@ -222,7 +220,7 @@ extension SortedRecords.Elements: Equatable where Record: Equatable {
 }
 
 extension SortedRecords.Elements: ExpressibleByArrayLiteral {
-    /// Allows `records?.elements ?? []`.
+    /// Creates a collection from an array literal, so that callers can write `records?.elements ?? []`.
     @inlinable
     public init(arrayLiteral records: Record...) {
         self.init(

@@ -15,7 +15,7 @@ public enum EngineKind: UInt8, Sendable, CaseIterable, CustomStringConvertible {
 
 /// How a table's keys become routed keys, whose order defines the shards' ranges.
 public enum Partitioning: Hashable, Sendable, CustomStringConvertible {
-    /// The routed key is the key: neighbours stay together, lists touch few shards.
+    /// The routed key is the key itself, so adjacent keys stay together and a listing touches few shards.
     case range
     /// Consistent hashing: the routed key is a 2-byte virtual range, then the key. Each of the 2 to
     /// 4,096 virtual ranges is a shard of its own, so that adding a group moves only its share.
@@ -114,8 +114,8 @@ public struct Table: Hashable, Sendable, ByteCodable {
         case restoring = 4
     }
 
-    /// The name of the keyspace table, which has a record for each plain key, inline hash and table
-    /// name. It is created when a router first asks for it, and clients cannot name it.
+    /// The name of the system table of Redis database 0, which has a record for each key and for each table's name. It
+    /// is created when a router first asks for it, and clients cannot name it.
     public static let keyspace = "_keys"
 
     public var id: TableID
@@ -132,8 +132,8 @@ public struct Table: Hashable, Sendable, ByteCodable {
     /// Whether the table was converted from an inline hash, so that DEL needs only the permission
     /// to write. Recorded from format version 6 on.
     public var isConvertedHash = false
-    /// When a swap gave it this name, in Unix milliseconds; 0 if it was never swapped. Increases with each
-    /// swap. Format version 6.
+    /// When the table got its name by swapping names with another table, in Unix milliseconds; 0 if it never did.
+    /// Increases with each swap. Format version 6.
     public var renamedAt: UInt64 = 0
     /// The set of tables that must stay in one group with this one; nil if the table may be spread.
     /// Format version 7.

@@ -62,8 +62,8 @@ public enum TableRequest: Hashable, Sendable {
     case drop(name: String)
     /// Promotes the inline hash of this name to a table, as when it has outgrown its record.
     case grow(name: String)
-    /// Changes nothing. When the response arrives, the sender's map is at least as new as at the
-    /// time of the request. A router asks before it reports that a table does not exist.
+    /// Changes nothing, but once the response arrives, the sender's cluster map is at least as new as the controller's
+    /// was at the request. A router sends it before it reports that a table does not exist.
     case confirmMap
     /// Requests a cluster-unique number for the sequencers of a router's quorum writes
     /// (`QuorumOperation.Clock`). On success, it follows the response's error field as a `NodeID`.

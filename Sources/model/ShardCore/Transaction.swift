@@ -23,10 +23,10 @@ public struct Transaction {
     }
 
     public var watched: [Watched]
-    /// The operations run in order and see earlier effects. Lists and transactions are not allowed.
+    /// The operations, which run in order and see earlier effects. Lists and nested transactions are not allowed.
     public var operations: [ClientOperation]
-    /// An `execute` operation, whose keys `operations` do not use. It is encoded and answered after
-    /// them. Only in a request, from format version 6.
+    /// The Redis commands that the leader evaluates (an `execute` operation), if any, on keys that `operations` do not
+    /// use. It is encoded and answered after them. Only in a request, from format version 6.
     public private(set) var program: ClientOperation?
     /// The program's `result` operation, which replaces `program` in the log.
     public private(set) var result: ClientOperation?

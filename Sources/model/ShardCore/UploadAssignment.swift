@@ -9,8 +9,8 @@ public struct UploadAssignment: Hashable, Sendable, ByteCodable {
     /// The number of this assignment, which increases with each reassignment. A replica obeys the
     /// highest number that it has seen.
     public var number: UInt64
-    /// The last uploaded entry known to the controller, or `.none`. Later uploads that the node
-    /// knows of count as well.
+    /// The log index of the group's last entry that the controller knows to be uploaded, or `.none`. The node continues
+    /// after it, or after a later upload that it knows of.
     public var stored: LogIndex
     /// The term of the entry `stored`, since a quorum recovery may put another entry at the same
     /// index.

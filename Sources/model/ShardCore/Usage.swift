@@ -54,7 +54,7 @@ public struct Usage: Hashable, Sendable {
             + ",\"node_timed_ns\":\(nodeTime.timed),\"node_weight\":\(nodeTime.weight)"
     }
 
-    /// The value by which reports are sorted.
+    /// The value by which usage reports are sorted: the estimated router time plus the node time, in nanoseconds.
     fileprivate var rank: UInt64 { effort &+ nodeTime.nominal }
 
     /// A router's estimated work, in nanoseconds. Routers only forward requests, so counts predict it.
@@ -76,8 +76,8 @@ public struct UsageTotals<Key: Hashable & Comparable & Sendable>: Sendable {
         }
     }
 
-    /// A running total, with its values at the start of the last two reporting spans. Reports count
-    /// from the earlier one, so they are never empty.
+    /// One key's running total, with its values at the start of the last two reporting spans. Reports count from the
+    /// earlier one, so they are not empty right after a new span begins.
     private struct Account: Sendable {
         var sum = Usage()
         var newer = Usage()
@@ -107,7 +107,7 @@ public struct UsageTotals<Key: Hashable & Comparable & Sendable>: Sendable {
         accounts[key, default: Account()].sum += usage
     }
 
-    /// Evicts the least busy half, because a new entry may turn out to be the busiest.
+    /// Folds the less busy half of the keys into `others` to make room for a new key, which may become the busiest.
     private mutating func evictLeastBusy() {
         for line in lines(\.recent).dropFirst(countMax / 2) {
             if let account = accounts.removeValue(forKey: line.key) { others.add(account) }
@@ -145,8 +145,7 @@ public struct UsageTotals<Key: Hashable & Comparable & Sendable>: Sendable {
     }
 }
 
-/// Accumulates usage for one table at a time. Flushed to the totals when the table changes or on
-/// demand.
+/// Accumulates the usage of consecutive requests on one table, until the caller takes it with `switchTable`.
 public struct TableUsage: Sendable {
     public private(set) var table = TableID.none
     private var usage = Usage()
@@ -169,7 +168,7 @@ public struct TableUsage: Sendable {
     }
 }
 
-/// The reporting window of a minute or two, and the event loop's busy time in it.
+/// Tracks the period that usage reports cover, the last one to two minutes, and the event loop's busy time in it.
 public struct UsageSpan: Sendable {
     private static let shortest = Nanoseconds.seconds(60)
 

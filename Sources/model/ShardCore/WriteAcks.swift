@@ -1,5 +1,3 @@
-// Which replicas must have a write on disk before it is acknowledged.
-
 import KVBase
 
 /// Which replicas must have a write before it is acknowledged; see docs/develop/consistency.md. The
@@ -44,8 +42,8 @@ extension OperationFlags {
 }
 
 extension ClientOperation {
-    /// The effective acknowledgement level. The outcome of a write that depends on the previous
-    /// record is known only once it is applied, and by then a majority has it.
+    /// The acknowledgement level that applies to this write. `.leader` holds only for a put that does not depend on the
+    /// previous record, since the outcome of other writes is known only once applied, when a majority has them.
     public var acks: WriteAcks {
         let asked = flags.acks
         guard asked == .leader else { return asked }

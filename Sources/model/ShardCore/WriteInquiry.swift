@@ -1,8 +1,6 @@
-// Asks a new leader for the outcome of writes to which the former leader never responded.
-
 import KVBase
 
-/// Asks the leader of a group about writes that were sent to one of an earlier term.
+/// A router's request to a group's new leader for the outcome of writes to which an earlier leader never responded.
 public struct WriteInquiry: Hashable, Sendable {
     public struct Write: Hashable, Sendable {
         /// The router's id of the request, which the response echoes.

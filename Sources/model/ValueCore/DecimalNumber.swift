@@ -1,9 +1,7 @@
-// Decimal arithmetic for INCRBYFLOAT, which gives the same result on every processor.
-
 import KVBase
 
-/// A fixed-point decimal with 17 digits after the point and up to 4,930 before it, which is about
-/// the range of Redis's floats.
+/// A fixed-point decimal for INCRBYFLOAT, which gives the same result on every processor. It has 17 digits after the
+/// point and up to 4,930 before it, which is about the range of Redis's floats.
 public struct DecimalNumber: Hashable, Sendable {
     private static let digits = 17
     private static let base: Int64 = 100_000_000_000_000_000

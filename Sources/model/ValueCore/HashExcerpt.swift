@@ -1,5 +1,3 @@
-// The part of an inline hash that a read returns: the requested fields that exist.
-
 import KVBase
 
 /// The hash fields that a read asks for. It must not outlive the bytes that it was read from.
@@ -11,7 +9,7 @@ public struct FieldNames {
 
     private init() {}
 
-    /// Reads to the end: a list of names, or nothing for all fields.
+    /// Decodes all of `bytes` as a list of field names. Empty `bytes` select all fields.
     public init(_ bytes: UnsafeRawBufferPointer) throws(DatabaseError) {
         guard !bytes.isEmpty else { return }
         var reader = ByteReader(bytes)
@@ -31,7 +29,7 @@ public struct FieldNames {
 
     fileprivate var areAll: Bool { names == nil }
 
-    /// Whether all requested fields have been passed.
+    /// Whether `isRequested` has moved past the last requested name, so that no later field can match.
     fileprivate var isAtEnd: Bool { names?.isEmpty ?? false }
 
     /// Whether the field is requested. Fields must be passed in ascending order, each once.
@@ -46,7 +44,7 @@ public struct FieldNames {
     }
 }
 
-/// Some fields of an inline hash.
+/// The part of an inline hash that a read returns: the requested fields that exist.
 public struct HashExcerpt: Hashable, Sendable {
     /// The record as it would be with only these fields, from its flags byte on. The expiry times
     /// are those of the whole hash.

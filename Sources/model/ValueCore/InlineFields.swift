@@ -1,16 +1,14 @@
-// The fields of an inline hash, parsed once for a command that looks up several.
-
 import KVBase
 
 /// The decoded fields of an inline hash. It must not outlive the value that it was made from.
 public struct InlineFields {
-    /// Sorted by name, without expired fields.
+    /// The hash's fields, sorted by name and without the expired ones.
     public private(set) var all: [InlineHash.Field] = []
 
     /// Creates the empty fields of a missing hash.
     public init() {}
 
-    /// Throws `.wrongKind` for a value of another type.
+    /// Decodes the fields of `value` that are unexpired at `time`; nil has none. Throws unless it is an inline hash.
     public init(of value: StoredValue?, at time: Timestamp) throws(DatabaseError) {
         guard let value else { return }
         var iterator = try InlineHash(value).fields(at: time)

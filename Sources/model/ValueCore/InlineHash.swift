@@ -63,7 +63,7 @@ public struct InlineHash {
         bytes = UnsafeRawBufferPointer(start: nil, count: 0)
     }
 
-    /// Throws `.wrongKind` if the value is not a hash.
+    /// Creates a view of the inline hash `value`. Throws `.isPagedHash` for a paged hash, `.wrongKind` for other kinds.
     public init(_ value: StoredValue) throws(DatabaseError) {
         if value.kind == .pagedHash { throw .isPagedHash }
         try value.expect(.hash)

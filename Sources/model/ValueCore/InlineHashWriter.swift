@@ -5,7 +5,7 @@ import KVBase
 /// Builds an inline hash in field name order.
 struct InlineHashWriter {
     private var writer: ByteWriter
-    /// A run of adjacent unchanged fields, which are copied together.
+    /// The latest run of adjacent unchanged fields. They are not written yet, so that they are copied at once.
     private var kept = UnsafeRawBufferPointer(start: nil, count: 0)
     /// The latest deadline of a field; nil without any field.
     private var last: Timestamp?

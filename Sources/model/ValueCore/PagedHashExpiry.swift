@@ -34,7 +34,7 @@ public struct PagedHashExpiry: Sendable {
 
     private var deadline: Timestamp { min(own, lastField) }
 
-    /// Returns the hash's record: `root`, which is its content, followed by these expiry times.
+    /// Returns the record of a paged hash: `root`, the content that refers to its pages, and then these expiry times.
     public func record(root: consuming Bytes) -> NewValue {
         guard deadline != .never else { return NewValue(kind: .pagedHash, content: root) }
         var times = ByteWriter(reserving: byteCount)
@@ -55,7 +55,8 @@ extension StoredValue {
         }
     }
 
-    /// Returns the effect of setting the hash's `ownDeadline`.
+    /// Returns the write that sets the key's own expiry time to `deadline`. Hash fields keep theirs, and an inline hash
+    /// drops those that have expired at `time`.
     func renewed(until deadline: Timestamp, at time: Timestamp) throws(DatabaseError)
         -> ValueOutcome.Effect
     {

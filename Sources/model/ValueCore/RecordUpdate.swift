@@ -1,5 +1,3 @@
-// The updates of a Redis key's record, whatever kind of value it has.
-
 import KVBase
 
 /// An update of a Redis key's record. It must not outlive the bytes that it was made from.
@@ -11,13 +9,13 @@ public struct RecordUpdate {
         /// Updates fields of a hash, which is created with its first field and removed with its
         /// last. `ifAbsent` and `ifPresent` must hold for every field, or none changes.
         case fields([FieldUpdate], UpdateOptions = [])
-        /// Reserves the key as the name of a table, unless it has a value or names a newer table.
-        /// With `into`, the key must be an inline hash, whose fields move to that shard
-        /// (`ReplicaStore.grow`), which covers the whole table and is in the same group.
+        /// Reserves the key as the name of a table, unless it has a value or names a newer table. With `into`, the key
+        /// must be an inline hash, whose fields become records of that shard (`ReplicaStore.grow`). The shard must
+        /// cover the whole table and be in the same group.
         case claim(TableID, into: ShardID = .none)
         /// Frees the key if it is reserved for this table, and otherwise does nothing.
         case release(TableID)
-        /// Stores the value of another key. `ifAbsent` and `ifPresent` test for an existing value.
+        /// Stores a value copied from another key, for RENAME or COPY. `ifAbsent` and `ifPresent` test the target key.
         case replace(StoredValue, UpdateOptions = [])
         /// Removes only what has expired, whether the value or fields of a hash.
         case expire

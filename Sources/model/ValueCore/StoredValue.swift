@@ -41,7 +41,7 @@ public enum ValueKind: UInt8, Sendable {
 
 /// A view of a stored value. It must not outlive the bytes that it was read from.
 public struct StoredValue {
-    /// Bits of the flags byte; the lowest one is `StorageLayout.tombstoneFlag`.
+    /// The bit of a record's flags byte that is set if an expiry time follows. Bit 0 is `StorageLayout.tombstoneFlag`.
     public static let deadlineFlag: UInt8 = 2
     public static let kindBits: UInt8 = 60
     /// The bytes by which a hash may exceed `Limits.valueBytesMax`, to hold its expiry times.
@@ -67,7 +67,7 @@ public struct StoredValue {
         self.content = content
     }
 
-    /// Reads the bytes that follow a flags byte.
+    /// Decodes a value from a record's `flags` byte and the `bytes` after it: an optional expiry time, and the content.
     public init(flags: UInt8, _ bytes: UnsafeRawBufferPointer) throws(DatabaseError) {
         guard flags < 64, let kind = ValueKind(rawValue: (flags & Self.kindBits) >> 2)
         else { throw DatabaseError(.malformed, "corrupt record: invalid value flags \(flags)") }

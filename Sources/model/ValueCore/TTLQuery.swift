@@ -1,8 +1,6 @@
-// Expiry times as reported by TTL and related commands.
-
 import KVBase
 
-/// A query by TTL or one of the seven related commands.
+/// The form of the answer to TTL, PTTL, EXPIRETIME, PEXPIRETIME or their four variants for hash fields.
 public struct TTLQuery: Hashable, Sendable {
     /// Whether the query asks for the expiry time (EXPIRETIME) rather than the remaining time.
     public var isAbsolute: Bool
@@ -17,7 +15,8 @@ public struct TTLQuery: Hashable, Sendable {
         self.isField = isField
     }
 
-    /// Returns -2 if there is no value, and -1 if it never expires. A hash reports its own expiry.
+    /// Returns the value's remaining time or expiry time, -2 if there is no value, or -1 if it never expires. A hash
+    /// reports its own expiry, not that of its fields.
     public func response(
         _ value: StoredValue?, at time: Timestamp
     ) throws(DatabaseError) -> Int64 {

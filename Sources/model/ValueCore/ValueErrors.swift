@@ -7,7 +7,7 @@ extension DatabaseError {
     public static let wrongKind = DatabaseError(
         .wrongKind, "Operation against a key holding the wrong kind of value")
 
-    /// A table was to be created under the name of a hash.
+    /// The error for creating a table under a name that an existing hash has.
     public static let isHash = DatabaseError(.tableExists, "there is a hash of that name")
 
     /// The error for an update of a paged hash, whose pages only a program on the leader can read.
@@ -16,13 +16,13 @@ extension DatabaseError {
         "the hash has more than \(Limits.smallHashBytes >> 10) KiB and is stored in pages: it cannot"
             + " be used through a router with hashes.convert")
 
-    /// The error for a conversion whose hash and new table shard are no longer complete in one
-    /// group. It has the code of `noHash`, after which routers of every release look the key up
-    /// again.
+    /// The error for converting a hash to a table when a split or move has left the hash and the table's shard
+    /// incomplete or in different groups. It has the code `tableNotFound`, after which routers of every release look
+    /// the key up again.
     public static let conversionMetMove = DatabaseError(
         .tableNotFound, "cannot convert the hash to a table during a split or move; try again")
 
-    /// The hash that was to become a table does not exist.
+    /// The error for converting a hash to a table when that hash no longer exists.
     static let noHash = DatabaseError(.tableNotFound, "there is no hash of that name")
 
     /// The error for a key that names a table. It carries the table's id, which `table` reads back.

@@ -1,5 +1,3 @@
-// Applies updates to values with the semantics of Redis.
-
 import KVBase
 
 extension ValueUpdate {

@@ -1,5 +1,3 @@
-// An update of one value: that of a Redis key, of a table's field, or of an inline hash's field.
-
 import KVBase
 
 /// How an update changes a value's expiry time.
@@ -40,8 +38,8 @@ public struct UpdateOptions: OptionSet, Hashable, Sendable {
     public static let ifPresent = UpdateOptions(rawValue: 2)
     /// The response contains the previous value.
     public static let returnsValue = UpdateOptions(rawValue: 4)
-    /// NX, XX, GT and LT of EXPIRE: the value has no expiry time, has one, or the new one is later
-    /// or earlier. No expiry counts as later than any time.
+    /// NX of EXPIRE: requires that the value has no expiry time. The next three are XX (it has one), GT (the new one is
+    /// later) and LT (it is earlier). No expiry counts as later than any time.
     public static let ifWithoutDeadline = UpdateOptions(rawValue: 8)
     public static let ifWithDeadline = UpdateOptions(rawValue: 16)
     public static let ifLater = UpdateOptions(rawValue: 32)
@@ -63,7 +61,7 @@ public struct UpdateOptions: OptionSet, Hashable, Sendable {
     }
 }
 
-/// An update of one value. It must not outlive the bytes that it was made from.
+/// An update of the value of a Redis key, a table's field or a hash's field. It must not outlive its source bytes.
 public struct ValueUpdate {
     public enum Change {
         /// Keeps the value, in order to change only its expiry time or to return it.
@@ -83,7 +81,7 @@ public struct ValueUpdate {
     public var lifetime: Lifetime
     public var options: UpdateOptions
 
-    /// Without a `lifetime`, `set` removes the expiry time and all other changes keep it.
+    /// Creates an update. If `lifetime` is nil, `set` removes the value's expiry time, and all other changes keep it.
     public init(_ change: Change, _ lifetime: Lifetime? = nil, _ options: UpdateOptions = []) {
         self.change = change
         self.options = options

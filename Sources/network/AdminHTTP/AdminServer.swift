@@ -7,7 +7,7 @@ import Glibc
 import KVBase
 import Synchronization
 
-/// A request as a handler sees it.
+/// An HTTP request to the admin server, as a handler receives it.
 public struct AdminRequest: Sendable {
     /// The HTTP method: `GET`, `HEAD` or `POST`, or any for the handler of a subtree.
     public let method: String
@@ -17,7 +17,7 @@ public struct AdminRequest: Sendable {
     public let client: SocketAddress?
     /// Whether the request came over TLS.
     public let isSecure: Bool
-    /// The body of an action. It is empty for pages.
+    /// The request body of a POST, or of any request to a subtree's handler. It is empty for pages.
     public let body: Bytes
     private let fields: [(name: String, value: String)]
     private let query: [(name: String, value: String)]
@@ -102,7 +102,7 @@ public final class AdminServer: @unchecked Sendable {
     private static let connectionsMax = UInt32(ConnectionSlots.capacity + 32)
     private static let connectionTimeoutSeconds: UInt32 = 3
     private static let connectionMemoryBytes: Int = 32 << 10
-    /// The size limit of an action's body.
+    /// The size limit of a request body, in bytes.
     private static let bodyBytesMax = 1 << 20
 
     /// Whether the server speaks plain HTTP or TLS.
@@ -264,10 +264,10 @@ public final class AdminServer: @unchecked Sendable {
 
     // MARK: Requests
 
-    /// The part of an action's body that has arrived.
+    /// The part of a request body that has arrived so far.
     private final class Upload {
-        /// The memory limit for all request bodies together, which arrive before their senders are
-        /// authenticated. Small ones always fit.
+        /// The memory limit for all request bodies together, which arrive before their senders are authenticated. A
+        /// body of up to `smallBytesMax` is accepted even beyond it.
         private static let totalBytesMax = 32 << 20
         private static let smallBytesMax = 16 << 10
         private static let totalBytes = Atomic(0)

@@ -5,8 +5,8 @@ import Glibc
 import SecurityCore
 import Synchronization
 
-/// Limits the connections of an admin port by eviction, not per address, since behind a proxy all
-/// clients share one.
+/// Limits the connections of an admin port by evicting an open one when it is full. There is no limit per address,
+/// since behind a proxy all clients share one.
 final class ConnectionSlots: Sendable {
     static let capacity = 512
 
@@ -18,8 +18,8 @@ final class ConnectionSlots: Sendable {
 
     private struct State {
         var bySocket: [Int32: Slot] = [:]
-        /// All open connections, as candidates for eviction. HTTP authenticates requests, so a
-        /// connection never stops being one.
+        /// All open connections, as candidates for eviction. HTTP authenticates each request rather than the
+        /// connection, so every connection counts as a pending login.
         var pending = PendingLogins<Slot>()
     }
 

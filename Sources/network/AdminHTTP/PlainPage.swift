@@ -1,9 +1,7 @@
-// A self-contained HTML status page, without scripts or further files.
-
 import EventLoop
 import KVBase
 
-/// Builds an HTML page. It accepts only text, so that no name can inject markup.
+/// Builds a self-contained HTML status page without scripts. All text is escaped, so that no name can inject markup.
 public struct PlainPage {
     /// A piece of a sentence, or a cell of a table.
     public enum Piece: ExpressibleByStringInterpolation {
@@ -136,7 +134,7 @@ public struct PlainPage {
     }
 }
 
-/// Escapes by scalar, since a combining mark after `<` would hide it from character comparison.
+/// Escapes HTML's special characters. It goes by scalar, since a combining mark would hide a `<` in a Character.
 private func escaped(_ text: String) -> String {
     var result = ""
     for scalar in text.unicodeScalars {

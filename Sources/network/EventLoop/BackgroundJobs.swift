@@ -1,5 +1,3 @@
-// Work that may block, off the loop: reading, writing and encoding files.
-
 import KVBase
 import Threads
 
@@ -22,7 +20,7 @@ public final class BackgroundJobs {
     private var queue: [Job] = []
     /// Whether the first job in the queue is running.
     private var isRunning = false
-    /// Waits for the thread of the running job.
+    /// A closure that waits for the running job's thread to end, or nil if there is none.
     private var join: (() -> Void)?
     private let startThread: StartThread
     private let mailbox: Mailbox<Outcome>

@@ -1,11 +1,8 @@
-// The event loop: one thread, with everything that it watches.
-
 import KVBase
 import Threads
 
-/// One loop, driven by the thread that calls `run`, owner of its timers, listeners, connections and
-/// mailboxes. Neither the loop nor anything made from it may be touched by another thread; other
-/// threads talk to it through a `Mailbox` and look at `progress`.
+/// A single-threaded event loop, which owns its timers, listeners, connections and mailboxes. Only the thread that
+/// calls `run` may touch it or anything made from it; other threads post to a `Mailbox`, and may read `progress`.
 ///
 /// A loop runs once: when `run` returns, every handle is closed.
 public final class EventLoop {
@@ -75,7 +72,7 @@ public final class EventLoop {
     /// spent suspended, because other machines rely on leases, promises and deadlines.
     public var now: Instant { Self.monotonicNow() }
 
-    /// Reads the clock of `now`, for threads that have no loop.
+    /// Reads the monotonic clock that includes time spent suspended, as `now` does. Any thread may call it.
     public static func monotonicNow() -> Instant {
         Instant(nanoseconds: Host.nanoseconds(on: .boot))
     }
@@ -117,8 +114,8 @@ public final class EventLoop {
         return mailbox
     }
 
-    /// Runs `body` on the loop's thread whenever the process receives signal `number`. A program
-    /// whose signals `Daemon` handles has no use for it.
+    /// Runs `body` on the loop's thread whenever the process receives signal `number`. Daemons do not use it, because
+    /// the `Daemon` module handles their signals.
     public func onSignal(_ number: Int32, _ body: @escaping () -> Void) {
         SignalWatcher.start(driver: libuv, number: number, body)
     }

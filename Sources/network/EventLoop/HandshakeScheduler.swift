@@ -8,8 +8,8 @@ import Threads
 
 /// Schedules the TLS handshakes of one loop's accepted connections. Waiting ones are not read.
 final class HandshakeScheduler {
-    /// The CPU time that handshakes may use ahead of other work. Each handshake step must be
-    /// followed by as much time for other work, which thus waits at most this long plus one step.
+    /// The CPU time that handshakes may use in one burst. Beyond it, each step must be followed by an equally long
+    /// pause, so other work on the loop waits at most this long plus one step.
     private static let creditMax = Nanoseconds.milliseconds(8)
     /// The most waiting handshakes that may proceed in one turn of the loop.
     private static let grantsMax = 8
@@ -25,7 +25,7 @@ final class HandshakeScheduler {
     /// that some finish.
     private var begun: [SecureLayer] = []
     private var new: [SecureLayer] = []
-    /// How many at the front of each queue were granted a step in this turn, but ran out of time.
+    /// For each queue, how many handshakes resumed in this turn found the CPU budget spent, and rejoined its front.
     private var returned = (begun: 0, new: 0)
     private var wakesAt = Instant.distantFuture
 
@@ -33,11 +33,11 @@ final class HandshakeScheduler {
         open.count < Self.openMax || EventLoop.runningNow() - open[0].since > Self.slowHandshakeTime
     }
 
-    /// The time until the next step is allowed.
+    /// The time until the CPU budget allows the next handshake step, or zero if it does now.
     private var rest: Nanoseconds { paidUntil - (EventLoop.runningNow() + Self.creditMax) }
 
-    /// Whether a handshake step may run now. `isGranted` is set for a handshake that has waited in
-    /// the queue.
+    /// Whether a handshake may take a step now: the CPU budget allows it, and either it was just resumed from the queue
+    /// (`isGranted`) or no queued one has priority. Those that have already started (`isBegun`) go before new ones.
     func isFree(isBegun: Bool, isGranted: Bool) -> Bool {
         (isGranted || begun.isEmpty && (isBegun || new.isEmpty && mayBegin)) && rest == .zero
     }
@@ -45,13 +45,13 @@ final class HandshakeScheduler {
     /// The thread's CPU time, which excludes the time when other processes run.
     static func computingTime() -> Instant { Instant(systemClock: CLOCK_THREAD_CPUTIME_ID) }
 
-    /// Charges a step that started at `began`, as measured by `computingTime`.
+    /// Charges a handshake step to the CPU budget. `began` is the thread's CPU time (`computingTime`) at its start.
     func didStep(since began: Instant) {
         let spent = Self.computingTime() - began
         paidUntil = max(paidUntil + spent, EventLoop.runningNow()) + spent
     }
 
-    /// Queues a handshake. One that `wasGranted` keeps its position.
+    /// Queues a handshake that may not proceed yet. One resumed in this turn (`wasGranted`) keeps its place.
     func wait(_ layer: SecureLayer, isBegun: Bool, wasGranted: Bool) {
         func enter(_ queue: inout [SecureLayer], _ returned: inout Int) {
             queue.insert(layer, at: wasGranted ? min(returned, queue.count) : queue.count)

@@ -1,5 +1,3 @@
-// Matches IP addresses against network prefixes.
-
 import Glibc
 import KVBase
 

@@ -1,5 +1,3 @@
-// What other threads may know about a loop: whether it turns, and how busy it is.
-
 import KVBase
 import Synchronization
 

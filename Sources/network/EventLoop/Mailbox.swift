@@ -1,9 +1,7 @@
-// The bounded queue by which other threads reach a loop.
-
 import Synchronization
 
-/// Messages from any thread to one loop. `post` costs one short lock, and one wake-up of the loop
-/// for all that was posted since it last looked.
+/// A bounded queue of messages from any thread to one event loop. `post` takes one short lock, and wakes the loop only
+/// if the queue was empty.
 ///
 /// `@unchecked`: `spare` belongs to the loop's thread, everything else is under a lock.
 public final class Mailbox<Message: Sendable>: @unchecked Sendable {

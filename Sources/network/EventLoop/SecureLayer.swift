@@ -1,5 +1,3 @@
-// TLS between a socket and the owner of its connection.
-
 import Cryptography
 import KVBase
 
@@ -88,7 +86,7 @@ final class SecureLayer {
         }
     }
 
-    /// Abandons this handshake because many others are waiting.
+    /// Fails this handshake as `overloaded` to make room for a new one, because too many are unfinished.
     func evict() {
         fail(
             DatabaseError(
@@ -127,7 +125,7 @@ final class SecureLayer {
         }
     }
 
-    /// Consumes the preamble. Returns false if no bytes remain, or if more are needed.
+    /// Strips a proxy's header, if expected, from the buffered first bytes. Returns whether client data follows.
     private func consumePreamble() -> Bool {
         guard let preamble = connection.preamble else { return true }
         do throws(DatabaseError) {
@@ -190,8 +188,8 @@ final class SecureLayer {
         connection.startReading()
     }
 
-    /// Decrypts `bytes` and delivers the plaintext in one piece, since a delegate that pauses
-    /// reading gets nothing more.
+    /// Handles bytes from the socket: advances the handshake, or decrypts them. The plaintext is delivered in one
+    /// piece, since a delegate that pauses reading gets nothing more.
     func receive(_ bytes: UnsafeRawBufferPointer) {
         guard !hasFailed else { return }
         guard let session else { return open(with: bytes) }
@@ -210,7 +208,7 @@ final class SecureLayer {
             }
         } catch { return fail(error) }
         if session.isEstablished { didOpen() }
-        // Receiving makes answers too.
+        // Received records can require responses, as in the handshake.
         connection.transmit(session.output())
         if session.hasPeerEnded { connection.peerDidFinish() }
     }

@@ -26,8 +26,8 @@ extension TCPConnectionDelegate {
 
 /// One TCP connection, with `TCP_NODELAY` and keep-alive. The loop keeps it until it is closed.
 public final class TCPConnection {
-    /// The receiver of the connection's events, held strongly until it is notified of the close. A
-    /// weak reference would slow every retain of it.
+    /// The receiver of the connection's events, held strongly until it is notified of the close. A weak reference would
+    /// make every retain and release of the delegate slower.
     @exclusivity(unchecked) public var delegate: (any TCPConnectionDelegate)?
     /// Above this many unwritten bytes the owner should stop producing; see `connectionDidDrain`.
     public var writeHighWaterBytes = 1 << 20
@@ -39,8 +39,8 @@ public final class TCPConnection {
     /// system, which retransmits with growing pauses for a quarter of an hour, and so recovers
     /// slowly after a partition.
     public var silenceMax: Nanoseconds? { didSet { setSilenceMax() } }
-    /// Used with `accept` to inspect the first bytes. Returns how many are a proxy's header rather
-    /// than the client's data, or nil if it needs more. An error ends the connection.
+    /// A parser for a proxy's header, which `accept` calls with the connection's first bytes. It returns the header's
+    /// length, or nil if it needs more bytes. An error ends the connection.
     public var preamble: ((UnsafeRawBufferPointer) throws(DatabaseError) -> Int?)?
     /// Called when the peer has half-closed, after which the owner must close. If this is nil, the
     /// connection closes by itself at once.
@@ -64,7 +64,7 @@ public final class TCPConnection {
     @exclusivity(unchecked) private var writes = WriteQueue()
     /// The TLS layer; nil once the connection is known to be plaintext.
     @exclusivity(unchecked) private var layer: SecureLayer?
-    /// The total bytes that `write` has accepted.
+    /// The total bytes that were submitted for writing to the socket, after encryption.
     private var acceptedBytes = 0
     private var isAboveHighWater = false
     private var isPaused = false
@@ -92,7 +92,7 @@ public final class TCPConnection {
 
     // MARK: Opening
 
-    /// The timeout of a name look-up. By default, each unresponsive server takes 5 s of it.
+    /// The time limit for resolving a host name. By default, the resolver spends 5 s on each unresponsive name server.
     private static let lookupTimeout = Nanoseconds.seconds(30)
 
     /// Starts to connect, trying each address of a name; `timeout` begins once they are known.
@@ -117,7 +117,7 @@ public final class TCPConnection {
         return connection
     }
 
-    /// Fails the connection unless it is established, or the next step has begun, within `time`.
+    /// Restarts the connect timer, which fails the connection after `time` with a message that names `step`.
     private func limit(_ step: String, to time: Nanoseconds) {
         connectTimer?.cancel()
         connectTimer = loop.schedule(after: time) { [weak self] in
@@ -244,8 +244,8 @@ public final class TCPConnection {
         layer.write(bytes)
     }
 
-    /// Like `write`, but returns an empty array for reuse. It has the same storage if that is free
-    /// and at most `bytesMax`, since queued data is counted by length rather than capacity.
+    /// Sends `bytes` like `write`, and returns an empty array for the next write. It reuses their storage if all was
+    /// sent and its capacity is at most `bytesMax`, since the limit on queued data counts length, not capacity.
     public func write(_ bytes: consuming [UInt8], reusingUpTo bytesMax: Int) -> [UInt8] {
         var bytes = bytes
         write(bytes)

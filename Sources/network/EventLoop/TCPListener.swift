@@ -1,5 +1,3 @@
-// Listening sockets.
-
 import KVBase
 
 /// Accepts TCP connections on one address until `close`.
@@ -10,9 +8,9 @@ public final class TCPListener {
     public private(set) var acceptFailures: UInt64 = 0
     private let socket: any ListeningSocket
 
-    /// Binds and listens. `accept` runs on the loop for each connection; it sets the connection's
-    /// delegate and keeps the connection; reading starts when it returns. Throws `unavailable` when
-    /// the address is taken, unknown or not allowed.
+    /// Binds and listens. `accept` runs on the loop for each connection, and must set its delegate; reading starts when
+    /// it returns. Throws `unavailable` if the address is taken, unknown or not allowed, and `exhausted` if this
+    /// machine does not have it yet or no name server responds.
     public convenience init(
         loop: EventLoop, address: SocketAddress, backlog: Int = 1024,
         accept: @escaping (TCPConnection) -> Void

@@ -1,5 +1,3 @@
-// The kernel's counters of one TCP connection.
-
 import Glibc
 import KVBase
 

@@ -1,5 +1,3 @@
-// The unwritten bytes of a connection, handed to its socket in gathered batches.
-
 /// The unwritten data of a connection, in order. At most one batch is being written at a time, and
 /// the rest waits for the next.
 struct WriteQueue {

@@ -1,5 +1,3 @@
-// One libcurl transfer at a time, with the connections that it leaves open.
-
 import CCurl
 import Glibc
 import KVBase
@@ -18,7 +16,7 @@ final class TransferHandle: @unchecked Sendable {
     /// A transfer that moves fewer bytes than this within its stall timeout counts as stalled.
     private static let progressBytesMin = 4_096
 
-    /// A handle that is used only for wake-ups. It is never stale, as wakers end with each run.
+    /// The multi handle, wrapped so that another thread can wake it. It cannot dangle, as each run removes its waker.
     private struct Wakeable: @unchecked Sendable {
         let multi: OpaquePointer
     }

@@ -15,7 +15,7 @@ public protocol ConnectionSecurity: AnyObject {
     /// Returns why the peer may not send this hello, or nil if it may. `certificate` is its
     /// verified one, if any.
     func refusal(of hello: Hello, _ certificate: Certificate?) -> DatabaseError?
-    /// This side's certificate chain and key, for renewing established connections. Nil skips that.
+    /// This side's current certificate chain and key, to present on established connections after a renewal, or nil.
     var own: (chain: [Certificate], key: PrivateKey)? { get }
 }
 

@@ -28,8 +28,8 @@ public final class RPCClient {
     private var openedAt: Instant?
     private var timer: LoopTimer?
     private var isClosed = false
-    /// A context with which TLS failed, as with a wrong clock. While plaintext is allowed the
-    /// client uses that instead, and retries TLS once something has changed.
+    /// The TLS context with which authentication last failed, as with a wrong clock. If plaintext is allowed, the
+    /// client uses that instead, until the context changes or plaintext is refused too.
     private var avoided: TLSContext?
 
     public convenience init(

@@ -7,8 +7,8 @@ public struct Adoption: Sendable {
     /// What the topology cannot express, and `apply` would therefore change.
     public private(set) var warnings: [String] = []
 
-    /// Throws unless `hosts` run exactly the cluster's members: `apply` would remove a member that the
-    /// file lacks.
+    /// Derives a topology from a running cluster and its hosts. Throws if a member of the cluster runs on none of
+    /// `hosts`, because `apply` would remove a member that the file lacks.
     public init(_ cluster: InstalledCluster, hosts: [InstalledHost]) throws(DeployError) {
         let missing = cluster.members(missingFrom: hosts).map { "\($0.role.rawValue) \($0.name)" }
         guard missing.isEmpty else {
@@ -121,7 +121,7 @@ public struct Adoption: Sendable {
         return daemon
     }
 
-    /// `daemon` with the fewest settings that still reproduce `installed`.
+    /// Returns `daemon` with only the setting overrides that are needed to generate its `installed` settings.
     private func reduced(
         _ daemon: Topology.Daemon, matching installed: DaemonSettings, on host: Topology.Host
     ) -> Topology.Daemon {

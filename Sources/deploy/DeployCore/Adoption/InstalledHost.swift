@@ -8,10 +8,10 @@ public struct InstalledHost: Equatable, Sendable {
     public var version: String
     /// The settings files of the units that are enabled or running, in starting order.
     public var daemons: [DaemonSettings]
-    /// All drop-ins of `kvrouter.socket`, concatenated, and the one that `apply` manages.
+    /// The concatenated drop-ins of `kvrouter.socket`. `socketOverride` is the text of the one that `apply` manages.
     public var socketDropIns = ""
     public var socketOverride: String?
-    /// Whether `apply` wrote its settings, from a topology file that has been lost.
+    /// Whether `kvctl cluster apply` generated any of the host's settings files, as their header shows.
     var isManaged = false
 
     public init(ssh: String, hostname: String, version: String, daemons: [DaemonSettings]) {
@@ -21,7 +21,8 @@ public struct InstalledHost: Equatable, Sendable {
         self.daemons = daemons
     }
 
-    /// `daemon` is named after its unit, and `file` is the content of its settings file.
+    /// Parses `file`, the settings file of `daemon`, and adds the result to `daemons`. `daemon.name` is taken from the
+    /// systemd unit. Throws if the file is invalid, or gives a node another name.
     public mutating func add(_ daemon: Topology.Daemon, file: Bytes) throws(DeployError) {
         guard let settings = DaemonSettings(daemon.role, file: file), let name = settings["name"]
         else {
@@ -74,8 +75,8 @@ public struct InstalledCluster: Equatable, Sendable {
         self.isSecure = isSecure
     }
 
-    /// Where to look for the members that `hosts` do not run: at their addresses, with the SSH user
-    /// and port of the first host.
+    /// Returns SSH destinations for the cluster's members that run on none of `hosts`. Each combines the member's
+    /// address with the SSH user and port of the first host.
     public func destinations(missingFrom hosts: [InstalledHost]) -> [String] {
         let model = hosts.first?.ssh ?? ""
         let scheme = model.hasPrefix("ssh://") ? "ssh://" : ""

@@ -1,7 +1,7 @@
 // The input of the planner, besides the topology.
 
 public struct ApplyOptions: Sendable {
-    /// The name of the first user.
+    /// The name of the admin user to create if the cluster requires authentication and has none.
     public var admin: String
     public var overwritesEdits = false
     /// Hosts whose data the operator has declared lost.
@@ -16,7 +16,7 @@ public struct ApplyObservation: Sendable {
     public var hosts: [String: HostFacts] = [:]
     /// The inventory stored on each host.
     public var inventories: [String: Inventory] = [:]
-    /// Nil if no controller is active.
+    /// The running cluster's members, settings and users, or nil if no controller is active.
     public var cluster: ClusterConfiguration?
     /// The digests of the secrets that the file refers to, by their path on the hosts.
     public var secretDigests: [String: String] = [:]
@@ -31,7 +31,7 @@ public struct ApplyObservation: Sendable {
         hosts.values.contains { $0.units["kvcontrollerd.service"]?.isActive == true }
     }
 
-    /// What the planner needs to know about the host `name`.
+    /// Returns the files, directories and units to inspect on the host `name` before planning.
     public static func query(_ name: String, _ topology: Topology) -> HostQuery {
         let services = ManagedService.optionalUnits
         guard let host = topology.host(named: name) else { return HostQuery(units: services) }

@@ -8,7 +8,7 @@ public struct ApplyPlan: Equatable, Sendable {
     public var createsCluster = false
     /// Whether the plan creates the cluster, or finishes a creation that an earlier run began.
     public var completesCreation = false
-    /// The steps only start the controllers. The rest can be planned once they answer.
+    /// Whether the steps only start the controllers of a cluster that has no active one. The rest is planned later.
     public var isPartial = false
     /// Hosts of the file that the plan leaves out.
     public var unreachable: [String] = []
@@ -37,7 +37,8 @@ public struct ApplyPlan: Equatable, Sendable {
             }
     }
 
-    /// The nodes to decommission, unless an earlier step adds capacity for their replicas.
+    /// The nodes that the plan decommissions, if a dry run can check that beforehand. Nil if there are none, or if an
+    /// earlier step may add capacity for their replicas.
     public var checkableDecommission: [String]? {
         for step in steps {
             switch step.action {
@@ -71,7 +72,7 @@ public struct ApplyPlan: Equatable, Sendable {
 }
 
 public struct ApplyRemark: Equatable, Sendable {
-    /// The raw values appear in JSON output.
+    /// The kind of a refusal or note. The raw values appear in JSON output.
     public enum Code: String, Sendable {
         case otherCluster, renamed, moved, addressChanged, diskRemoved, dataMissing, staleData
         case localEdit, version, tooFewNodes, controllers, unreachable, backupKey, rootSecret
@@ -81,7 +82,7 @@ public struct ApplyRemark: Equatable, Sendable {
     public var code: Code
     public var host: String?
     public var text: String
-    /// Lines of a diff.
+    /// The lines of a diff, for a remark about a locally edited file.
     public var details: [String] = []
 
     public init(_ code: Code, host: String? = nil, _ text: String) {

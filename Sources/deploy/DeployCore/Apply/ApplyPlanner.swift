@@ -19,7 +19,7 @@ public struct ApplyPlanner {
     private var hosts: [String: HostPlanner] = [:]
     private var plan = ApplyPlan()
     private var stage = ApplyStep.Stage.record
-    /// The inventory on each host after the steps so far.
+    /// The inventory that each host, by name, will have stored once the steps planned so far have run.
     private var recorded: [String: Inventory]
     private var latest: Inventory
     private let opening: Inventory
@@ -114,7 +114,7 @@ public struct ApplyPlanner {
         }
     }
 
-    /// A new daemon gets the credentials that were installed by hand for its peers.
+    /// Plans to copy hand-installed credentials that a new daemon lacks from a member with the same role.
     private mutating func inheritCredentials(_ hosted: HostedDaemon) {
         let managed = situation.desired(hosted.host).secrets.map(\.path)
         for name in Self.sharedCredentials {
@@ -259,7 +259,7 @@ public struct ApplyPlanner {
         }
         for hosted in daemons {
             let service = ManagedService(hosted.daemon)
-            // Its old settings may be what keeps it out, and later steps need it.
+            // A daemon that has not joined may be kept out by its old settings, and later steps need it.
             let isStuck =
                 !cluster.isConnected(hosted.daemon) && hosted.member?.phase != .joined
                 && hosts[hosted.host.name]?.needsRestart(service) == true
@@ -271,7 +271,7 @@ public struct ApplyPlanner {
     private mutating func awaitConnection(of daemons: [HostedDaemon]) {
         let absent = daemons.filter {
             let service = ManagedService($0.daemon)
-            // Its new settings may be the cure, and the rolling restart waits for it anyway.
+            // Its new settings may be what lets it connect, and the rolling restart waits for it anyway.
             if hosts[$0.host.name]?.needsRestart(service) == true { return false }
             return !cluster.isConnected($0.daemon) || !service.isActive(on: $0.facts)
         }
@@ -312,7 +312,7 @@ public struct ApplyPlanner {
         for name in leaving { removeController(name) }
     }
 
-    /// With etcd, a controller leaves by stopping.
+    /// Plans the removal of a controller from the cluster. With etcd no step is needed, because it leaves by stopping.
     private mutating func removeController(_ name: String) {
         guard !situation.daemons.contains(where: \.daemon.usesEtcd) else { return }
         add(.remove(.controller, name: name))

@@ -45,7 +45,7 @@ struct ApplySituation {
     var reachable: [Topology.Host] { topology.hosts.filter { observed.hosts[$0.name] != nil } }
     var unreachable: [Topology.Host] { topology.hosts.filter { observed.hosts[$0.name] == nil } }
 
-    /// No cluster exists yet, though an earlier run may have begun to start its controllers.
+    /// Whether no cluster exists yet, though an earlier run may have begun to start its controllers.
     var isBootstrap: Bool {
         observed.cluster == nil && inventory.clusterID == nil
             && !daemons.contains {
@@ -57,7 +57,7 @@ struct ApplySituation {
             }
     }
 
-    /// A cluster exists, but has no active controller.
+    /// Whether a cluster exists, but has no active controller.
     var isSilent: Bool { observed.cluster == nil && !isBootstrap }
 
     var leaving: [Inventory.Member] { inventory.members(removedFrom: topology) }
@@ -124,7 +124,8 @@ struct ApplySituation {
 
     var changesControllers: Bool { !newControllers.isEmpty || !leavingControllers.isEmpty }
 
-    /// The nodes to empty and remove, by the names that they will have at that point.
+    /// The nodes to drain and remove. A node that rejoins with empty disks is listed as `NAME~ID`, to which the
+    /// controller renames the old member.
     var leavingNodes: [String] {
         var names: [String] = []
         for member in leaving where member.role == .node {
@@ -140,8 +141,8 @@ struct ApplySituation {
         return names
     }
 
-    /// The topology while the controllers change. Any of them can become active, so the daemons must
-    /// know both the new ones and those that have yet to leave. Nil if none is leaving.
+    /// The topology to configure while controllers are replaced. Its daemons also list the leaving controllers, since
+    /// any of them can become active. Nil if no reachable controller is leaving.
     var transitional: Topology? {
         let old = leavingControllers.filter(\.isReachable).map(\.address)
         guard !old.isEmpty else { return nil }

@@ -6,7 +6,7 @@ extension ApplyStep {
         public let action: String
         public let text: String
         public var host: String?
-        /// Lines of a diff.
+        /// The lines of a diff, for a step that changes a file or runtime settings.
         public var details: [String] = []
 
         fileprivate init(

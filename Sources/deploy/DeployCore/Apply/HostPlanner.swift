@@ -1,5 +1,3 @@
-// The actions that bring one host's packages, files and units to their desired state.
-
 /// Plans the actions on one host. Each call assumes that those of earlier calls have run.
 struct HostPlanner {
     private var facts: HostFacts

@@ -4,7 +4,7 @@
 import KVBase
 
 public struct Inventory: Equatable, Codable, Sendable {
-    /// The key in a host's stored state.
+    /// The key under which a host stores its copy of the inventory, in the deployment's key-value state.
     public static let stateKey = "inventory"
 
     public struct Host: Equatable, Codable, Sendable {
@@ -15,9 +15,9 @@ public struct Inventory: Equatable, Codable, Sendable {
 
     public struct Member: Equatable, Codable, Sendable {
         public enum Phase: String, Codable, Sendable {
-            /// Its directories were empty when it was added, so what they hold now is this cluster's.
+            /// The daemon is being added. Its directories were empty then, so any data in them is this cluster's.
             case joining
-            /// It has been in the cluster, so empty directories mean that data is missing.
+            /// The daemon has been a member of the cluster, so empty directories mean that its data is missing.
             case joined
             case leaving
         }
@@ -42,18 +42,18 @@ public struct Inventory: Equatable, Codable, Sendable {
         public var daemon: Topology.Daemon { .init(role: role, name: name, disks: disks) }
     }
 
-    /// Of two copies, the one with the higher serial is current.
+    /// The inventory's version, which rises with each change. Of two copies, the one with the higher serial is current.
     public var serial = 0
     public var name: String
-    /// Nil until the controllers have answered for the first time.
+    /// The cluster's ID, or nil until the controllers have answered for the first time.
     public var clusterID: String?
-    /// The run that creates the cluster has not completed yet.
+    /// Whether the `apply` run that creates the cluster has yet to complete.
     public var isCreating = false
     public var hosts: [Host] = []
     public var members: [Member] = []
-    /// The runtime settings to reset when they disappear from the file.
+    /// The names of the runtime settings that the topology file has set. They are reset when they disappear from it.
     public var settings: [String] = []
-    /// The destination to which a backup has succeeded.
+    /// The backup destination that `apply` has verified with a first backup. A different one triggers another backup.
     public var backup: String?
 
     init(name: String) { self.name = name }

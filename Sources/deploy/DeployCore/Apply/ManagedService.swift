@@ -9,8 +9,8 @@ public struct ManagedService: Equatable, Sendable {
     public let unit: String
     /// All units of the service, in starting order.
     public let units: [String]
-    /// Keys in the host's stored state. They are set before a file changes, and cleared once the
-    /// service has loaded it.
+    /// The key in the host's stored state that marks a pending restart; `reloadMarker` marks a pending reload. Each is
+    /// set before a file changes, and cleared once the service has loaded it.
     var restartMarker: String { PendingAction.restart.stateKey(unit) }
     var reloadMarker: String { PendingAction.reload.stateKey(unit) }
 

@@ -3,7 +3,7 @@
 import KVBase
 
 public struct CheckFinding: Hashable, Sendable {
-    /// The raw values appear in JSON output.
+    /// The kind of problem that a host check found. The raw values appear in JSON output.
     public enum Code: String, CaseIterable, Sendable {
         case ssh, sudo, incomplete
         case sameMachine = "same-machine"
@@ -51,15 +51,15 @@ public struct CheckObservations: Sendable {
     /// Why a host could not be examined, or not completely.
     public var errors: [String: DeployError] = [:]
     public var clocks: [String: ClockReading] = [:]
-    /// The sync measurements of each host, by data directory.
+    /// The result of the fsync latency test, by host name and then by data directory.
     public var syncs: [String: [String: SyncProbe]] = [:]
     /// The reason for each address that a host could not listen on.
     public var listenFailures: [String: [SocketAddress: String]] = [:]
-    /// The endpoints that a host could not connect to.
+    /// The ports of other hosts that each host could not connect to, by the connecting host's name.
     public var blocked: [String: [Endpoint]] = [:]
-    /// Why the topology's package directory cannot serve a host.
+    /// By host name, why the topology's package directory cannot supply the packages that the host needs.
     public var packageProblems: [String: String] = [:]
-    /// Why the lock is not held. Ports are not checked then: its holder may be testing them too.
+    /// Why the deployment lock could not be taken. Ports are then not tested, since its holder may be testing them too.
     public var lockError: DeployError?
 
     public init() {}

@@ -1,5 +1,3 @@
-// Whether the hosts' clocks agree.
-
 import KVBase
 
 /// Bounds on a host's wall clock minus kvctl's monotonic clock, in microseconds. A slow connection widens
@@ -10,7 +8,8 @@ public struct ClockReading: Hashable, Sendable {
     /// Whether the kernel reports NTP synchronization; nil if unknown.
     public var isSynchronized: Bool?
 
-    /// The host read `microseconds` from its clock at some time between `sent` and `received`.
+    /// Creates a reading from the host's wall clock time in `microseconds`, which the host read between kvctl's
+    /// monotonic times `sent` and `received`.
     public init(microseconds: Int64, sent: Instant, received: Instant) {
         lowest = microseconds - Int64(received.nanoseconds / 1_000)
         highest = microseconds - Int64(sent.nanoseconds / 1_000)
@@ -18,7 +17,8 @@ public struct ClockReading: Hashable, Sendable {
 
     public var uncertainty: Int64 { highest - lowest }
 
-    /// The least by which this clock is ahead of `other`, negative if it is behind.
+    /// Returns the microseconds by which this clock is certainly ahead of `other`: negative if it is certainly behind,
+    /// and 0 if the bounds overlap.
     fileprivate func lead(over other: ClockReading) -> Int64 {
         max(lowest - other.highest, 0) - max(other.lowest - highest, 0)
     }

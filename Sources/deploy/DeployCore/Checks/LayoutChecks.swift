@@ -1,6 +1,4 @@
-// Whether the cluster survives the loss of any one host or zone.
-
-/// Checks the cluster's layout. It only warns, because a small cluster may be intended.
+/// Checks that the cluster survives the loss of any one host or zone. It only warns: a small cluster may be intended.
 enum LayoutChecks {
     static func findings(_ topology: Topology) -> [CheckFinding] {
         let byHost = risks(topology, .hostLoss, noun: "hosts") { "host \($0.name)" }

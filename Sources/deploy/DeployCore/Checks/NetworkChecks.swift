@@ -5,9 +5,9 @@ import KVBase
 /// A port to test from other hosts.
 public struct Endpoint: Hashable, Sendable {
     public let host: String
-    /// Where the clients connect.
+    /// The address to which the other hosts connect.
     public let address: SocketAddress
-    /// Where to listen during the test; nil if the daemon is listening already.
+    /// The address for a stand-in listener during the test, or nil if the daemon itself is listening already.
     public let temporaryListener: SocketAddress?
     /// The names of the hosts that connect to it.
     public let clients: [String]
@@ -93,7 +93,7 @@ public enum NetworkChecks {
         }
     }
 
-    /// One finding per host, since one firewall usually blocks many ports for many clients.
+    /// Returns one finding for all of the host's unreachable ports, or nil: one firewall usually blocks many of them.
     private static func blocked(_ host: Topology.Host, _ seen: CheckObservations) -> CheckFinding? {
         let byClient = seen.blocked.mapValues { $0.filter { $0.host == host.name } }
             .filter { !$0.value.isEmpty }

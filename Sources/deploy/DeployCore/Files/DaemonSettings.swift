@@ -4,7 +4,7 @@ import SettingsCore
 
 public struct DaemonSettings: Equatable, Sendable {
     public let role: DaemonRole
-    /// The settings that the file names.
+    /// The values that the file sets explicitly, by setting name.
     public let values: [String: String]
 
     public init(_ role: DaemonRole, values: [String: String]) {
@@ -12,7 +12,7 @@ public struct DaemonSettings: Equatable, Sendable {
         self.values = values
     }
 
-    /// Nil if `text` has a syntax error.
+    /// Parses the text of a settings file. Fails if it has a syntax error.
     public init?(_ role: DaemonRole, text: String) { self.init(role, file: Bytes(text.utf8)) }
 
     init?(_ role: DaemonRole, file content: Bytes) {

@@ -21,7 +21,8 @@ public struct DesiredFile: Equatable, Sendable {
 
     public var needsDaemonReload: Bool { path.hasPrefix("/etc/systemd/") }
 
-    /// What the running `unit` needs after this file has replaced `old` (nil: there was none).
+    /// Returns whether the running `unit` needs a reload or a restart after this file replaces the text `old`, which is
+    /// nil if there was no file.
     public func effect(replacing old: String?) -> ChangeEffect {
         guard old != content else { return .nothing }
         switch kind {
@@ -38,8 +39,7 @@ public struct DesiredFile: Equatable, Sendable {
         }
     }
 
-    /// Whether `existing`, written by hand, configures the same, so that replacing it loses nothing
-    /// but comments.
+    /// Whether the hand-written text `existing` can be replaced by this file without changing the running service.
     public func isEquivalent(to existing: String) -> Bool {
         if case .other = kind { return existing == content }
         return effect(replacing: existing) == .nothing

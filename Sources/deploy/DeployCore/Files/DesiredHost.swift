@@ -1,6 +1,5 @@
-// What a topology requires of one host.
-
-/// What a host should have. Join tokens and the CA root secret depend on cluster state instead.
+/// The packages, files, units and ports that the topology requires of one host. Join tokens and the CA root secret are
+/// not included, because they depend on the cluster's state.
 public struct DesiredHost: Equatable, Sendable {
     /// Rangekeeper's packages.
     public var packages: [String] = []

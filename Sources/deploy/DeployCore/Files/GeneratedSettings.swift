@@ -38,9 +38,9 @@ extension Topology {
         return DaemonSettings(daemon.role, values: values.filter { !$0.value.isEmpty })
     }
 
-    /// Release 0.3 knows only the separate backup settings. A cluster that has them keeps them, so
-    /// that an upgrade changes no file and can be rolled back. `installed` holds the texts of the
-    /// controllers' current settings files.
+    /// Chooses between the setting `backup.destination` and the separate `backup.to` and `data-backup.to`, which are
+    /// all that release 0.3 knows (`supportsDestination` is false). A cluster keeps the form that its controllers'
+    /// settings files (`installed`) use, so that an upgrade changes no file and can be rolled back.
     public mutating func chooseBackupSettings(supportsDestination: Bool, installed: [String]) {
         let current = installed.compactMap { DaemonSettings(.controller, text: $0) }
         let isShared = current.contains { $0["backup.destination"] != nil }
@@ -58,8 +58,8 @@ extension Topology.Backup {
         return values
     }
 
-    /// Returns the URL of one part of the backup. It is the path that `backup.destination` would use, so that either
-    /// form of the settings restores from `destination`.
+    /// Returns the URL of the subdirectory `part` ("data" or "metadata") of the backup destination. It is the path that
+    /// `backup.destination` would use, so a backup can be restored from `destination` with either kind of settings.
     private func location(of part: String) -> String {
         let path = destination.prefix { $0 != "?" }
         return "\(path)\(path.hasSuffix("/") ? "" : "/")\(part)\(destination[path.endIndex...])"

@@ -60,8 +60,9 @@ extension Topology {
         }
     }
 
-    /// Makes directories writable for the unit. They are also in the daemon's settings, whose change
-    /// causes the restart; that way an adopted daemon gets this file without one.
+    /// Returns the systemd drop-in that lets the daemon write to its `local` data and `shared` backup directories. It
+    /// triggers no restart, so that an adopted daemon gets it without one; a changed directory also changes the
+    /// daemon's settings, which does.
     private func sandbox(of daemon: Daemon, local: [String], shared: [String]) -> DesiredFile {
         var lines = ["[Unit]"] + local.map { "RequiresMountsFor=\($0)" }
         // A missing backup mount must not keep the database down.

@@ -1,4 +1,3 @@
-// A Prometheus instance that scrapes all daemons and evaluates the packaged rules.
 import KVBase
 
 /// Generates the files of the cluster's Prometheus. It has its own unit, configuration and data, so another Prometheus
@@ -37,8 +36,8 @@ struct PrometheusFiles {
         }
     }
 
-    /// The targets come from the file, not from the controllers' service discovery, which would
-    /// miss a daemon that never joined, and all of them if Prometheus starts during an outage.
+    /// The admin endpoints to scrape. They come from the topology file, because the controllers' service discovery
+    /// would miss a daemon that never joined, and all daemons if Prometheus starts during an outage.
     private var targets: [Target] {
         topology.hosts.flatMap { host in
             host.daemons.filter { host.listenAddress(of: $0, .admin) != nil }.map { daemon in

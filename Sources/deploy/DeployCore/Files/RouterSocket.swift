@@ -1,15 +1,16 @@
-// The drop-in that sets the address of a router's clients.
+// The configuration of `kvrouter.socket`, which sets the address on which a router accepts clients.
 import KVBase
 
 public struct RouterSocket: Equatable, Sendable {
     public static let unit = "kvrouter.socket"
-    /// The drop-in that `systemctl edit` writes. Under another name, such an edit would override it unnoticed.
+    /// The path of the generated drop-in. It is the one that `systemctl edit` writes, because under another name such
+    /// an edit would override it unnoticed.
     public static let path = "/etc/systemd/system/kvrouter.socket.d/override.conf"
 
     private(set) var addresses = [SocketAddress(host: "127.0.0.1", port: 6379)]
     private var otherLines: [String] = []
 
-    /// The packaged unit with `dropIn` applied.
+    /// Computes the configuration that results from applying the text `dropIn` to the packaged socket unit.
     init(dropIn: String) {
         for written in dropIn.split(whereSeparator: \.isNewline) {
             let line = String(written.filter { !$0.isWhitespace })

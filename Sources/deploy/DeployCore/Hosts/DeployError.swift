@@ -1,7 +1,7 @@
 // Why a deployment command stopped.
 
 public struct DeployError: Error, Hashable, Sendable, CustomStringConvertible {
-    /// Determines kvctl's exit code.
+    /// The category of the error, which determines kvctl's exit code.
     public enum Kind: String, Hashable, Sendable {
         /// SSH could not connect, or the connection was lost.
         case unreachable

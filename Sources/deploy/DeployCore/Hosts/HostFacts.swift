@@ -15,7 +15,7 @@ public struct HostFacts: Hashable, Sendable {
     public var files: [String: FileFacts] = [:]
     /// The facts of each of `HostQuery.directories`, by path.
     public var directories: [String: DirectoryFacts] = [:]
-    /// The values that earlier runs stored on the host.
+    /// The key-value state that earlier deployments stored on the host, such as the inventory and restart markers.
     public var state: [String: String] = [:]
     public var listeners: [ListenerFacts] = []
     /// Mount points in `/etc/fstab` on which nothing is mounted.
@@ -57,7 +57,7 @@ public struct HostQuery: Hashable, Sendable {
             ]
     }
 
-    /// Everything that `topology` requires of `host`.
+    /// Creates a query for the files, directories, units and packages that `topology` requires of `host`.
     public init(_ topology: Topology, _ host: Topology.Host) {
         let desired = topology.desired(host)
         let directories = desired.directories + host.daemons.flatMap(\.disks)
@@ -80,12 +80,12 @@ public struct SystemFacts: Hashable, Sendable {
     /// Identifies the running system, to detect two entries that reach the same machine. Unlike the machine ID, it
     /// differs between clones of an image, and changes with each boot.
     public var instance = ""
-    /// `ID` and `VERSION_ID` of os-release(5).
+    /// The `ID` of os-release(5), such as `debian`. `release` is its `VERSION_ID`.
     public var distribution = ""
     public var release = ""
     /// The CPU architecture as dpkg names it, or an empty string without dpkg.
     public var architecture = ""
-    /// Nil unless systemd is the running init system.
+    /// The version of systemd, or nil if it is not the running init system.
     public var systemdVersion: Int?
     public var isContainer = false
 
@@ -100,7 +100,7 @@ public struct UnitFacts: Hashable, Sendable {
     public var invocationID = ""
     /// Automatic restarts since the last manual start.
     public var restarts = 0
-    /// The executable was replaced after the process started.
+    /// Whether the executable was replaced on disk after the process started.
     public var runsReplacedBinary = false
     public var needsDaemonReload = false
 
@@ -120,7 +120,7 @@ public struct FileFacts: Hashable, Sendable {
         case edited
         /// An unmodified configuration file of a package.
         case packaged
-        /// Someone else wrote it.
+        /// The file was neither written by a deployment nor is it a package's unmodified configuration file.
         case unmanaged
     }
 
@@ -129,7 +129,7 @@ public struct FileFacts: Hashable, Sendable {
     /// The file's content, or nil for credentials and for files larger than `textBytesMax`.
     public var text: String?
     public var origin: Origin
-    /// SHA-256, in lowercase hexadecimal.
+    /// The SHA-256 of the file's content, in lowercase hexadecimal.
     public var digest: String
     public var mode: Int
     /// The owner as `user:group`.
@@ -152,9 +152,9 @@ public struct DirectoryFacts: Hashable, Sendable {
     public var exists: Bool
     /// Whether the directory is empty, is missing, or holds only `lost+found`.
     public var isEmpty: Bool
-    /// `user:group`; empty if it is missing.
+    /// The owner as `user:group`, or an empty string if the directory is missing.
     public var owner: String
-    /// The path or one of its ancestors is not a directory.
+    /// Whether the path or one of its ancestors exists but is not a directory.
     public var isObstructed = false
     public var mountPoint = "/"
     /// The device ID, which is equal for directories on the same file system.

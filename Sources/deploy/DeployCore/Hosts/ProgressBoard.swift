@@ -13,7 +13,8 @@ public struct ProgressBoard: Sendable {
         var detail = ""
     }
 
-    /// A log mentions a step before its end only if it is slow, and then at this interval.
+    /// Without a terminal, a logged step that is still running is printed after this delay, and then every
+    /// `logInterval`.
     private static let firstLogDelay = Nanoseconds.seconds(2)
     private static let logInterval = Nanoseconds.seconds(30)
 
@@ -53,7 +54,8 @@ public struct ProgressBoard: Sendable {
 
     public mutating func record(_ line: String) { unprinted.append(line) }
 
-    /// Returns the lines to display, or nil if nothing has changed since the previous frame.
+    /// Returns the lines to print once (`finished`) and the running steps to redraw on a terminal (`live`), or nil if
+    /// nothing has changed since the previous call.
     public mutating func nextFrame(now: Instant) -> (finished: [String], live: [String])? {
         var live: [String] = []
         if isTerminal {

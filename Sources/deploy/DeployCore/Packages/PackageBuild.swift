@@ -10,9 +10,9 @@ public struct PackageBuild: Hashable, Sendable, CustomStringConvertible {
     public static let stateKey = "packages"
     public static let installing = "installing"
 
-    /// A Debian version.
+    /// The version of the Debian packages.
     public let version: String
-    /// Distinguishes builds of one version. Nil for packages from apt or installed by hand.
+    /// A hash of the .deb files, to tell apart builds of one version. Nil for packages from apt or installed by hand.
     public let digest: String?
 
     /// Returns nil unless the version and the digest are safe as part of a file name.
@@ -31,7 +31,7 @@ public struct PackageBuild: Hashable, Sendable, CustomStringConvertible {
         self.init(version: parts.first ?? "", digest: parts.dropFirst().first)
     }
 
-    /// Nil if the host has no packages, several versions, or an unfinished installation.
+    /// The build installed on `host`. Fails if it has no packages, several versions or an unfinished installation.
     public init?(installedOn host: HostFacts) {
         let versions = Set(Self.packageNames.compactMap { host.packages[$0] })
         let state = host.state[Self.stateKey] ?? ""
@@ -78,7 +78,7 @@ public struct PackageBuild: Hashable, Sendable, CustomStringConvertible {
 }
 
 extension HostFacts {
-    /// False for a host that `apply` has yet to set up.
+    /// Whether any Rangekeeper package is installed or being installed. False for a host that `apply` has not set up.
     public var hasPackages: Bool {
         state[PackageBuild.stateKey] != nil
             || PackageBuild.packageNames.contains { packages[$0] != nil }
@@ -86,8 +86,8 @@ extension HostFacts {
 }
 
 extension Topology {
-    /// The packages that must change together: those installed, and those that the host needs, which
-    /// an interrupted dpkg may have left unconfigured.
+    /// Returns the Rangekeeper packages to install together on a host: those it has, and those that the topology
+    /// requires of it, which an interrupted dpkg may have left unconfigured.
     public func packageNames(on facts: HostFacts?) -> [String] {
         guard let facts, let host = host(named: facts.name) else { return [] }
         let needed = desired(host).packages

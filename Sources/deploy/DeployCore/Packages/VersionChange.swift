@@ -26,7 +26,7 @@ public struct RollbackPoint: Equatable, Sendable {
 /// The state of the cluster's format version, as `kvctl upgrade status` reports it.
 public struct FormatFacts: Equatable, Sendable {
     public var finalized: UInt8
-    /// A later format version is finalized automatically once all running daemons support it.
+    /// Whether the cluster will finalize a later format version automatically once all running daemons support it.
     public var mayAdvance: Bool
 
     public init(finalized: UInt8, mayAdvance: Bool = false) {
@@ -36,7 +36,8 @@ public struct FormatFacts: Equatable, Sendable {
 }
 
 public enum VersionChange {
-    /// Returns the point to roll back to. An unfinished upgrade keeps its point, even for a new target.
+    /// Returns the build that a rollback would restore after an upgrade to `target`. Throws for a downgrade, or a
+    /// version before 0.3. An unfinished upgrade keeps its recorded rollback point, even for a new target.
     public static func checkUpgrade(to target: PackageBuild, hosts: [String: HostFacts])
         throws(DeployError) -> RollbackPoint?
     {

@@ -14,7 +14,7 @@ public struct HealthSample: Equatable, Sendable {
     }
 }
 
-/// A series of consecutive health samples. Judging each interval separately keeps one stall from deciding the result.
+/// Consecutive health samples, divided into intervals so that one stall cannot decide a comparison with the baseline.
 public struct HealthWindow: Sendable {
     public static let intervalCount = 5
 
@@ -61,10 +61,10 @@ public struct Baseline: Equatable, Sendable {
         "RK007", "RK010", "RK042", "RK003", "RK002", "RK004", "RK020", "RK021", "RK024", "RK026",
         "RK011", "RK012", "RK013", "RK060", "RK062", "RK064", "RK072", "RK073",
     ]
-    /// The number of timed requests that a 99th percentile needs.
+    /// The fewest requests with a measured latency for which the baseline records a 99th percentile.
     private static let timedMin: UInt64 = 100
-    /// The lowest latency limit is this bucket, 6.4 ms. Below that, cold caches and scheduling alone can multiply the
-    /// p99.
+    /// The index of the lowest latency bucket (6.4 ms) that is used as the default limit for p99. Below that, cold
+    /// caches and scheduling alone can multiply the p99.
     private static let limitBucketMin = 6
 
     private var errorsPerMillion: UInt64
@@ -102,13 +102,14 @@ public struct Baseline: Equatable, Sendable {
             + (p99Bucket.map { "p99 \(Self.latency($0))" } ?? "too few to compare latency")
     }
 
-    /// Returns the signals that are worse in the window than in this baseline. `p99Max` replaces the limit of four
-    /// times the baseline's p99.
+    /// Returns how the findings, errors, latency and traffic in `window` are worse than in this baseline. `p99Max`, if
+    /// given, replaces the default latency limit of four times the baseline's p99.
     public func regressions(in window: HealthWindow, p99Max: Nanoseconds?) -> [Regression] {
         [health(window), errors(window), latency(window, p99Max), traffic(window)].compactMap { $0 }
     }
 
-    /// Detects a drop in traffic, because clients that cannot connect cause no errors that a router counts.
+    /// Returns a regression if the baseline had reads or writes and the window has none. Clients that cannot connect
+    /// cause no errors that a router counts.
     private func traffic(_ window: HealthWindow) -> Regression? {
         guard p99Bucket != nil, window.total.timed == 0 else { return nil }
         return Regression(signal: .traffic, text: "the routers no longer report reads or writes")

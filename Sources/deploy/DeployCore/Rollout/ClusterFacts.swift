@@ -4,11 +4,11 @@ public struct ClusterFacts: Hashable, Sendable {
     public struct Controller: Hashable, Sendable {
         public var name: String
         public var rpc = ""
-        /// `member`, `joining`, `leaving` and others.
+        /// The controller's membership state, such as `member`, `joining` or `leaving`.
         public var state = "member"
         public var isActive = false
         public var isReachable = true
-        /// Metadata log entries behind the active controller.
+        /// The number of metadata log entries by which this controller is behind the active one.
         public var lag: UInt64 = 0
 
         public init(name: String) { self.name = name }
@@ -78,7 +78,7 @@ public struct ClusterFacts: Hashable, Sendable {
     public var id = ""
     /// `healthy`, `degraded` or `unavailable`.
     public var verdict = "healthy"
-    /// Every group has all its replicas.
+    /// Whether every group has all its replicas.
     public var isWhole = true
     /// The reasons for the verdict, for display.
     public var findings: [String] = []

@@ -1,5 +1,3 @@
-// Decides when a restarted daemon carries its share again.
-
 import KVBase
 
 /// A replica's log position, read from the node itself.
@@ -18,14 +16,14 @@ public struct ReplicaPosition: Equatable, Sendable {
 /// Decides when a restarted daemon has recovered. The controller's view may predate the restart, so
 /// a node must also show that it applied what its leaders committed later.
 struct Recovery {
-    /// A node that reaches a leader's former position within this time is at most that far behind.
+    /// A node has caught up once it applies its leader's commit index within this time of that index being read.
     private static let roundMax = Nanoseconds.seconds(10)
-    /// Load balancers need a few health checks to put a router back into rotation.
+    /// How long a restarted router must stay ready, since load balancers need a few health checks to use it again.
     private static let routerDelay = Nanoseconds.seconds(2)
-    /// If admin endpoints cannot be read, the controller's view must hold for many heartbeats.
+    /// How long the controller must report a daemon as healthy if admin endpoints that confirm it cannot be read.
     private static let unconfirmedDelay = Nanoseconds.seconds(10)
 
-    /// The commit index that the node must reach in each group. For look-up only.
+    /// By group ID, the leader's commit index that the node must apply, and when it was read. Never iterated.
     private var goals: [UInt32: (commit: UInt64, setAt: Instant)] = [:]
     private var caughtUp: Set<UInt32> = []
     private var healthySince: Instant?

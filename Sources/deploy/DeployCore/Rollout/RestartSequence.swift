@@ -1,7 +1,5 @@
-// The steps that restart one batch of daemons.
-
-/// The steps that restart one batch. They are chosen only when it is due, because a stopped daemon
-/// may have come up since the plan, or an operator may have begun a maintenance.
+/// Builds the steps that restart one batch of daemons. This happens only when the batch is due, because since planning
+/// a stopped daemon may have come up, or an operator may have put a node into maintenance.
 struct RestartSequence {
     private let survey: RolloutSurvey
     private let cluster: ClusterFacts?

@@ -6,14 +6,14 @@ import KVBase
 public struct RolloutObservation: Sendable {
     /// Why the operation failed.
     public var failure: DeployError?
-    /// Nil if no controller is active.
+    /// What the active controller reports about the cluster, or nil if no controller is active.
     public var cluster: ClusterFacts?
     /// The units of the probed host's daemons, by unit name.
     public var units: [String: UnitFacts] = [:]
     public var running: [RolloutTarget] = []
     /// The replicas' log positions, by node name and group ID. Nodes that did not respond are absent.
     public var positions: [String: [UInt32: ReplicaPosition]] = [:]
-    /// Nil if the router did not respond.
+    /// Whether the probed router reports itself as ready, or nil if it did not respond.
     public var isRouterReady: Bool?
     public var health = HealthSample(routers: [:], findings: nil)
 
@@ -35,11 +35,11 @@ public struct RolloutStop: Error, Equatable, Sendable {
 public struct Rollout {
     public enum Probe: Equatable, Sendable {
         case cluster
-        /// The cluster, and which of these daemons are running.
+        /// Reads the cluster's status, and which of these daemons are running.
         case daemons([RolloutTarget])
-        /// The cluster, the host's units, and a node's positions or a router's readiness.
+        /// Reads the cluster's status, the host's systemd units, and a node's log positions or a router's readiness.
         case recovery(RolloutTarget)
-        /// A health sample, and the host's units.
+        /// Reads the routers' traffic, the health findings and, if a host is given, its systemd units.
         case health(host: String?)
     }
 
@@ -52,7 +52,7 @@ public struct Rollout {
     /// How long to wait for a node's leaders to move away. The node then stops anyway, and transfers the rest on
     /// shutdown.
     private static let leadersPatience = Nanoseconds.seconds(60)
-    /// With downtime allowed, a passing obstacle such as an election still gets this time to clear.
+    /// With `--allow-downtime`, how long to wait for an obstacle such as an election to clear before restarting anyway.
     private static let downtimePatience = Nanoseconds.seconds(5)
 
     private let plan: RolloutPlan
@@ -73,7 +73,7 @@ public struct Rollout {
         var window = HealthWindow()
         /// The health signals that were worse than the baseline in an earlier window of this canary watch.
         var suspected: [RolloutStop.Cause] = []
-        /// The units at the start of a watch.
+        /// The canary host's active systemd units when its health watch began, by name, to detect crashes during it.
         var units: [String: UnitFacts]?
     }
 
@@ -237,8 +237,8 @@ public struct Rollout {
         return current.window.isComplete
     }
 
-    /// Compares a canary host with the baseline. Returns true after the first window without a regression, and throws
-    /// once a signal has been worse in two.
+    /// Adds a health sample after a canary host's restart, and compares each full window of samples with the baseline.
+    /// Returns true at the first window without a regression. Throws if a signal is worse in two, or a daemon crashed.
     private mutating func watch(_ host: String, _ seen: RolloutObservation) throws(RolloutStop)
         -> Bool
     {

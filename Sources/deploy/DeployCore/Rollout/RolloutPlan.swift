@@ -9,11 +9,11 @@ public struct RolloutPlan: Sendable {
     public let isResumed: Bool
     public private(set) var steps: [RolloutStep] = []
     let survey: RolloutSurvey
-    /// The baseline of an earlier run.
+    /// The cluster's health before the rollout, as an unfinished earlier run stored it on a canary host, if any.
     let baseline: Baseline?
 
-    /// `hosts` lacks the unreachable ones, which are skipped. `cluster` is nil if no controller is active.
-    /// Throws `unhealthy` if the cluster cannot tolerate the rollout at present.
+    /// Plans a rollout. Hosts missing from `hosts` are unreachable, and are skipped. `cluster` is nil if no controller
+    /// is active. Throws `unhealthy` if the cluster cannot tolerate the rollout at present.
     public init(
         _ request: RolloutRequest, _ topology: Topology, hosts: [String: HostFacts],
         cluster: ClusterFacts?

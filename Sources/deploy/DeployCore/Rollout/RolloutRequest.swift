@@ -4,7 +4,7 @@ import KVBase
 
 public struct RolloutRequest: Sendable {
     public enum Goal: Sendable {
-        /// The daemons with a restart marker.
+        /// Restarts the daemons whose hosts record a pending restart, as after a change of their settings.
         case marked
         /// Restarts the daemons with these hosts and roles. An empty list selects all.
         case restart(hosts: [String], roles: [DaemonRole])
@@ -16,12 +16,12 @@ public struct RolloutRequest: Sendable {
     static let restartBaselineKey = "baseline.restart"
 
     public var goal: Goal
-    /// The length of the baseline and of each comparison with it; zero skips them.
+    /// How long health is measured, before the rollout and after each canary host's restart. Zero skips the comparison.
     public var watch = Nanoseconds.zero
     public var p99Max: Nanoseconds?
-    /// The limit of each wait, such as a node's catch-up.
+    /// The time limit of each wait, such as for a node to catch up.
     public var timeout = Nanoseconds.seconds(600)
-    /// Restart daemons that the cluster cannot spare.
+    /// Whether to restart daemons even if that costs a quorum or the last router.
     public var allowsDowntime = false
 
     public init(_ goal: Goal) { self.goal = goal }
@@ -39,7 +39,7 @@ public struct RolloutRequest: Sendable {
 
     public var isRollback: Bool { if case .rollback = goal { true } else { false } }
 
-    /// The key under which a canary host stores the baseline until its watch has passed. Upgrades and restarts use
-    /// different keys, so that a restart cannot pass the watch of an upgrade.
+    /// The key under which a canary host stores the pre-rollout health (the baseline) until its health check has
+    /// passed. Upgrades and restarts use different keys, so that a restart cannot complete the check of an upgrade.
     var baselineKey: String { build == nil ? Self.restartBaselineKey : Self.upgradeBaselineKey }
 }

@@ -10,10 +10,11 @@ public struct RolloutStage: Equatable, Sendable {
     public var hosts: [String]
     /// The batches restart in order, and the daemons of one batch at the same time.
     public var batches: [[RolloutTarget]]
-    /// The stage has one host, after which the cluster is compared with the baseline.
+    /// Whether the stage restarts one host, and then compares the cluster's health with that before the rollout.
     public var isCanary = false
 
-    /// Consecutive releases work together in any order, so a host's daemons can restart in one stage.
+    /// Divides the pending restarts into stages: stopped daemons first, then canary hosts alone and other hosts by
+    /// zone. Consecutive releases work together in any order, so all of a host's daemons can restart in one stage.
     static func stages(_ survey: RolloutSurvey) -> [RolloutStage] {
         let running = survey.pending.filter(survey.isRunning)
         let stopped = survey.pending.filter { !survey.isRunning($0) }

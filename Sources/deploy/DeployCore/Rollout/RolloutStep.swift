@@ -1,6 +1,5 @@
 // The steps of a rollout, and the markers that let a later run continue it.
 
-/// A daemon and its host.
 public struct RolloutTarget: Equatable, Sendable {
     public var host: String
     public var daemon: Topology.Daemon
@@ -56,10 +55,10 @@ public enum RolloutOperation: Equatable, Sendable {
 public enum RolloutStep: Equatable, Sendable {
     case perform(RolloutOperation)
     case measureBaseline
-    /// Stores the baseline on a canary host until its watch has passed. A later run must not take a
-    /// new one, which would include the regression.
+    /// Stores the health measured before the rollout on a canary host, until that host has passed its health check. A
+    /// resumed run must not measure it again, because that would include the regression.
     case saveBaseline(host: String)
-    /// Expands into a `RestartSequence`.
+    /// Restarts a batch of daemons. When it is due, it is replaced by the detailed steps of a `RestartSequence`.
     case restart([RolloutTarget])
     case awaitTolerance([RolloutTarget])
     case awaitLeadersMoved(RolloutTarget)

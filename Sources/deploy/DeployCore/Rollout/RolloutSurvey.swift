@@ -14,10 +14,11 @@ struct RolloutSurvey {
     private var skipped: [RolloutTarget] = []
     /// Daemons whose restart an earlier run began, without seeing them recover.
     private(set) var interrupted: [RolloutTarget] = []
-    /// Canary hosts whose watch has not passed.
+    /// The canary hosts that store an earlier run's health baseline, and have yet to pass the comparison with it.
     private(set) var unverified: [String] = []
-    /// The value that a `restart` stores on a host once it has marked all selected daemons. Only a later run with the
-    /// same selection skips the daemons that are done.
+    /// The hosts and roles that `kvctl cluster restart` selected (`value`), and the host that stores them once all
+    /// selected daemons are marked for restart. Only a later run with the same selection skips the daemons already
+    /// done.
     private(set) var selection: (host: String, value: String)?
     private(set) var isResumed = false
 
@@ -76,8 +77,8 @@ struct RolloutSurvey {
         return isInOperatorMaintenance(target, in: cluster)
     }
 
-    /// The hosts on which another `restart` has stored a selection that is obsolete, because this run leaves no daemon
-    /// marked.
+    /// The hosts that still store the selection of an interrupted `kvctl cluster restart`, which can be cleared because
+    /// this run restarts every daemon that is marked for restart.
     var completedSelections: [String] {
         guard topology.rolloutTargets.filter(isMarked).allSatisfy(pending.contains) else {
             return []
@@ -114,7 +115,8 @@ struct RolloutSurvey {
             && !interrupted.contains(target)
     }
 
-    /// Refuses a rollout that would predictably stop halfway. A rollback goes as far as it safely can.
+    /// Throws if the rollout would predictably stop halfway. A rollback, which goes as far as it safely can, and a run
+    /// that allows downtime are refused only for a node that is not a member.
     func admit() throws(DeployError) {
         // Nothing is known about the groups that depend on such a node.
         if let cluster,
@@ -138,7 +140,7 @@ struct RolloutSurvey {
         if let intolerance { throw DeployError(.unhealthy, intolerance) }
     }
 
-    /// The first restart that the cluster cannot tolerate, even once the impaired daemons have recovered.
+    /// Describes the first restart that the cluster cannot tolerate even after impaired daemons recover, or is nil.
     private var intolerance: String? {
         let recovering =
             interrupted

@@ -25,7 +25,7 @@ public enum Tolerance {
         }
     }
 
-    /// Metadata log entries that a healthy standby may have in flight.
+    /// The most metadata log entries by which a standby controller may lag and still count as healthy.
     static let controllerLagMax: UInt64 = 16
 
     /// Returns why `targets` cannot stop together, or nil if they can. `recovering` daemons count as healthy.

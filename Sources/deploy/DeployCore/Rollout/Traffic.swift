@@ -46,7 +46,7 @@ public struct Traffic: Equatable, Sendable {
 
     public static func bound(ofBucket index: Int) -> Nanoseconds { .microseconds(100 << index) }
 
-    /// Requests with a measured latency.
+    /// The number of requests in the latency histogram, which are the gets, puts and deletes.
     var timed: UInt64 { buckets[Self.bucketCount - 1] }
 
     var p99Bucket: Int { buckets.firstIndex { $0 >= timed - timed / 100 } ?? 0 }

@@ -24,8 +24,8 @@ extension Topology {
         /// Data directories: one per disk for a node, one for a controller, none for a router.
         public var disks: [String]
         public var isSpare: Bool
-        /// The file's settings for the role, overridden by those for the host. They replace generated
-        /// settings, and an empty value removes one.
+        /// The daemon's settings from the topology file: those for its role, overridden by those for its host. They
+        /// replace generated settings, and an empty value removes one.
         public var settings: [String: String]
 
         public init(
@@ -77,7 +77,7 @@ extension Topology {
 
         func setting(_ name: String) -> String? { settings[name].flatMap { $0.isEmpty ? nil : $0 } }
 
-        /// `section` is `listen` or `announce`.
+        /// Returns the name of a port's address setting, such as `listen.rpc`. `section` is `listen` or `announce`.
         func settingName(_ section: String, _ port: Port) -> String {
             "\(section).\(port == .admin ? "admin" : role == .router ? "resp" : "rpc")"
         }

@@ -1,4 +1,3 @@
-// The settings that a topology file may name.
 import SettingsCore
 
 /// A copy of the daemons' setting declarations, since kvctl does not link them. A test checks it.
@@ -21,7 +20,8 @@ public enum SettingsCatalog {
         return setting.canonical(left) == setting.canonical(right)
     }
 
-    /// Advice for an operator who took a daemon's setting for a runtime setting. Nil for any other name.
+    /// If `name` is a per-daemon setting, returns advice on where to set it, for an operator who took it for a runtime
+    /// setting. Otherwise returns nil.
     public static func whereToSet(_ name: String) -> String? {
         let roles = DaemonRole.allCases.filter { setting(name, of: $0) != nil }
         guard let role = roles.first, let declared = setting(name, of: role) else { return nil }
@@ -40,13 +40,13 @@ public enum SettingsCatalog {
         return lines.joined(separator: "\n")
     }
 
-    /// Whether `settings` in a topology file may set it.
+    /// Whether the `settings` section of a topology file may set `name`: it is not secret, derived, or a join setting.
     static func isConfigurable(_ name: String, of role: DaemonRole) -> Bool {
         setting(name, of: role)?.isSecret == false && derived[name] == nil
             && !name.hasPrefix("join.")
     }
 
-    /// Settings that the topology determines, each with the key of the file that does so.
+    /// The daemon settings derived from the topology, each mapped to the topology file's key that determines it.
     public static let derived = [
         "name": "the host's `names`", "data": "the host's `disks` or `controller-data`",
         "spare": "the host's `spare`", "controllers": "`controllers`", "peers": "`controllers`",

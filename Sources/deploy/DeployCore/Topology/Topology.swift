@@ -4,7 +4,7 @@ import KVBase
 public struct Topology: Equatable, Sendable {
     public var name: String
     public var packages: PackageSource
-    /// The name of the first user, or nil for the operator's login name.
+    /// The name of the admin user that `apply` creates, or nil for the operator's login name.
     public var admin: String?
     /// Sorted by name, so that the order in the file has no effect.
     public var hosts: [Host]
@@ -34,7 +34,7 @@ public struct Topology: Equatable, Sendable {
         /// The destination argument of `ssh`.
         public var ssh: String
         public var zone: String?
-        /// In starting order: the controller, nodes, the router. Empty on a host that only runs
+        /// The host's daemons in starting order: the controller, nodes, the router. Empty on a host that only runs
         /// Prometheus or HAProxy.
         public var daemons: [Daemon]
 
@@ -128,7 +128,7 @@ public struct Topology: Equatable, Sendable {
         daemons(.controller).map { $0.host.address(of: $0.daemon) }
     }
 
-    /// False only if the file sets the controllers' `security.mode` to `open`.
+    /// Whether the cluster is to require authentication: true unless the file sets `security.mode` to `open`.
     public var isSecure: Bool {
         !daemons(.controller).contains {
             $0.daemon.settings["security.mode"]?.lowercased() == "open"

@@ -1,17 +1,15 @@
-// Reads an existing cluster over SSH, for `kvctl cluster init`.
-
 import AdminAPI
 import DeployCore
 import TopologyFile
 
-/// Inspects an installed cluster. The fleet's hosts are named after their SSH destinations.
+/// Inspects an installed cluster for `kvctl cluster init`. The fleet's hosts are named after their SSH destinations.
 public struct ClusterSurvey {
     private let fleet: Fleet
 
     public init(_ fleet: Fleet) { self.fleet = fleet }
 
-    /// Starts from `destinations`, to which the fleet is connected, and asks their controllers for the
-    /// other hosts.
+    /// Derives a topology from an installed cluster. It reads the hosts at the SSH `destinations`, which must be
+    /// connected already, asks their controllers for the other hosts, and reads those too.
     public func run(from destinations: [String]) throws(DeployError) -> Adoption {
         var hosts = try read(destinations)
         let cluster = try cluster(of: hosts)

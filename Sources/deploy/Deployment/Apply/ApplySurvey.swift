@@ -109,7 +109,7 @@ extension ClusterCalls {
         return cluster
     }
 
-    /// Nil if no controller is active.
+    /// Returns the cluster's members, runtime settings, users and CA certificates, or nil if no controller is active.
     fileprivate func configuration() throws(DeployError) -> ClusterConfiguration? {
         guard var cluster = try? members() else { return nil }
         for setting in try call("config list")["settings"].elements

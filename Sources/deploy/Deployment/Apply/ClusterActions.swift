@@ -112,7 +112,7 @@ struct ClusterActions {
         }
     }
 
-    /// Some settings limit each other, so a refused one is tried again after the rest.
+    /// Changes runtime settings. Some limit each other, so a refused change is tried again after the rest.
     private func set(_ changes: [SettingChange]) throws(DeployError) {
         var refused: [[String]] = []
         for words in changes.map({ [$0.name, $0.new ?? "default"] }) {
@@ -121,7 +121,7 @@ struct ClusterActions {
         for words in refused { try membership.call("config set", words) }
     }
 
-    /// Proves that the controller and the nodes can write to the destination.
+    /// Takes a data backup and a metadata backup, which proves that nodes and controller can write to the destination.
     private func backUp() throws(DeployError) {
         for command in ["data-backup now", "backup now"] {
             try fleet.progress.wait(atMost: Self.firstBackupTime) { () throws(DeployError) in

@@ -1,12 +1,10 @@
-// Plans and runs `kvctl cluster apply`. The caller holds the fleet's lock.
-
 import AdminAPI
 import DeployCore
 import KVBase
 
 /// One run of `kvctl cluster apply`: it observes the hosts and the cluster, plans the changes, and carries them out.
 public struct ClusterApply {
-    /// Everything that is read on the operator's machine.
+    /// The inputs that are read on the operator's machine: the topology, options, packages and secrets.
     public struct Request: Sendable {
         public let topology: Topology
         let options: ApplyOptions
@@ -34,7 +32,8 @@ public struct ClusterApply {
     /// The cluster's configuration as it was observed before planning.
     public var cluster: ClusterConfiguration? { survey.observed.cluster }
 
-    /// Checks what the planner cannot. Nil if the plan puts nothing new on a host.
+    /// Checks what the planner cannot: that the packages exist, and that other nodes can take the replicas of leaving
+    /// ones. Returns the result of the host checks, or nil if the plan puts nothing new on a host.
     public func check() throws(DeployError) -> CheckReport? {
         for step in plan.steps {
             guard case .host(let name, .install(let names, _)) = step.action else { continue }
@@ -48,7 +47,7 @@ public struct ClusterApply {
             ? Preflight.run(survey.topology, fleet, facts: survey.observed.hosts) : nil
     }
 
-    /// `adminPassword` is required if the plan creates a user.
+    /// Runs the plan's steps. `adminPassword` is required if the plan creates a user.
     public func run(adminPassword: Bytes?) throws(DeployError) {
         let onHosts = HostActions(
             topology: survey.topology, request: request, progress: fleet.progress)
@@ -72,7 +71,7 @@ public struct ClusterApply {
         }
     }
 
-    /// The cluster once it is healthy, or as it is after a short wait.
+    /// Returns the cluster's status. If the plan had steps and reached all hosts, it first waits up to 30 s for health.
     public func settle() throws(DeployError) -> ClusterFacts {
         var facts: ClusterFacts?
         try? fleet.progress.activity("cluster", "wait until it is healthy") {

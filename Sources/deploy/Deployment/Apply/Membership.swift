@@ -12,7 +12,7 @@ struct Membership {
     private static let patience = Nanoseconds.seconds(30)
     private static let drainTime = Nanoseconds.seconds(86_400)
     private static let defaultWeight = 10
-    /// Exit codes of kvctl. Release 0.3 answers a command that it lacks with `usage`.
+    /// kvctl's exit codes for a usage error and a refusal. Release 0.3 exits with `usage` for a command that it lacks.
     private static let (usage, refused) = (2, 7)
 
     private let calls: ClusterCalls
@@ -22,7 +22,7 @@ struct Membership {
         (self.calls, self.progress) = (calls, progress)
     }
 
-    /// Repeats a call until it succeeds, or until `isDone` shows that an earlier attempt did.
+    /// Runs a kvctl command, retrying for up to `patience` until it succeeds or `isDone` accepts the failed reply.
     @discardableResult
     func call(
         _ command: String, _ arguments: [String] = [], flags: [String] = [], input: Bytes = [],
@@ -121,7 +121,7 @@ struct Membership {
         }
     }
 
-    /// A node is emptied before it joins the spare pool.
+    /// Adds a node to the spare pool, after moving its replicas away, or takes it out of the pool.
     func changeSpare(_ name: String, to isSpare: Bool) throws(DeployError) {
         if isSpare {
             try checkDecommission([name])
@@ -131,7 +131,7 @@ struct Membership {
         try setSpare(name, to: isSpare)
     }
 
-    /// Returns the output of a dry run, or null if kvctl is too old to have the command.
+    /// Returns the output of `kvctl node decommission --dry-run`, or JSON null if kvctl is too old to have the command.
     private func plan(decommissionOf names: [String]) throws(DeployError) -> JSONValue {
         try call("node decommission", names, flags: ["--dry-run"]) { $0.status == Self.usage }
     }
@@ -140,7 +140,7 @@ struct Membership {
         try call("ops cancel", ["\(operation.id)"]) { $0.status == Self.refused }
     }
 
-    /// Returns the operation's last step, and an error that describes its outcome.
+    /// Waits for the operation to finish. Returns its last step, and the error to throw if that is not `done`.
     private func awaitEnd(ofOperation id: String) throws(DeployError) -> (
         step: String, error: DeployError
     ) {

@@ -1,13 +1,11 @@
-// Polls the cluster until a condition holds.
-
 import DeployCore
 import Glibc
 import KVBase
 import Threads
 
 extension HostProgress {
-    /// Polls `obstacle` until it returns nil, and displays its text meanwhile. Errors that an election explains count
-    /// as obstacles.
+    /// Calls `obstacle` until it returns nil, and displays the text that it returns meanwhile. `unhealthy` and
+    /// `timeout` errors, which an election can cause, are retried too. Throws `timeout` after `limit`.
     func wait(atMost limit: Nanoseconds, _ obstacle: () throws(DeployError) -> String?)
         throws(DeployError)
     {

@@ -56,8 +56,8 @@ struct HostProbes {
         }
     }
 
-    /// Answers connections with the host's name until `stopListening` or the end of the session. Without a
-    /// listener, a closed port looks like a firewall's rejection. Returns the failures with their reasons.
+    /// Starts test listeners that answer with the host's name, until `stopListening` or the session's end. Without
+    /// them, a closed port would look like a firewall's rejection. Returns the addresses that failed, with the reasons.
     func listen(on addresses: [SocketAddress]) throws(DeployError) -> [SocketAddress: String] {
         var failures: [SocketAddress: String] = [:]
         for address in addresses {

@@ -73,7 +73,8 @@ public struct Preflight {
         }
     }
 
-    /// Records the first error of each host, and skips that host from then on.
+    /// Runs `body` on all hosts in parallel, and returns the results by host name. A host's first error is recorded,
+    /// and that host is skipped from then on.
     private mutating func onEachHost<Value: Sendable>(
         _ title: String,
         _ body: @escaping @Sendable (Topology.Host, HostProbes) throws(DeployError) -> Value

@@ -1,5 +1,3 @@
-// Runs kvctl on a controller's host, with that controller's identity.
-
 import AdminAPI
 import DeployCore
 import KVBase
@@ -16,10 +14,10 @@ public final class ClusterCalls: Sendable {
         /// kvctl's exit code.
         public var status: Int
         public var text: String
-        /// The end of standard error.
+        /// The last lines of kvctl's standard error.
         public var message: String
 
-        /// Null if the output is not JSON.
+        /// The output parsed as JSON, or JSON null if it is not valid.
         public var json: JSONValue { JSONValue(parsing: Bytes(text.utf8)) ?? .null }
 
         public var error: DeployError {
@@ -41,7 +39,7 @@ public final class ClusterCalls: Sendable {
     /// The controllers' hosts, beginning with the one that responded last.
     private let hosts: Mutex<[Topology.Host]>
 
-    /// `formerControllers`: the addresses of members that the topology no longer lists.
+    /// `formerControllers` are the RPC addresses of controllers that are still members, but no longer in the topology.
     public init(_ topology: Topology, _ fleet: Fleet, formerControllers: [String] = []) {
         self.fleet = fleet
         let listed = topology.controllerAddresses.map { "\($0)" }
@@ -50,7 +48,7 @@ public final class ClusterCalls: Sendable {
         hosts = Mutex(topology.controllerHosts)
     }
 
-    /// Throws unless kvctl exits with 0. `command` is its name, such as `user add`.
+    /// Runs a kvctl `command`, such as `user add`, and returns its JSON output. Throws unless it exits with 0.
     @discardableResult
     public func call(
         _ command: String, _ arguments: [String] = [], flags: [String] = [], input: Bytes = [],
@@ -61,7 +59,8 @@ public final class ClusterCalls: Sendable {
         return reply.json
     }
 
-    /// Throws only if no controller's host could run kvctl.
+    /// Runs a kvctl command on one controller's host after another (only the first unless `failsOver`) until the
+    /// cluster answers. Returns the reply whatever its exit code, and throws only if no host could run kvctl.
     public func reply(
         _ command: String, _ arguments: [String] = [], flags: [String] = [], input: Bytes = [],
         timeout: Nanoseconds = .seconds(60), failsOver: Bool = true
@@ -94,7 +93,7 @@ public final class ClusterCalls: Sendable {
         return reply
     }
 
-    /// The output of a read-only command, which exits with 5 while the cluster is unhealthy.
+    /// Runs a read-only kvctl command and decodes its output. Exit code 5, for an unhealthy cluster, is accepted too.
     public func view<View: Decodable>(_ command: String, as type: View.Type) throws(DeployError)
         -> View
     {

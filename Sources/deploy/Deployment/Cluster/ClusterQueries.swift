@@ -5,7 +5,7 @@ import DeployCore
 import KVBase
 
 extension ClusterCalls {
-    /// Throws `unhealthy` if no controller is active.
+    /// Returns the cluster's status as the active controller reports it. Throws `unhealthy` if none is active.
     public func facts() throws(DeployError) -> ClusterFacts {
         let status = try view("status", as: StatusView.self)
         guard status.controllers.contains(where: \.acting) else {

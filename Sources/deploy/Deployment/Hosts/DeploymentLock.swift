@@ -1,13 +1,11 @@
-// Keeps two deployment commands from changing the same hosts.
-
 import Cryptography
 import DeployCore
 import Glibc
 import KVBase
 import Threads
 
-/// An flock(2) held by each host's session. The kernel releases it, so it is never stale. The lock file
-/// has three lines: the ID of the run, its session directory, and a description of the holder.
+/// Keeps two deployment commands from changing the same hosts. It is an flock(2) held by each host's SSH session, so it
+/// is never stale. The lock file has three lines: the run's ID, its session directory, and a description of the holder.
 struct DeploymentLock: Sendable {
     private enum Outcome: Int {
         case acquired = 0

@@ -39,7 +39,7 @@ struct FactsParser {
         return result
     }
 
-    /// Returns false for a malformed record.
+    /// Adds one record of the facts script's output to the facts. Returns false if it is malformed.
     private mutating func add(_ type: String, _ fields: [String]) -> Bool {
         switch (type, fields.count) {
         case ("system", 6): facts.system = Self.system(fields)

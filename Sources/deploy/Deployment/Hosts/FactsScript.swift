@@ -9,7 +9,7 @@ extension HostSession {
         try observe(FactsScript.script(query))
     }
 
-    /// `HostFacts.units` alone, which is cheap enough to poll.
+    /// Returns only the state of the systemd units `names` and of all node units, which is cheap enough to poll.
     public func units(_ names: [String]) throws(DeployError) -> [String: UnitFacts] {
         try observe(Script(lines: [FactsScript.system, FactsScript.units(names)])).units
     }
@@ -32,7 +32,7 @@ private enum FactsScript {
         ])
     }
 
-    /// This part of the script must come first, because the others use its `emit` and `$systemd`.
+    /// The script part that reports the operating system. It must run first: the others use its `emit` and `$systemd`.
     static let system: Script = #"""
         shopt -s nullglob
         emit() { printf '%s\0' "$#" "$@"; }
@@ -112,6 +112,7 @@ private enum FactsScript {
         """#
     }
 
+    /// Returns the script that reports each directory's state and file system, and the unmounted entries of /etc/fstab.
     /// A directory that root cannot list, as on NFS with root squashing, counts as not empty.
     private static func directories(_ paths: [String]) -> Script {
         #"""

@@ -1,5 +1,3 @@
-// The sessions of one deployment command.
-
 import DeployCore
 import KVBase
 import Synchronization
@@ -22,7 +20,7 @@ public final class Fleet: Sendable {
     private let sessions = Sessions()
     private let connector: Mutex<SSHConnector>
     private let heldLock = Mutex<DeploymentLock?>(nil)
-    /// The controller hosts, once `lock` has been called.
+    /// The controller hosts, a majority of which must stay locked. Empty until `lock` is called.
     private let lockVoters = Mutex<[String]>([])
     private let heartbeats: Ticker
 
@@ -62,7 +60,7 @@ public final class Fleet: Sendable {
         return try result.get()
     }
 
-    /// Adds the hosts that have not been tried yet, and extends the lock to them if it is held.
+    /// Opens SSH sessions to the hosts not tried yet, and extends the deployment lock to them if it is held.
     public func connect(_ targets: [SSHTarget]) throws(DeployError) {
         let known = sessions.byName.withLock { Set($0.keys) }
         open(targets.filter { !known.contains($0.name) })

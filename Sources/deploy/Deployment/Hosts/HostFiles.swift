@@ -6,7 +6,7 @@ import Glibc
 import KVBase
 
 extension HostSession {
-    /// Small enough to arrive within the session's timeouts at 25 KB/s.
+    /// The size of each piece of an upload: small enough to arrive within the session's timeouts at 25 KB/s.
     private static let uploadChunkBytes = 2 << 20
     private static let uploadBytesMax = 1 << 30
 
@@ -31,9 +31,9 @@ extension HostSession {
     /// Returns the SHA-256 of the content in the form of `FileFacts.digest`.
     public static func digest(_ content: Bytes) -> String { HexText.encode(SHA256.digest(content)) }
 
-    /// Creates missing parent directories. Both the old and the new digest are on record while the file
-    /// is replaced, so a crash never makes it look edited. `validate` finds the new content at `$new`,
-    /// and keeps the old file by failing.
+    /// Atomically writes a file on the host, creating missing parent directories, and records its digest to detect
+    /// later edits. Both digests are on record during the replacement, so a crash never makes the file look edited. The
+    /// script `validate` finds the new content at `$new`, and keeps the old file by failing.
     public func writeFile(
         _ path: String, _ content: Bytes, mode: Int = 0o644, owner: String = "root:root",
         validate: Script = "true"
@@ -53,7 +53,7 @@ extension HostSession {
             """, input: content)
     }
 
-    /// Nil if the file does not exist.
+    /// Returns the content of a file on the host, or nil if it does not exist.
     public func readFile(_ path: String) throws(DeployError) -> Bytes? {
         let missing = 10
         let result = try run("[ -e \(path) ] || exit \(missing); cat -- \(path)")
@@ -72,10 +72,10 @@ extension HostSession {
         try writeFile(HostPaths.credential(name), secret, mode: 0o600)
     }
 
-    /// Sets the mode and owner of an existing directory too, but not of its parents or contents.
+    /// Creates a directory and its parents. Sets the mode and owner of the directory itself, even if it already exists.
     ///
     /// Follows a symbolic link only in a directory that root alone can change. The service user owns
-    /// `/var/lib/rangekeeper`, and could otherwise have any directory handed over to it.
+    /// `/var/lib/rangekeeper`, and could otherwise become the owner of any directory.
     public func makeDirectory(
         _ path: String, mode: Int = 0o755, owner: String = "root:root"
     ) throws(DeployError) {

@@ -1,5 +1,3 @@
-// Shows what is happening on each host.
-
 import DeployCore
 import KVBase
 import Synchronization
@@ -52,7 +50,7 @@ public final class HostProgress: Sendable {
         try show(host, title, isLogged: true, body)
     }
 
-    /// A step that changes nothing, and leaves no line behind.
+    /// Shows `title` while `body` runs, like `step`, but prints no line for its outcome. For work that needs no record.
     public func activity<Value, Failure>(
         _ host: String, _ title: String, _ body: () throws(Failure) -> Value
     ) throws(Failure) -> Value {

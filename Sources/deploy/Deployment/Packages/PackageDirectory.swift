@@ -1,11 +1,9 @@
-// Finds Rangekeeper's packages in a local directory, without dpkg.
-
 import DeployCore
 import Glibc
 import KVBase
 
-/// A directory of packages named `NAME_VERSION_ARCHITECTURE.deb`. Hosts check the names against the
-/// contents.
+/// A local directory with one version's packages, named `NAME_VERSION_ARCHITECTURE.deb`. Only the names are parsed
+/// here, which needs no dpkg; the hosts check them against the contents.
 struct PackageDirectory: Sendable {
     private struct File {
         var path, name, version, architecture: String

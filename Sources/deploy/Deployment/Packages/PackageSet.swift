@@ -43,7 +43,7 @@ public struct PackageSet: Sendable {
         try store.installFromApt(names.filter { !own.contains($0) })
     }
 
-    /// Puts verified files into the host's store.
+    /// Uploads the package files to the host, or downloads them there from apt, and verifies them without installing.
     func stage(_ names: [String], on session: HostSession, progress: HostProgress)
         throws(DeployError)
     {

@@ -75,7 +75,8 @@ public struct PackageStore {
             """)
     }
 
-    /// Fails if the packages cannot be installed, for example because they were built for another release.
+    /// Downloads the packages' dependencies to the host. Throws if the packages are on hold or cannot be installed, for
+    /// example because they were built for another Debian release.
     func fetchDependencies(_ names: [String], of build: PackageBuild) throws(DeployError) {
         let held = try session.require("list held packages", "apt-mark showhold \(names)").split(
             separator: "\n")

@@ -42,7 +42,8 @@ public struct PackageChange: Sendable {
             allowsDowntime: allowsDowntime)
     }
 
-    /// Gets the packages onto all hosts, so that a missing file or dependency stops nothing halfway.
+    /// Prepares all hosts before any restart, so that nothing fails halfway: copies the packages, fetches dependencies
+    /// and validates the settings. Then records the rollback point or, for a rollback, holds back finalization.
     public func prepare(
         _ plan: RolloutPlan, _ topology: Topology, _ fleet: Fleet, _ calls: ClusterCalls
     ) throws(DeployError) {
@@ -85,8 +86,8 @@ public struct PackageChange: Sendable {
         }
     }
 
-    /// Holds back the finalization of the format version. If that overtook an interrupted rollback, the installed
-    /// programs could not start.
+    /// Stops the cluster from finalizing a newer format version during a rollback, and checks again that the rollback
+    /// is allowed. If it were finalized after an interrupted rollback, the older programs could not start.
     private func preventFinalization(
         _ request: RolloutRequest, _ fleet: Fleet, _ calls: ClusterCalls
     ) throws(DeployError) {

@@ -58,7 +58,7 @@ struct RolloutActions: Sendable {
         }
     }
 
-    /// A router that a load balancer checks drains its connections when it stops.
+    /// Restarts the daemons' units on one host. A router behind a load balancer drains its connections when it stops.
     private func restart(_ daemons: [Topology.Daemon], on session: HostSession) throws(DeployError)
     {
         let facts = hosts[session.name]

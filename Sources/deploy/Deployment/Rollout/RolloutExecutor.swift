@@ -6,8 +6,8 @@ import KVBase
 import Threads
 
 public struct RolloutExecutor: Sendable {
-    /// How long a refusal of the rollout must persist to count, so that an election or a burst of writes does not cause
-    /// one.
+    /// How long planning is retried while the cluster is too unhealthy for the rollout, so that an election or a burst
+    /// of writes does not cause a refusal.
     private static let admissionTime = Nanoseconds.seconds(8)
 
     private let topology: Topology

@@ -46,8 +46,8 @@ extension HostSession {
             "version \(build.version) rejects the settings of \(daemon.name): \(result.cause)")
     }
 
-    /// Supplies the credentials and variables of the unit, on which the settings may depend. Each
-    /// line of input, `NAME BASE64`, adds a file to them.
+    /// Returns the script that runs the daemon's `--check-config` on `file` or its installed settings, with its unit's
+    /// credentials and variables. Each line of input, `NAME BASE64`, adds or replaces a file among the credentials.
     private static func check(_ daemon: Topology.Daemon, file: String? = nil) -> Script {
         """
         shopt -s nullglob

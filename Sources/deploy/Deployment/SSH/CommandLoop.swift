@@ -1,12 +1,11 @@
-// The bash loop that serves a session on a host.
-
-/// A request is the line `SECONDS SCRIPT_BYTES INPUT_BYTES`, the script and its input. An empty line is
-/// a heartbeat. A response is the line `STATUS TIMED_OUT OUTPUT_BYTES ERROR_BYTES` and both streams.
+/// The bash loop that runs on a host for the length of an SSH session, and executes the scripts that kvctl sends.
 ///
-/// A script starts only once its request has arrived in full, and writes to files, not to the
-/// connection. Losing the connection therefore never truncates its input or interrupts it.
+/// A request is the line `SECONDS SCRIPT_BYTES INPUT_BYTES`, the script and its input. An empty line is a heartbeat. A
+/// response is the line `STATUS TIMED_OUT OUTPUT_BYTES ERROR_BYTES` and both streams. A script starts only once its
+/// request has arrived in full, and writes to files, so losing the connection never truncates its input or interrupts
+/// it.
 enum CommandLoop {
-    /// Requests and responses are buffered in `/run`, which is memory.
+    /// The size limit of a script's input. Requests and responses are buffered in the host's `/run`, which is memory.
     static let inputBytesMax = 16 << 20
     static let outputBytesMax = 64 << 20
     static let errorBytesMax = 16 << 10
@@ -22,8 +21,8 @@ enum CommandLoop {
         rm -f "$RK_SESSION/background"
         """
 
-    /// Descriptor 9 is the lock file, `$RK_LOCK`. `$RK_SESSION/disconnected` appears if the client goes
-    /// away during a script. Background processes end before the lock is released.
+    /// Returns the loop's source, which prints `marker` once it is ready. Descriptor 9 is the lock file, `$RK_LOCK`.
+    /// `$RK_SESSION/disconnected` appears if kvctl leaves during a script. Background processes end before unlocking.
     static func script(marker: String, options: SSHOptions) -> Script {
         """
         receive() {

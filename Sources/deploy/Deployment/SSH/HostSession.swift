@@ -8,7 +8,7 @@ import Threads
 public struct CommandResult: Sendable {
     public var status: Int
     public var output: Bytes
-    /// The end of standard error.
+    /// The last 16 KiB of the script's standard error.
     public var errors: String
 
     /// Standard output without its final newline.
@@ -16,7 +16,7 @@ public struct CommandResult: Sendable {
         String(decoding: output.dropLast(output.last == 0x0A ? 1 : 0), as: UTF8.self)
     }
 
-    /// The last lines of standard error, for a message. Standard output may contain secrets.
+    /// The last lines of standard error, for an error message. Standard output is not used: it may contain secrets.
     public var cause: String {
         let lines = Self.lastLines(of: Bytes(errors.utf8), count: 12)
         return lines.isEmpty ? "exit status \(status)" : lines.joined(separator: "\n  ")
@@ -28,8 +28,8 @@ public struct CommandResult: Sendable {
     }
 }
 
-/// A root session on one host, which runs calls one after another. A lost session is never
-/// reopened, because its lock is gone.
+/// A root shell on one host over SSH, which runs scripts one after another. A lost session is never reopened, because
+/// the deployment lock that it held is gone.
 public final class HostSession: Sendable {
     /// The time allowed for sending a request, and again for receiving its response.
     private static let transferTime = Nanoseconds.seconds(90)
@@ -48,8 +48,8 @@ public final class HostSession: Sendable {
     /// Why the session has ended.
     var failure: DeployError? { loss.withLock { $0 } }
 
-    /// A nonzero exit status is not an error. After `timeout`, the script and its children are killed,
-    /// and the session remains usable.
+    /// Runs a script on the host, and returns its exit status and output; a nonzero status does not throw. After
+    /// `timeout`, the script and its children are killed and this throws, but the session remains usable.
     public func run(
         _ script: Script, input: Bytes = [], timeout: Nanoseconds = .seconds(60)
     ) throws(DeployError) -> CommandResult {
@@ -57,7 +57,7 @@ public final class HostSession: Sendable {
         try runWithLockFile("exec 9>&-; \(script)", input: input, timeout: timeout)
     }
 
-    /// Returns standard output, and throws "cannot `action`" unless the script succeeds.
+    /// Runs a script on the host and returns its standard output. Throws "cannot `action`" unless it exits with 0.
     @discardableResult
     public func require(
         _ action: String, _ script: Script, input: Bytes = [], timeout: Nanoseconds = .seconds(60)
@@ -108,7 +108,7 @@ public final class HostSession: Sendable {
         }
     }
 
-    /// Waits for the host to release the lock, so that the next command finds it free.
+    /// Closes the SSH session, waiting up to 3 s for the host to release the deployment lock for the next command.
     func close() {
         process.withLock { _ = end($0, after: .closed) }
     }

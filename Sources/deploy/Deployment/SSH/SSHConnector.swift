@@ -21,8 +21,8 @@ struct SSHConnector: Sendable {
         case needsTerminal
     }
 
-    /// Tries all hosts in parallel without prompts, then the rest one at a time. `report` gets each
-    /// session as soon as it is open, since it needs heartbeats from then on.
+    /// Opens a root session on each host: first on all in parallel without prompts, then one at a time on those that
+    /// need a prompt. `report` gets each host's result at once, since an open session needs heartbeats.
     mutating func connect(
         _ targets: [SSHTarget],
         report: @escaping @Sendable (String, Result<HostSession, DeployError>) -> Void

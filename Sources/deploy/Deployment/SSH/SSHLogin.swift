@@ -5,8 +5,8 @@ import DeployCore
 import KVBase
 import Threads
 
-/// A login as the SSH user. Each stage prints a random marker and is sent nothing before that, so
-/// banners and the output of rc files are skipped.
+/// An SSH login as the configured user, before it becomes root. Each remote shell prints a random marker when it is
+/// ready, and is sent nothing before that. Output before the marker, such as banners, is skipped.
 struct SSHLogin: Sendable {
     private enum Privilege: String {
         case root, sudo, password, missingSudo

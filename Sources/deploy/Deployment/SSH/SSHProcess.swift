@@ -1,5 +1,3 @@
-// The standard streams of one ssh process, with deadlines.
-
 import ChildProcess
 import Glibc
 import KVBase
@@ -94,7 +92,7 @@ final class SSHProcess: @unchecked Sendable {
         return true
     }
 
-    /// Serves all three pipes, so that ssh never blocks on one while this waits for another.
+    /// Does one round of I/O on ssh's stdin, stdout and stderr, so that ssh never blocks on one while we await another.
     private func transfer(by deadline: Instant) throws(Interruption) {
         guard !isClosed else { throw .closed }
         let remaining = deadline - Instant.monotonic

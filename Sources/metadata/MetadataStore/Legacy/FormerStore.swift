@@ -13,7 +13,7 @@ import Glibc
 import KVBase
 import MetadataCore
 
-/// A read-only view of a metadata directory in the former format.
+/// Reads a metadata directory in the legacy single-process format, so that it can be converted to a Raft replica.
 struct FormerStore {
     private static let snapshotMagic: UInt64 = 0x3130_5041_4E53_4B52  // "RKSNAP01"
     private static let headerByteCount = 21
@@ -23,7 +23,7 @@ struct FormerStore {
     /// The sequence number of the last mutation in `state`.
     private var sequence: UInt64 = 0
 
-    /// Throws `.storageFailed` that names file and offset when something is damaged or missing.
+    /// Recovers the state from the newest snapshot and the logs. Throws, naming the file, if one is damaged or missing.
     init(_ directory: String, now: Instant) throws(DatabaseError) {
         let names = try listDirectory(directory)
         func files(_ prefix: String) -> [(path: String, sequence: UInt64)] {

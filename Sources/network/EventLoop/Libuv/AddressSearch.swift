@@ -1,11 +1,9 @@
-// Connects to the first address of a host name that responds.
-
 import CUV
 import Glibc
 import KVBase
 
-/// Tries addresses in turn: the next one at once after a refusal, or in parallel after a short
-/// silence. The first socket that connects is kept, and the others are closed.
+/// Connects to one of a host name's addresses. It tries the next one at once after a refusal, or in parallel after 250
+/// ms of silence. The first socket that connects is kept, and the others are closed.
 final class AddressSearch {
     /// How long to wait for one address before the next is tried in parallel.
     private static let attemptDelay = Nanoseconds.milliseconds(250)

@@ -1,5 +1,3 @@
-// What every libuv handle has in common: memory that outlives the close, and one owner.
-
 import CUV
 import KVBase
 
@@ -29,7 +27,7 @@ class LoopHandle {
         raw.assumingMemoryBound(to: uv_handle_t.self)
     }
 
-    /// Ties the object to its initialised libuv handle.
+    /// Stores a strong reference to this object in the initialized libuv handle, which keeps it until it is closed.
     final func activate() {
         uvHandle.pointee.data = Unmanaged.passRetained(self).toOpaque()
     }

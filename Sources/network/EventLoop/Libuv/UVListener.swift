@@ -8,7 +8,7 @@ final class UVListener: LoopHandle, ListeningSocket {
     let localAddress: SocketAddress
     var accept: (((any TCPSocket)?) -> Void)?
 
-    /// Takes ownership of a bound socket. With a nil `backlog` it keeps its queue length.
+    /// Listens on a bound socket, and takes ownership of it. With a nil `backlog`, the socket keeps its current one.
     init(driver: UVLoop, adopting descriptor: Int32, backlog: Int?) throws(DatabaseError) {
         let address =
             SocketAddress(of: descriptor)

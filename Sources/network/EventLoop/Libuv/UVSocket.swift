@@ -1,5 +1,3 @@
-// A TCP socket of libuv.
-
 import CUV
 import Glibc
 import KVBase

@@ -17,8 +17,8 @@ final class UVTimer: LoopHandle, ScheduledTimer {
         super.init(driver: driver, byteCount: MemoryLayout<uv_timer_t>.size)
         uv_timer_init(driver.uv, timer)
         activate()
-        // libuv counts from its last look at the clock, which may be long ago. It must not look now: it runs timers for
-        // as long as any is due, so two that take long and set themselves again would never let the turn end.
+        // libuv counts from its cached time, which may be old. The cache must not be updated here: libuv runs timers as
+        // long as any is due, so two slow ones that reschedule themselves would never let the turn end.
         let passed = max(uv_hrtime() / 1_000_000, uv_now(driver.uv)) - uv_now(driver.uv)
         start(
             milliseconds: after == .zero ? 0 : after.millisecondsRoundedUp + passed,

@@ -1,5 +1,3 @@
-// Wakes a libuv loop from other threads.
-
 import CUV
 
 /// Wakes a mailbox's loop from any thread.
