@@ -76,7 +76,7 @@ public final class RPCConnection {
     private var exchange = Exchange.none
     /// The TLS context that this side used or tried when it dialled, or nil for plaintext.
     private(set) var context: TLSContext?
-    /// A context with which TLS to this peer failed recently.
+    /// A TLS context with which a recent connection to this peer failed. Plaintext is used instead of it.
     private let avoided: TLSContext?
     private var closeReason: DatabaseError?
     /// The timeout for an accepted connection's hello, and then for the lifetime of a peer that
@@ -136,8 +136,7 @@ public final class RPCConnection {
 
     public var isOpen: Bool { isGreeted && !isClosed }
 
-    /// Whether the peer's hello has arrived. Each frame tests it, and comparing `peer` with nil
-    /// would copy that.
+    /// Whether the peer's hello has arrived. It is tested for every frame, and `peer != nil` would copy the hello.
     private var isGreeted: Bool { if case .some = peer { true } else { false } }
 
     /// Appends one frame, which is sent at the end of the loop's turn. It is dropped after `close`.
@@ -228,7 +227,7 @@ public final class RPCConnection {
                 "node id mismatch: \(hello.name) is not node \(greeting.expects); check the node addresses"
             )
         }
-        // A node that is honest has said so itself.
+        // An honest node with another ID has already refused this side's hello.
         if hello.expects != .none, hello.expects != greeting.node {
             return DatabaseError(
                 .fenced,
@@ -320,7 +319,7 @@ public final class RPCConnection {
         case .asked(let context):
             exchange = .agreed
             tcp.secure(context)
-            // Something for the other side to notice by that the handshake is done.
+            // The ping lets the peer notice that the handshake is complete.
             ping()
             flush()
         case .none where isWanted && !isDialled && !tcp.isSecure:
@@ -361,7 +360,7 @@ public final class RPCConnection {
         else {
             throw DatabaseError(.malformed, "the peer's certificate is not trusted by this cluster")
         }
-        // One that is not accepted changes nothing: the one before counts until its end.
+        // An untrusted certificate is ignored, and the previous one stays valid until it expires.
         let context = transport.security?.accepting ?? transport.security?.dialling
         guard let context, context.objection(to: chain) == nil else { return }
         certificate = newest

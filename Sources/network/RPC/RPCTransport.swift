@@ -1,11 +1,9 @@
-// Where framed connections of one loop meet: what a turn collects goes out as one write each.
-
 import EventLoop
 import KVBase
 import SecurityCore
 
-/// Flushes the connections of one event loop at the end of each turn. Create it after registering
-/// the turn-end hooks that still send.
+/// The state shared by the RPC connections of one event loop. It sends each connection's frames in one write at the end
+/// of a turn, so create it after registering the turn-end hooks that still send.
 public final class RPCTransport {
     public let loop: EventLoop
     /// The time within which an accepted connection must send its hello, or be closed.

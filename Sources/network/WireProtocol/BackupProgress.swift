@@ -1,9 +1,7 @@
-// The upload progress that an uploading node sends to the group's other replicas.
-
 import KVBase
 import ReplicationCore
 
-/// States that the data backup has all of a group's changes up to a log position.
+/// Tells a group's other replicas that the data backup has all of the group's changes up to the position `stored`.
 public struct BackupProgress: Hashable, Sendable {
     public var group: GroupID
     public var stored: LogPosition

@@ -1,8 +1,6 @@
-// Presents a renewed certificate on established connections.
-
 import KVBase
 
-/// Lets a connection outlast its original certificate without reconnecting.
+/// Presents a renewed certificate on an open connection, which can then outlast its original certificate.
 public struct CertificateUpdate: Hashable, Sendable {
     /// DER certificates: the leaf, then any intermediates.
     public var chain: [Bytes]

@@ -22,8 +22,8 @@ public struct ControllerRole: Hashable, Sendable {
         /// The controller's term. Announcements from earlier terms are ignored.
         public var term: Term
         public var finalized: FormatVersion
-        /// The number of the running upgrade finalization, or 0. A node marks its disks for the
-        /// next format version, and then reports this number.
+        /// Identifies the upgrade finalization in progress, or is 0 if there is none. A node records the next format
+        /// version on its disks, and then reports this number back.
         public var finalization: UInt64
 
         public init(term: Term, finalized: FormatVersion, finalization: UInt64 = 0) {

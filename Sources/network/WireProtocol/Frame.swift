@@ -1,5 +1,3 @@
-// The frames into which daemons divide a TCP stream.
-
 import Checksum
 import KVBase
 
@@ -130,7 +128,7 @@ public enum Frame {
         end(start, in: &writer)
     }
 
-    /// Starts a frame, and returns the offset to pass to `end` after the body. Only a hello has
+    /// Writes a frame header, and returns the offset to pass to `end` after the body. Only a hello carries
     /// `formatVersions`, in two header bytes that the first release ignores.
     public static func begin(
         _ kind: FrameKind, formatVersions: FormatVersionRange? = nil, in writer: inout ByteWriter
@@ -156,8 +154,8 @@ public enum Frame {
         writer.patch(checksum, at: start + 4)
     }
 
-    /// Reads the frame at the start of `buffer`, or returns nil if it is incomplete. `levels` is
-    /// nil if the sender gave none.
+    /// Parses the frame at the start of `buffer`, or returns nil if it is incomplete. `levels` is the range of format
+    /// versions in the header, or nil if the sender gave none.
     public static func parse(_ buffer: UnsafeRawBufferPointer) throws(DatabaseError)
         -> (
             kind: FrameKind, levels: FormatVersionRange?, body: UnsafeRawBufferPointer,

@@ -1,10 +1,7 @@
-// Authorization of frames on authenticated connections.
-
 import SecurityCore
 
-/// Which frames each role may send, as listed in docs/internals/permissions.md. A frame without a
-/// row does not compile. Handlers check the contents, such as the verb of an `adminRequest` or the
-/// node in a heartbeat.
+/// Defines which frames each role may send on an authenticated connection (docs/internals/permissions.md). Handlers
+/// check the contents, such as the verb of an `adminRequest` or the node in a heartbeat.
 public enum FramePermissions {
     public typealias Role = Hello.Role
 

@@ -1,9 +1,7 @@
-// What a router tells the active controller about the data that transactions need together.
-
 import KVBase
 import ShardCore
 
-/// The body of a `transactionLinks` frame.
+/// A router's report to the active controller of the shards that transactions need in one group.
 public struct LinkReport: Hashable, Sendable {
     public let links: [TransactionLink]
 

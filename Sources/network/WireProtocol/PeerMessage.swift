@@ -18,9 +18,9 @@ public struct PeerMessage: Hashable, Sendable {
         self.message = message
     }
 
-    /// Encodes the message for a receiver whose highest format version is `formatVersion`. Below 4
-    /// it gets no stamps, and so cannot bound its staleness. Below 5 it gets no brief heartbeats,
-    /// and so promises longer than needed.
+    /// Encodes the message for a receiver whose highest format version is `formatVersion`. Below 4, heartbeats omit the
+    /// timestamps with which a follower bounds its staleness. Below 5, they omit `isBrief`, so the follower promises
+    /// not to vote for longer than needed.
     public func encode(into writer: inout ByteWriter, for formatVersion: FormatVersion) {
         writer.writeRaw(
             bytesOf: (

@@ -16,7 +16,7 @@ public struct ResponseFlags: OptionSet, Hashable, Sendable {
     public static let byLeader = ResponseFlags(rawValue: 2)
     /// Every voting replica has the write.
     public static let byAll = ResponseFlags(rawValue: 4)
-    /// In a get, 8 bytes before the value give the state's maximum age in nanoseconds.
+    /// The response to a get begins with 8 bytes that bound the staleness of the replica's state, in nanoseconds.
     public static let aged = ResponseFlags(rawValue: 8)
 
     /// Which replicas have a write that succeeded.

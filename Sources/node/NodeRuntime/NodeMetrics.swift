@@ -254,7 +254,7 @@ enum RequestResult: UInt8, CaseIterable {
 
     var name: String { self == .notLeader ? "not_leader" : "\(self)" }
 
-    /// Neither a client's mistake nor a redirection.
+    /// Whether the request failed because of the server, and not by a client's mistake or a redirection.
     var isServerError: Bool {
         switch self {
         case .ok, .condition, .invalid, .notLeader, .stale: false

@@ -1,5 +1,3 @@
-// How one node is configured.
-
 import DataBackup
 import KVBase
 import Trust
@@ -13,11 +11,11 @@ struct NodeSettings: Sendable {
     var rpcAddress: SocketAddress
     /// The address that is announced to other processes in place of `rpcAddress`.
     var announcedAddress: SocketAddress?
-    /// Empty when there is no admin HTTP.
+    /// The address of the admin HTTP server, or empty if there is none.
     var adminAddress: String
     var controllers: [SocketAddress]
     var keyring: KeyringSettings
-    /// The limit for the copies of each disk, or `IOBudget.unlimited`. Above zero.
+    /// The limit for each disk's copy traffic in bytes per second, or `IOBudget.unlimited`. It is above zero.
     var copyBytesPerSecond: UInt64
     var zone: String
     var isSpare: Bool
@@ -29,18 +27,18 @@ struct NodeSettings: Sendable {
     var spillBytes: Int
     /// The most bytes of hints that the node keeps for other replicas.
     var hintsBytes: UInt64
-    /// Memory for decompressed blocks of all LSM engines of the node together.
+    /// The bytes of memory for the block and record caches of all the node's LSM engines together.
     var cacheBytes: Int
-    /// Most look-ups in engines at a time, that of the loop included. Above zero.
+    /// The most threads that read from engines at a time, including the event loop's. It is above zero.
     var readThreads: Int
     /// A request that takes longer is logged as slow. Zero turns that off.
     var slowRequest: Nanoseconds
     /// The time between two scrubs of a disk. With zero, scrubs run only on request.
     var scrubPeriod: Nanoseconds
-    /// Most bytes per second that the check of one disk reads. Above zero.
+    /// The most bytes per second that the scrub of one disk reads. It is above zero.
     var scrubBytesPerSecond: UInt64
     /// The destination of data backups; nil if this node uploads none.
     var dataBackup: DataBackupDestination?
-    /// The most bytes of changes that wait on disk to be stored there.
+    /// The most bytes of changes that may wait on the local disk for their upload to the backup.
     var backupSpoolBytes: UInt64
 }

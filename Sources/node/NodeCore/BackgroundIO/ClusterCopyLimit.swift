@@ -8,12 +8,12 @@ public struct ClusterCopyLimit: Sendable {
 
     public init() {}
 
-    /// `limit` is nil if the setting is off. A controller that has been superseded is ignored.
+    /// Records the limit in bytes per second, or nil for none, unless a controller of a later term was already heard.
     public mutating func receive(_ limit: UInt64?, term: Term) {
         guard term >= self.term else { return }
         (self.term, bytesPerSecond) = (term, limit ?? IOBudget.unlimited)
     }
 
-    /// The lower limit applies: neither an operator's limit for the cluster nor one for weak hardware is overridden.
+    /// Returns the lower of the cluster's copy rate limit and the node's own, so that neither overrides the other.
     public func combined(withNodeLimit limit: UInt64) -> UInt64 { min(bytesPerSecond, limit) }
 }

@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// Durations in buckets a quarter of a power of two wide, over the last second or so.
+/// A histogram of the durations of about the last second, with four buckets per power of two.
 public struct LatencyWindow: Sendable {
     /// How often `advance` is to be called.
     public static let slice = Nanoseconds.milliseconds(250)
@@ -56,7 +56,7 @@ public struct LatencyWindow: Sendable {
 
 /// Compares the p99 latency of a node's requests with its baseline, which is measured while no copy runs.
 public struct ForegroundLatency: Sendable {
-    /// A copy may make requests take this long, however fast they are without it.
+    /// The p99 latency that a shard copy may always cause, however fast requests are without the copy.
     public static let allowance = Nanoseconds.milliseconds(10)
     /// With fewer requests in a second, the p99 is not meaningful.
     static let requestsMin: UInt64 = 20
@@ -64,7 +64,7 @@ public struct ForegroundLatency: Sendable {
     private var window = LatencyWindow()
     /// A moving average of the p99 in times without a copy; nil before the first.
     public private(set) var baseline: Nanoseconds?
-    /// The latency of the last second.
+    /// The p99 latency of the last second, or nil if there were too few requests.
     public private(set) var current: Nanoseconds?
 
     public init() {}

@@ -1,37 +1,37 @@
-// Divides a disk's background I/O among the classes, and decides when each may take its next step.
-
 import KVBase
 import ShardCore
 
-/// Divides a disk's bandwidth among the classes of background work. Work is paid for afterwards, by waiting, and each class
-/// waits only for its own bytes, so a slow move never delays a repair. Rates are per second. Limits count bytes, whereas the
-/// adaptive rate and its floors count `CopyCost`.
+/// Divides a disk's bandwidth among the classes of background work. After each step, a class waits for as long as the
+/// step's bytes take at its own rate, so a slow move never delays a repair. Rates are per second. Configured limits are
+/// in bytes, whereas the adaptive rate and its minimums are in `CopyCost` (bytes, with a minimum per record).
 public struct IOBudget: Sendable {
     /// The highest `copy.rate`, which stands for no limit.
     public static let unlimited: UInt64 = 16 << 30
-    /// 1 GiB of large records in 43 s: with the 10 s until repair starts, such a group is whole within a minute however
-    /// busy its nodes are.
+    /// The minimum repair rate, in `CopyCost` per second. It copies 1 GiB of large records in 43 s, so with the 10 s
+    /// until repair starts, such a group is repaired within a minute however busy its nodes are.
     static let repairFloor: UInt64 = 24 << 20
-    /// In bytes. Neither `copy.rate` nor small records slow a repair below this.
+    /// The minimum repair rate in bytes per second, which applies even with a lower `copy.rate` or small records.
     static let repairLimitMin: UInt64 = 8 << 20
-    /// Backups recur and no operator waits for them, so they give way further than moves.
+    /// The minimum backup rate. It is below that of moves, because backups recur and no operator waits for them.
     static let backupFloor: UInt64 = 1 << 20
-    /// Scans never end under scattered writes, so they are capped even on an idle node.
+    /// The bytes per second for scans on an idle node, with clients, and with clients during a copy. Even an idle node
+    /// has a limit, because scattered writes keep scans running forever.
     static let scanRateMax: (idle: UInt64, busy: UInt64, copying: UInt64) = (
         128 << 20, 16 << 20, 4 << 20
     )
-    /// This rate removes about 20,000 small expired records a second.
+    /// The maximum rate of the expiry sweep, which is enough for about 20,000 small expired records a second.
     private static let expiryRateMax: UInt64 = 64 << 20
     /// A class that may go this fast is not reported as throttled.
     private static let fullSpeed: UInt64 = 64 << 20
-    /// An adaptive rate from here on restricts no disk. Once clients have left, it takes some steps to become unlimited.
+    /// An adaptive rate this high counts as unlimited, which it only becomes some steps after clients have left.
     private static let unrestricted: UInt64 = 1 << 30
-    /// Two calls of `advance`, allowing for jitter: a change of rate takes that long to show in the p99.
+    /// The time between rate adjustments: two calls of `advance`, less jitter. A change takes that long to show in the
+    /// p99.
     private static let adjustInterval = Nanoseconds.milliseconds(400)
     private static let grantTime = Nanoseconds(1_000_000_000 / IOGrant.perSecond)
     /// A peer's load is remembered across gaps between its answers up to this long.
     private static let peerMemory = Nanoseconds.seconds(2)
-    /// Requests that stay slow for this long, whatever the rate, are slow for another reason.
+    /// After client requests have stayed slow for this long, background work no longer counts as the cause.
     private static let blameTime = Nanoseconds.seconds(30)
 
     /// A moving average of throughput.
@@ -46,14 +46,14 @@ public struct IOBudget: Sendable {
     }
 
     private struct Account {
-        /// When the bytes charged so far are paid for.
+        /// The time until which the class must wait because of the bytes charged so far.
         var paidAt = Instant.origin
-        /// Spaces grants that are not charged yet. It expires, so an abandoned grant leaks nothing.
+        /// Delays the next grant until the last one is charged. It expires, so an abandoned grant blocks nothing.
         var reservedUntil = Instant.origin
         var used = Meter()
-        /// The same work in `CopyCost`.
+        /// The throughput of `used`, measured in `CopyCost` instead of bytes.
         var cost = Meter()
-        /// The cost of the last step, in percent. It predicts the next one.
+        /// The last step's `CopyCost` as a percentage of its bytes. It predicts the cost of the next step.
         var costPerByte: UInt64 = 100
         var isActive = false
         var peerLimit = IOBudget.unlimited
@@ -86,7 +86,7 @@ public struct IOBudget: Sendable {
         for kind in IOClass.allCases where kind.obeysCopyRate { self[kind] = Account() }
     }
 
-    /// Called every `LatencyWindow.slice` with this node's strain.
+    /// Updates the rates. Call it every `LatencyWindow.slice`. `strain` is the clients' p99 in percent of its bound.
     public mutating func advance(strain: UInt32, now: Instant) {
         load = PeerLoad(strain: strain, limit: load.limit)
         rateLimiter.observe(strain: max(strain, now < lastPeer.until ? lastPeer.strain : 0))
@@ -111,7 +111,7 @@ public struct IOBudget: Sendable {
         lastPeer = (peerStrain, now + Self.peerMemory)
     }
 
-    /// Called every second with the records with a deadline that the disk's leaders wrote in it.
+    /// Records the expiring records that this disk's leaders wrote in the last second, so that the sweep can keep up.
     public mutating func observe(expiringWrites: SweepWork) { self.expiringWrites = expiringWrites }
 
     /// Returns permission for one step of this class, or nil before its `readyAt` time.
@@ -123,7 +123,7 @@ public struct IOBudget: Sendable {
         return grant
     }
 
-    /// Records work that was done, with or without a grant. `peer`: the other end of a copy.
+    /// Records work that was done, with or without a grant. `peer` is the load of the node at the other end of a copy.
     public mutating func charge(
         _ kind: IOClass, bytes: Int, records: Int = 0, peer: PeerLoad?, now: Instant
     ) {
@@ -141,11 +141,12 @@ public struct IOBudget: Sendable {
         self[kind].paidAt = start + Self.duration(bytes, at: rate(of: kind))
     }
 
-    /// Records bytes read for a copy that its receiver paces. They delay nothing here: a disk is often both ends of a copy.
+    /// Records bytes read for a copy that its receiver paces. They delay no class, since a disk often also receives the
+    /// copy.
     public mutating func didServe(bytes: Int) { served.bytes += UInt64(max(0, bytes)) }
 
-    /// Records log entries read for a follower. Lower classes give way to them, but no repair waits for them, nor they for a
-    /// grant: the follower has to outrun the clients' writes, and a commit may depend on it.
+    /// Counts log entries read for a lagging follower as repair traffic, which slows lower classes. These reads neither
+    /// delay repairs nor need a grant: the follower has to outrun the clients' writes, and a commit may depend on it.
     public mutating func didCatchUp(bytes: Int) {
         self[.repair].used.bytes += UInt64(bytes)
         self[.repair].cost.bytes += UInt64(bytes)
@@ -177,7 +178,7 @@ public struct IOBudget: Sendable {
         return max(1, min(limit, rate * kind.discount), rateToKeepUp(kind))
     }
 
-    /// The adaptive rate is limited for clients, here or at the other end of a copy.
+    /// Whether background work is slowed to protect client latency, on this node or at the other end of a copy.
     public var yieldsToClients: Bool { rateLimiter.rate < Self.unrestricted }
 
     /// Whether client latency or a higher class limits this class. A copy that leaves its rate unused is not throttled.
@@ -187,7 +188,7 @@ public struct IOBudget: Sendable {
             && rate < min(Self.fullSpeed, limit(of: kind, peerLimit: self[kind].peerLimit))
     }
 
-    /// The most to serve in one answer. A receiver learns this node's limit only from that answer.
+    /// The most bytes to send in one response to a copy's receiver, which only learns this node's limit from it.
     public func servedBytesMax(_ kind: IOClass) -> Int {
         IOGrant(rate: limit(of: kind, peerLimit: Self.unlimited)).bytes
     }
@@ -206,7 +207,8 @@ public struct IOBudget: Sendable {
         return kind.isRoutine ? max(rateLimiter.rate, moderate) : rateLimiter.rate
     }
 
-    /// How many of the class's bytes have this cost. Without clients, CPU time is free.
+    /// Converts a `CopyCost` to bytes of the class. Without clients the minimum per record is ignored, so the two are
+    /// equal.
     private func bytes(costing cost: UInt64, in kind: IOClass) -> UInt64 {
         rateLimiter.rate == Self.unlimited ? cost : cost * 100 / self[kind].costPerByte
     }
@@ -230,7 +232,7 @@ public struct IOBudget: Sendable {
             > IORateController.negligible
     }
 
-    /// Expired records would fill the disk unless scans find them, and sweeps remove them, faster than they are written.
+    /// The minimum rate at which scans find, and sweeps remove, expiring records twice as fast as they are written.
     private func rateToKeepUp(_ kind: IOClass) -> UInt64 {
         switch kind {
         case .scan: 2 * UInt64(expiringWrites.bytes)
@@ -239,7 +241,7 @@ public struct IOBudget: Sendable {
         }
     }
 
-    /// What higher classes leave of `whole`. Every class is entitled to an eighth, so none starves.
+    /// The part of the rate `whole` that competing classes leave to `kind`. Each class gets an eighth, so none starves.
     private func share(
         of whole: UInt64, in meter: (Account) -> Meter, for kind: IOClass,
         among competes: (IOClass) -> Bool

@@ -33,7 +33,8 @@ public enum IOClass: Int, CaseIterable, Sendable {
     /// Whether the setting `copy.rate` limits this class.
     var obeysCopyRate: Bool { !isRoutine }
 
-    /// Part of a node's normal state: it has a fixed cap, and the latency that it causes counts as the baseline.
+    /// Whether the class runs all the time. It then has a fixed cap, and the latency that it causes is part of the
+    /// baseline.
     var isRoutine: Bool { self == .scan || self == .expiry || self == .scrub }
 
     /// How many bytes of this class cost about as much as one copied byte.
@@ -42,7 +43,7 @@ public enum IOClass: Int, CaseIterable, Sendable {
 
 /// Records that a sweep reads and removes, now or when they expire.
 public struct SweepWork: Hashable, Sendable {
-    /// A removal is a write on the event loop, and counts as much as reading so many bytes.
+    /// Removing a record is a write on the event loop, and counts as much as reading this many bytes.
     private static let removalBytes = 3 << 10
 
     public var bytes: Int
@@ -53,7 +54,7 @@ public struct SweepWork: Hashable, Sendable {
         self.removals = removals
     }
 
-    /// What counts against a grant.
+    /// The work expressed in bytes, as it is counted against an `IOGrant`.
     public var cost: Int { bytes + removals * Self.removalBytes }
 
     public mutating func add(_ other: SweepWork) {
@@ -83,7 +84,7 @@ public struct IOGrant: Hashable, Sendable {
 
 /// What one end of a copy tells the other, so that the rate suits both.
 public struct PeerLoad: Hashable, Sendable {
-    /// The node's `ForegroundLatency.strain`.
+    /// The p99 latency of the node's client requests in percent of the acceptable bound, or 0 without clients.
     public let strain: UInt32
     /// The node's `copy.rate`, in bytes per second.
     public let limit: UInt64
@@ -93,7 +94,7 @@ public struct PeerLoad: Hashable, Sendable {
         self.limit = limit
     }
 
-    /// Requests take longer than background work may make them take.
+    /// Whether the p99 latency of client requests exceeds the bound that background work must respect.
     var isStrained: Bool { strain > 100 }
 
     public func encode(into writer: inout ByteWriter) {

@@ -1,9 +1,7 @@
-// How much background work a disk can do before clients notice.
-
 /// Adapts the rate of background work: small increases while client requests are fast, and a large decrease otherwise.
 /// A minimum rate ensures that every copy finishes. Rates are in `CopyCost` per second.
 struct IORateController: Sendable {
-    /// Takes a few percent of a core, so latency that remains at this rate has another cause.
+    /// The minimum rate. It takes a few percent of a core, so latency that remains at this rate has another cause.
     static let floor: UInt64 = 4 << 20
     /// Latency that background work does not cause lowers the rate no further than this.
     static let moderate: UInt64 = 16 << 20
@@ -11,11 +9,11 @@ struct IORateController: Sendable {
     static let cautious: UInt64 = 24 << 20
     /// Background work up to this rate does not show in client latency.
     static let negligible: UInt64 = 2 << 20
-    /// Above this strain the rate stops rising.
+    /// The rate stops rising when the clients' p99 latency exceeds this percentage of its bound.
     private static let steadyStrain: UInt32 = 80
-    /// After so many adjustments near the floor, the p99 no longer includes requests from the time of a higher rate.
+    /// After this many adjustments near the minimum rate, the p99 no longer includes requests from a higher rate.
     private static let probeLength = 4
-    /// For how many adjustments the result of a probe holds.
+    /// For how many adjustments the rate stays at least `moderate` after the minimum rate has failed to help clients.
     private static let exemptionLength = 20
 
     private(set) var rate = IOBudget.unlimited
@@ -23,7 +21,8 @@ struct IORateController: Sendable {
     private var worstStrain: UInt32 = 0
     /// Consecutive adjustments at which work ran near the floor.
     private var slowAdjustments = 0
-    /// Slowing down did not help clients, so the rate stays at least `moderate` for so many more adjustments.
+    /// The remaining adjustments for which the rate stays at least `moderate`, because slowing down did not help
+    /// clients.
     private var exemptAdjustments = 0
 
     /// The next adjustment will not lower or hold the rate, unless a higher strain is observed first.
@@ -35,7 +34,8 @@ struct IORateController: Sendable {
         if strain > 0, rate == IOBudget.unlimited { rate = Self.cautious }
     }
 
-    /// `used`: the recent throughput. A rate far above it is untested, so the new rate stays near it while there are clients.
+    /// Sets the next rate. With clients it stays near `used`, the recent throughput, since a much higher rate is
+    /// untested.
     mutating func adjust(used: UInt64) {
         defer { worstStrain = 0 }
         let isWorking = used > Self.negligible

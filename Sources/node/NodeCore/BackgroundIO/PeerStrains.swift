@@ -4,7 +4,7 @@ import KVBase
 
 /// What a node tells a peer every `LatencyWindow.slice`.
 public struct StrainReport: Hashable, Sendable {
-    /// `ForegroundLatency.strain` of the sender if it leads a group of the receiver, otherwise 0.
+    /// The sender's client p99 in percent of its bound, if the sender leads a group of the receiver. Otherwise 0.
     public var strain: UInt32
     /// The sender follows the receiver, and its background work may be slowing the receiver's requests.
     public var disturbsClients: Bool
@@ -25,10 +25,10 @@ public struct StrainReport: Hashable, Sendable {
     }
 }
 
-/// Only leaders see requests, but a write also waits for followers. A node therefore throttles its background work by
-/// the strain of its leaders too. A node reports only what it has measured itself, so strain spreads no further.
+/// Tracks the strain (client p99 in percent of its bound) that the leaders of this node's groups report. Writes also
+/// wait for followers, so these throttle their background work too. Reported strain is never forwarded.
 public struct PeerStrains: Sendable {
-    /// Outlasts a stall of the sender, which must not look like the end of its clients.
+    /// How long a report stays valid. It outlasts a stall of the sender, which must not look like a lack of clients.
     private static let lifetime = Nanoseconds.seconds(2)
 
     private var received: [NodeID: (strain: UInt32, until: Instant)] = [:]

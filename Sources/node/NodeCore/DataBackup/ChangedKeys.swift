@@ -1,16 +1,14 @@
-// Which records entries of a log wrote to: for a replica that has applied them, and whose process ended before what they
-// changed was stored.
-
 import KVBase
 import ReplicationCore
 import ShardCore
 import ValueCore
 
-/// Every key that may have changed. The caller reads its present value from the store.
+/// The keys that a run of log entries may have written. A replica uses them after a restart to back up changes that it
+/// had applied but not yet saved, reading the current values from its store.
 public struct ChangedKeys: Sendable {
     /// The routed keys, by the shard that holds them after the entries.
     public private(set) var keys: [ShardID: Set<Bytes>] = [:]
-    /// Shards into which inline hashes may have grown: all their records may be new.
+    /// The shards that received the fields of a hash stored in a single record. All their records may be new.
     public private(set) var grown: Set<ShardID> = []
     /// The highest sequencer that the entries were logged with; `.zero` when none has one.
     public private(set) var mark = Sequencer.zero
@@ -26,7 +24,7 @@ public struct ChangedKeys: Sendable {
     ) {
         self.shards = shards
         do throws(DatabaseError) {
-            // Behind the merge its writes are to be looked for elsewhere.
+            // Commands come first, because the keys written before a merge are now in another shard.
             for entry in entries where entry.kind == .command {
                 guard try recordCommands(of: entry) else { return nil }
             }

@@ -39,7 +39,7 @@ extension ChangeList {
 extension HeldRange {
     public var ownership: Ownership { Ownership(placement, policy) }
 
-    /// Encodes the shard's agreed floor as a change in its replica's stream. Pages lack the tombstones up to that floor.
+    /// Encodes the shard's agreed floor, the sequencer up to which backed-up pages lack tombstones, as a backup change.
     public func floorChange(at sequencer: Sequencer) -> RecordChange {
         var writer = ByteWriter()
         writer.write(core.agreed)
@@ -79,8 +79,8 @@ extension RecordChange {
 }
 
 extension QuorumRecord {
-    /// Values are kept without their writer. The restored table may have the same owners, of which one may be away and lack the record:
-    /// its first put would claim to know, and so replace, all values that it had issued for the other table.
+    /// Returns the record with the writer's node removed from each sequencer. Otherwise an owner of both the original
+    /// and the restored table that lacks the record would, with its first put, replace all values it had once issued.
     fileprivate func withoutIssuers() throws(DatabaseError) -> QuorumRecord {
         guard conflicts == .keep else { return self }
         var last = Sequencer.zero
@@ -90,7 +90,7 @@ extension QuorumRecord {
             last = own > last ? own : Sequencer(time: last.time + 1, counter: 0, node: .none)
             return QuorumValue(sequencer: last, bytes: value.bytes)
         }
-        // By its form, which is checked as it is read.
+        // Build the record by decoding it, which also validates it.
         var writer = ByteWriter()
         writer.write(conflicts.rawValue)
         writer.write(list: [last]) { $0.write($1) }

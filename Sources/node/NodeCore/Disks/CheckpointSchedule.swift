@@ -1,17 +1,16 @@
-// When the engines of a disk are made durable, so that its log can be shortened.
-
 import KVBase
 
-/// Every reason counts from the last checkpoint, whatever that was made for. Each checkpoint is a file of the LSM
-/// engine, and a small one brings the next compaction as much nearer as a large one.
+/// Decides when to checkpoint a disk's engines, so that its log can be truncated. All limits count from the last
+/// checkpoint, whatever caused it: each one adds an LSM file, and a small file hastens compaction as much as a large
+/// one.
 ///
 /// The replicas of a group log the same entries, so fixed limits would make them all checkpoint at once. Each
-/// checkpoint is therefore due at a random share of the limits. A new share is drawn every time, so an event that
-/// brings disks into step does not keep them there.
+/// checkpoint is therefore due at a random fraction of the limits, drawn anew each time so that disks do not stay in
+/// step.
 public struct CheckpointSchedule: Sendable {
     public static let interval = Nanoseconds.seconds(30)
 
-    /// Checkpoints that follow each other sooner are so frequent that smaller files would cost throughput.
+    /// Checkpoints closer together than this are randomized less, because smaller files would then cost throughput.
     private static let busyInterval = Nanoseconds.seconds(4)
 
     /// How urgently the engines need a checkpoint.
@@ -33,7 +32,7 @@ public struct CheckpointSchedule: Sendable {
     private var sharePermille: UInt64 = 1_000
     private var lastBegan: Instant?
 
-    /// A checkpoint comes up to `spreadPermille` before a limit is reached.
+    /// Each checkpoint is randomly due up to `spreadPermille` thousandths before its limits are reached.
     public init(seed: UInt64, spreadPermille: UInt64 = 250) {
         generator = SeededRandom(seed: seed)
         self.spreadPermille = spreadPermille

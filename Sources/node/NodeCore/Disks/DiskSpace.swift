@@ -1,15 +1,13 @@
-// Who may use the last free space of a file system.
-
 import KVBase
 import ReplicationCore
 
-/// How much of a file system is left for what clients write.
+/// Decides from a file system's free space which writes are still accepted.
 ///
-/// The last part is kept for what makes room: deletions, the log, flushes and compactions. Clients write nothing
-/// there; leaders on other disks do, but not to the end. Others may fill the file system all the same, so a
-/// file, the reserve, holds some of it back; it is given up when nothing else is left. As much as that is kept free
-/// of the records of others: what an engine has yet to write must have room, or nothing can be deleted. A second
-/// file, the drop reserve, is given up only to delete a table or a replica, so that nothing else has used its space.
+/// The last free space is kept for work that frees space: deletions, the log, flushes and compactions. Client writes
+/// stop first, and entries replicated from other leaders stop later, when only the size of the reserve is left, because
+/// engines must be able to flush before anything can be deleted. Other programs may fill the file system anyway, so a
+/// reserve file is deleted when almost nothing is left. A second file, the drop reserve, is deleted only to drop a
+/// table or a replica, so that nothing else has used its space.
 public struct DiskSpace: Sendable {
     public enum Step: Sendable { case giveUpReserve, makeReserve }
 
@@ -27,7 +25,7 @@ public struct DiskSpace: Sendable {
 
     public private(set) var isFull = false
     public private(set) var isSpent = false
-    /// Not even the writes that precede a drop in the log are accepted.
+    /// Whether space is so short that a follower refuses even the writes that precede a drop command in the log.
     public private(set) var isExhausted = false
     /// Whether the reserve file exists, as of the last `Step`; nil before the first.
     private var hasReserve: Bool?
@@ -39,8 +37,8 @@ public struct DiskSpace: Sendable {
 
     public init() {}
 
-    /// A drop may stand in the log after the writes that filled the disk. A follower accepts those if all of them are
-    /// likely to fit, going by the size of `entries`.
+    /// Whether a follower on a full disk should accept writes in order to reach a later drop command in the log. It
+    /// does if all entries up to `commit` are likely to fit, judging by the average size of `entries`.
     public func canReachDrop(through entries: [LogEntry], commit: LogIndex) -> Bool {
         guard !isExhausted else { return false }
         guard let last = entries.last, last.index < commit else { return true }
@@ -51,8 +49,8 @@ public struct DiskSpace: Sendable {
     /// Whether free space must be measured early, because clients can write more in a second than is left.
     public var isMeasurementDue: Bool { loggedBytes >= loggedBytesMax }
 
-    /// The most bytes of entries between two checkpoints. Where the reserve is smaller than the engines' own bound, or space is short,
-    /// what they have yet to write must fit in a reserve.
+    /// The most bytes that may be logged between two checkpoints. It is unlimited unless the file system is small or
+    /// full, in which case the engines' unflushed data must fit in a reserve file's space.
     public var checkpointBytesMax: Int {
         if isFull { return Int(Self.dropReserveBytes(of: total) / 4) + 1 }
         let reserve = Self.reserveBytes(of: total)
@@ -61,7 +59,7 @@ public struct DiskSpace: Sendable {
 
     public mutating func didLog(bytes: Int) { loggedBytes += bytes }
 
-    /// Both reserves are made again when there is room.
+    /// Records that both reserve files were deleted, so that `update` asks for them again when there is room.
     public mutating func didGiveUpReserves() { hasReserve = false }
 
     /// Records a measurement of the file system, and returns what to do with the reserve. `unflushed` is what the engines have
@@ -76,7 +74,7 @@ public struct DiskSpace: Sendable {
         isExhausted = free < dropReserve / 2
         let floor = Self.floor(of: total)
         let reserve = Self.reserveBytes(of: total)
-        // With a distance, so that it does not change with every compaction.
+        // The margin keeps `isFull` from changing with every compaction.
         let hasRecovered = free >= floor + floor / 4
         isFull = free < floor || isFull && !hasRecovered
         isSpent = free < reserve

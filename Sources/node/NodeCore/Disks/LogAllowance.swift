@@ -1,5 +1,3 @@
-// How much may wait for a log whose disk does not keep up.
-
 import KVBase
 
 /// Limits the writes that wait for a slow disk's log, which would otherwise write only requests that have timed out. Once
@@ -30,7 +28,8 @@ public struct LogAllowance: Sendable {
 
     public mutating func didStage(bytes: Int) { stagedBytes += bytes }
 
-    /// Records that the log is durable up to the `stagedBytes` value `end`. The oldest of those entries was `submitted` then.
+    /// Records that the log is durable up to the `stagedBytes` value `end`. `submitted` is when this write was
+    /// requested.
     public mutating func didWrite(upTo end: Int, submitted: Instant, at now: Instant) {
         let (bytes, took) = (end - writtenBytes, now - max(submitted, writtenAt))
         (writtenBytes, writtenAt) = (end, now)

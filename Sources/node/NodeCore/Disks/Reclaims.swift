@@ -1,5 +1,3 @@
-// When the engines of a disk give back the space of deleted ranges.
-
 import KVBase
 import ShardCore
 
@@ -37,8 +35,8 @@ public struct Reclaims: Sendable {
         if hasUntried || waiting.values.allSatisfy(\.isEmpty) { pauseEnd = .origin }
     }
 
-    /// Begins a round with all that waits, if it is time for one. A disk that lacks room makes no pause, except before
-    /// it tries the same again.
+    /// Begins a round and returns its ranges, or nil if none is due. With `lacksSpace`, the pause between rounds is
+    /// skipped unless all waiting ranges have already been tried.
     public mutating func begin(at now: Instant, lacksSpace: Bool) -> Work? {
         guard round == nil, !waiting.isEmpty, now >= pauseEnd || (lacksSpace && hasUntried) else {
             return nil
@@ -51,7 +49,7 @@ public struct Reclaims: Sendable {
     /// Records that a thread has taken the round, and will finish it even if the node stops.
     public mutating func handOver() { round?.isHandedOver = true }
 
-    /// The ranges of engines that `failed` wait again.
+    /// Ends the current round. The ranges of the engines in `failed` are queued again.
     public mutating func end(at now: Instant, failed: Set<EngineKind>) {
         guard let round else { return }
         self.round = nil

@@ -1,15 +1,14 @@
-// How much of a disk may hold log entries for replicas that are behind.
-
-/// Spilled entries only save a snapshot, so they never take space that anything else may need.
+/// Limits the disk space for spilled log entries, which are kept for lagging replicas. They only avoid a snapshot, so
+/// they never take space that anything else may need.
 public struct SpillBudget: Sendable {
     /// Even a small group may spill this many bytes.
     public static let groupBytesMin = 1 << 30
 
-    /// What all groups together may add. Negative if they keep too much.
+    /// The bytes that all groups together may still spill. It is negative if they must delete some.
     private let headroom: Int
 
-    /// `configured`: the setting `log.spill`. `used`: what all groups on the disk keep now. `shortfall`: what a
-    /// snapshot lacks to fit on the disk; the files make way if that helps.
+    /// `configured` is the setting `log.spill`, and `used` the bytes that the disk's groups have spilled. `shortfall`
+    /// is the space that an incoming snapshot lacks; all spilled entries must go if that would make it fit.
     public init(
         configured: Int, used: Int, totalBytes: UInt64, freeBytes: UInt64, shortfall: UInt64 = 0
     ) {
@@ -18,8 +17,8 @@ public struct SpillBudget: Sendable {
         headroom = mustShrink ? -used : min(min(configured, Int(totalBytes / 10)) - used, room)
     }
 
-    /// The limit for a group that keeps `kept` bytes. Beyond the group's size a snapshot is cheaper; the size is
-    /// only asked for when it may matter.
+    /// The most bytes that a group may spill, given that it has spilled `kept`. Beyond the group's size a snapshot is
+    /// cheaper. `groupBytes` is only called when that size may matter.
     public func limit(kept: Int, groupBytes: () -> UInt64) -> Int {
         let size = kept > Self.groupBytesMin / 2 ? Int(clamping: groupBytes()) : 0
         return max(0, min(kept + headroom, max(size, Self.groupBytesMin)))

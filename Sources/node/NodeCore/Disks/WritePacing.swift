@@ -15,14 +15,14 @@ public struct WritePace: Hashable, Sendable {
     }
 }
 
-/// Each resource that can run short gives an urgency from 0 to 100, and a writer follows the highest one that it can
-/// relieve. Every urgency reaches 100 well before the limit at which the engine would stall.
+/// Chooses the pace of background writes. Each resource that can run short gives an urgency from 0 to 100, well before
+/// the engine would stall, and a writer follows the highest urgency that it can relieve.
 public struct WritePacing: Sendable {
     /// The state of the disk and its engines.
     public struct Conditions: Sendable {
         /// Whether clients send requests to this node, or to the other end of one of its copies.
         public var hasRequests = false
-        /// A percentage of the memory at which the engine stops applying.
+        /// The memtable's size as a percentage of the size at which the engine stops applying writes.
         public var lsmMemtablePercent = 0
         public var treeMemtablePercent = 0
         /// The number of changes applied to the B+ tree since it was opened.
@@ -51,17 +51,20 @@ public struct WritePacing: Sendable {
     }
 
     private static let memtablePercents = 60...85
-    /// Compactions may be deferred up to the lower bound, and slices wait from the upper one.
+    /// Compactions speed up over this range of level 0 files. They may be deferred below it, and ingestion waits above
+    /// it.
     private static let levelZeroFiles = 24...32
     private static let compactionPendingBytes = (2 << 30)...(16 << 30)
-    /// Under such a load the extra syncs would cost throughput.
+    /// Pacing fades out over this range of log throughput, where its extra syncs would cost throughput.
     private static let loggedBytesPerSecond = (8 << 20)...(32 << 20)
-    /// Small transactions share fewer pages, which costs the B+ tree throughput even with small records.
+    /// The B+ tree's pacing fades out over this range, because small transactions share fewer pages and cost
+    /// throughput.
     private static let treeChangesPerSecond = 5_000...15_000
-    /// The B+ tree reuses no page while an older view is open, so its file grows with every small transaction.
+    /// The B+ tree's pacing fades out as its oldest view reaches this age, since no page is reused while it is open.
     private static let treeViewMilliseconds = 5_000...30_000
     private static let awaitedMilliseconds = 0...500
-    /// A follower gets no requests, but clients wait for its log. A copy alone logs fewer entries than this.
+    /// From this many log entries per second on, clients are assumed to wait for this follower. A copy alone logs
+    /// fewer.
     private static let clientEntriesPerSecond = 20
     private static let window = Nanoseconds.milliseconds(500)
 
@@ -139,7 +142,7 @@ public struct WritePacing: Sendable {
         inWindow = Load()
     }
 
-    /// Reaches 100 where the disk begins to refuse work that can wait.
+    /// The urgency due to low free space. It reaches 100 at `DiskSpace.spare`, where deferrable work is paused.
     private static func spaceUrgency(_ conditions: Conditions) -> Int {
         let spare = Int(DiskSpace.spare(of: conditions.totalBytes))
         return spare == 0 ? 0 : 100 - urgency(conditions.freeBytes, in: spare...(2 * spare))

@@ -7,9 +7,9 @@ import KVBase
 import ReplicationCore
 import ShardCore
 
-/// A command whose effect depends on a neighbouring replica. It is always alone in its log entry.
+/// A handover command whose effect depends on the other group's replica on the same disk. It has its own log entry.
 public enum HandoverStep: Hashable, Sendable {
-    /// `shard` has the epoch at which `source` was fenced.
+    /// The target group takes over the shard, given with the epoch at which `source` was fenced.
     case takeOver(Shard, source: GroupID)
     case release(ShardID)
 
@@ -43,8 +43,8 @@ public enum HandoverReadiness: Hashable, Sendable {
 }
 
 extension GroupState {
-    /// Asked of the source's replica. `frozenAt` is the epoch of its store's mark for the shard, and `isAdvancing` says
-    /// whether it is following its log.
+    /// Whether this source replica can hand the shard over to `target`. `frozenAt` is the epoch at which its store
+    /// recorded the shard's records as frozen, and `isAdvancing` says whether the replica is following its log.
     public func readiness(
         toGive id: ShardID, at epoch: Epoch, to target: GroupID, frozenAt: Epoch?, isAdvancing: Bool
     ) -> HandoverReadiness {
@@ -57,8 +57,8 @@ extension GroupState {
         return isAdvancing && !hasPassed ? .pending : .impossible
     }
 
-    /// Asked of the source's replica after an unsafe quorum recovery has lost the fence of `shard`. Returns the shards
-    /// that together have all its keys, or nil if some are missing, incomplete or from a later stay.
+    /// Returns this group's shards that together have all keys of `shard`, or nil if some are missing, incomplete or of
+    /// a later epoch. It is called on the source after an unsafe quorum recovery has lost the fence of `shard`.
     public func completeHolders(of shard: Shard) -> [OwnedShard]? {
         let holders = shards.elements.filter {
             $0.shard.table == shard.table && $0.shard.range.overlaps(shard.range)
@@ -96,9 +96,9 @@ extension GroupState {
 
 /// What a replica does while it cannot apply a `HandoverStep`.
 public struct HandoverWait: Sendable {
-    /// A leader that waits serves nothing, and another replica probably need not wait.
+    /// A leader that has waited this long transfers leadership: it serves nothing, and another replica may be ready.
     static let leaderPatience = Nanoseconds.seconds(2)
-    /// A neighbour that has not caught up by then is not expected to.
+    /// How long to wait for the other group's replica on this disk before assuming that it will not catch up.
     public static let patience = Nanoseconds.seconds(30)
 
     private let since: Instant
@@ -112,7 +112,7 @@ public struct HandoverWait: Sendable {
 
     public func isOverdue(at now: Instant) -> Bool { now - since >= Self.patience }
 
-    /// The neighbour is usually a few milliseconds behind.
+    /// The delay until the next attempt. It starts short, since the other replica is usually only milliseconds behind.
     public func retryDelay(at now: Instant) -> Nanoseconds {
         .milliseconds(now - since < .seconds(1) ? 5 : 100)
     }
@@ -124,14 +124,16 @@ public struct HandoverWait: Sendable {
         return true
     }
 
-    /// Waiting replicas acknowledge entries like the others, so the leadership visits all in the order of their IDs.
+    /// The voter with the next higher ID, wrapping around. All are tried in turn, since a leader cannot tell which ones
+    /// wait.
     public static func successor(of leader: ReplicaID, among voters: [ReplicaID]) -> ReplicaID? {
         voters.filter { $0 > leader }.min() ?? voters.min()
     }
 
     public mutating func didSeeRecovery(at now: Instant) { recoverySeen = recoverySeen ?? now }
 
-    /// Every survivor of an unsafe quorum recovery has had its turn as leader by then, and none could do better.
+    /// Whether `patience` has passed since an unsafe quorum recovery was seen, so that every survivor has tried as
+    /// leader.
     public func maySalvage(at now: Instant) -> Bool {
         recoverySeen.map { now - $0 >= Self.patience } ?? false
     }

@@ -31,7 +31,7 @@ public struct StoreMap: Hashable, Sendable {
     /// Bit n is set if a store whose ID is n modulo 64 has a span. Most lookups end here.
     private var stores: UInt64 = 0
 
-    /// Check `isOneToOne` unless `spans` are those of an earlier map.
+    /// Creates a map without validating it. Unless `spans` come from a valid map, the caller must check `isOneToOne`.
     public init(_ spans: [Span] = []) {
         self.spans = spans.sorted { compareBytes($0.keys.start, $1.keys.start) < 0 }
         for span in spans { stores |= span.keys.start.withUnsafeBytes(Self.bit) }

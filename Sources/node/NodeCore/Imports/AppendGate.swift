@@ -1,5 +1,3 @@
-// Keeps an `IngestedRange` out of a follower's log until its records are on the follower's disk.
-
 import KVBase
 import ReplicationCore
 
@@ -7,7 +5,8 @@ import ReplicationCore
 /// drops appends, which the replication protocol tolerates.
 public struct AppendGate: Sendable {
     private static let bytesMax = 16 << 20
-    /// The answer to a probe makes the leader resend all entries, so most probes are dropped.
+    /// The least time between empty appends (probes) let through while blocked. Each makes the leader resend all
+    /// entries.
     private static let probeInterval = Nanoseconds.seconds(2)
 
     public struct Blocked: Sendable {
@@ -26,7 +25,8 @@ public struct AppendGate: Sendable {
 
     public init() {}
 
-    /// Returns the part of `message` that the core may see now. `term` and `last`: of the follower and its log.
+    /// Returns the part of `message` that Raft may process now. `ownTerm` and `last` are the follower's term and log
+    /// end.
     public mutating func admit(
         _ message: Message, from leader: ReplicaID, term ownTerm: Term, last: LogPosition,
         now: @autoclosure () -> Instant, isIngested: (IngestedRange) -> Bool

@@ -6,7 +6,8 @@ import KVBase
 public struct BackupReadRetries: Sendable {
     private static let pauseMin = Nanoseconds.seconds(1)
     private static let pauseMax = Nanoseconds.seconds(60)
-    /// Enough for a network mount to show new objects, or for kvctl to renew credentials.
+    /// How long refusals are retried: enough for a network mount to show new objects, or for kvctl to renew
+    /// credentials.
     private static let patience = Nanoseconds.seconds(120)
 
     public private(set) var notBefore = Instant.origin
@@ -19,7 +20,7 @@ public struct BackupReadRetries: Sendable {
 
     public init() {}
 
-    /// `malformed` means that a fresh listing offers no way around missing or damaged objects.
+    /// Records a failed read and delays the next. A second `malformed` error (missing or damaged objects) is permanent.
     public mutating func fail(_ error: DatabaseError, now: Instant) {
         notBefore = now + min(Self.pauseMin * (1 << UInt64(min(failures, 6))), Self.pauseMax)
         // The next plan avoids a damaged object, so backing off would not help.

@@ -1,5 +1,3 @@
-// Facts about imports that the replicated state does not keep.
-
 import KVBase
 import ShardCore
 
@@ -34,7 +32,7 @@ public struct ImportHints: Sendable {
     /// Call once format version 6 is active.
     public mutating func startStoring() { isStored = true }
 
-    /// Changes only with the group's state. So it leaves out `noTombstones`, which any write can end.
+    /// The encoded hints to persist. They are only written with the group's state, so `noTombstones` is left out.
     public var stored: Bytes {
         guard isStored else { return [] }
         var writer = ByteWriter()
@@ -71,7 +69,7 @@ public struct ImportHints: Sendable {
 
     public func hasRevivedSource(_ id: ShardID) -> Bool { revived.contains(id) }
 
-    /// Takes each applied command in order. Returns whether it completes a copy from a revived source.
+    /// Call for each applied command. Returns whether it completes a copy whose source had an unsafe quorum recovery.
     public mutating func trackQuorumRecovery(_ command: LogCommand, effect: CommandEffect) -> Bool {
         let id = command.shardID
         var isComplete = false
@@ -92,7 +90,7 @@ public struct ImportHints: Sendable {
 
     // MARK: Work that can be left out
 
-    /// A command has turned the shard `before` into `after`.
+    /// Updates the shard's hint after a command has changed its state from `before` to `after`.
     public mutating func didChange(_ id: ShardID, from before: OwnedShard?, to after: OwnedShard?) {
         if case .fenced = after?.phase {
             if case .importing(_, let floor, _) = before?.phase {
@@ -125,8 +123,9 @@ public struct ImportHints: Sendable {
         if case .wholeThrough(let floor) = hints[id] { floor } else { .zero }
     }
 
-    /// Throws `.refused` unless the source of a reversed move can rely on `query.since`. Its replicas differ in the records
-    /// that they imported, so slices are equal only if the asker has all of those. One that was revived may not.
+    /// Throws `.refused` unless this fenced source can rely on `query.since`. After a reversed move its replicas differ
+    /// in what they imported, so they send equal slices only if the requester has all of that, which a recovered one
+    /// may not.
     public func checkSince(of query: SliceQuery, in state: GroupState) throws(DatabaseError) {
         guard case .fenced(_, _, let isWhole) = state.shards[query.shard]?.phase,
             hints[query.shard] != Hint.importedThrough(query.since)

@@ -9,14 +9,14 @@ public struct SliceQuery: Hashable, Sendable {
     public var epoch: Epoch
     public var from: Bytes
     public var to: CopyPosition
-    /// The asker has every record up to this sequencer.
+    /// The requester already has every record up to this sequencer, so those are left out.
     public var since: Sequencer
     /// The leader of this term has sent the asker an `IngestedRange` that covers the query; else `.none`.
     public var loggedIn: Term
     /// Unless zero, only a former owner that was fenced with this floor may answer. One that was revived and fenced
     /// again may have other records, and all slices of a range must be equal.
     public var floor: Sequencer
-    /// The leader logs the answer, so it need not equal any other.
+    /// Whether the leader will replicate the records through its log, so that other sources need not return the same.
     public var isForLog: Bool
 
     public init(
@@ -110,11 +110,11 @@ public struct SliceSummary: Hashable, Sendable, PullSummary {
     }
 }
 
-/// The leader's permission to pull, for a short time.
+/// The leader's short-lived permission for a follower to pull slices of an importing shard.
 public struct ImportLease: Hashable, Sendable {
     /// The import's cursor, as the leader has applied it.
     var cursor: CopyPosition
-    /// In a move, where the next advance will end. In a restore, how far the leader can serve.
+    /// In a move, the end of the next slice that the leader will log. In a restore, the end of what it can serve.
     var goal: CopyPosition
     /// The sequencer up to which the group already has the shard's records (`SliceQuery.since`).
     var since: Sequencer

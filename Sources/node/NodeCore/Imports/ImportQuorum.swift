@@ -1,10 +1,8 @@
-// When the leader of an import may advance the cursor.
-
 import KVBase
 import ReplicationCore
 
-/// A follower that lacks a slice cannot append its advance, nor any later write. So the leader waits for a majority,
-/// and for every other member that answers and makes progress.
+/// Decides when an import's leader may advance the cursor. A follower that lacks a slice cannot append that entry or
+/// later writes, so the leader waits for a majority, and for every other member that responds and makes progress.
 struct ImportQuorum: Sendable {
     static let silenceMax = Nanoseconds.seconds(1)
     static let stallMax = Nanoseconds.seconds(10)
@@ -29,7 +27,7 @@ struct ImportQuorum: Sendable {
         }
     }
 
-    /// Precondition: the leader has ingested up to `position`.
+    /// Whether enough members have ingested up to `position` to advance the cursor there. The leader must have done so.
     mutating func allowsAdvance(
         to position: CopyPosition, in membership: Membership, leader: NodeID, now: Instant
     ) -> Bool {

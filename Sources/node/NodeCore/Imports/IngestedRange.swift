@@ -1,5 +1,3 @@
-// The log command that moves the cursor of a copy past records that never were in the log.
-
 import KVBase
 import ReplicationCore
 import ShardCore
@@ -27,7 +25,7 @@ public struct CopyPosition: Hashable, Comparable, Sendable {
 /// The log command that moves an import's cursor past records that were ingested outside the log. Invariant: a replica whose
 /// log has this command has the range's records on disk.
 public struct IngestedRange: Hashable, Sendable {
-    /// Longer keys are no witnesses, so that the command stays within `Limits.shardCommandBytesMax`.
+    /// The longest key that can be the `witness`, so that the command stays within `Limits.shardCommandBytesMax`.
     public static let witnessBytesMax = 4 << 10
 
     public var shard: ShardID
@@ -51,7 +49,7 @@ public struct IngestedRange: Hashable, Sendable {
         self.basis = basis
     }
 
-    /// Nil for any other payload. The command is always alone in its entry.
+    /// Decodes the command from a log entry, in which it is always alone. Returns nil for any other payload.
     public init?(entry payload: Bytes) {
         guard case .ingested(let range) = LogCommand(first: .ingested, in: payload) else {
             return nil
@@ -67,7 +65,7 @@ public struct IngestedRange: Hashable, Sendable {
         applied >= basis && state.shards.importing(shard, epoch)?.cursor ?? .end == .end
     }
 
-    /// Whether a follower with `state` has the records, or needs none. `running`: its import of the shard.
+    /// Whether a follower with `state` has the range's records, or needs none. `running` is its import of the shard.
     public func mayBeAppended<Block>(in state: GroupState, _ running: ShardImport<Block>?) -> Bool {
         if isObsolete(in: state, applied: state.applied.index) { return true }
         guard let cursor = state.shards.importing(shard, epoch)?.cursor else { return false }
@@ -104,8 +102,8 @@ extension OwnedShard {
         if case .importing(.archive, _, _) = phase { true } else { false }
     }
 
-    /// Whether a record that was fetched from the former owner must be logged before a write that depends on it.
-    /// The leader may have `own` from a slice that its followers have not ingested yet.
+    /// Whether a record fetched from the former owner must be logged before a write that depends on it. `fetched` and
+    /// `own` are its sequencers there and here. Beyond the cursor, followers may lack even an equal local record.
     public func mustLog(fetched: Sequencer, own: Sequencer, of routedKey: Bytes) -> Bool {
         own < fetched || own == fetched && CopyPosition(routedKey) >= cursor
     }

@@ -7,9 +7,11 @@ import ShardCore
 /// The state of the replica that a `ShardImport` gets with each poll.
 public struct ImportContext: Sendable {
     public enum Role: Sendable {
-        /// `mayPropose`: no command is under way that could end the import before an advance is applied.
+        /// The replica leads. `mayPropose` is false while a pending command could end the import before a cursor
+        /// advance.
         case leader(NodeID, Membership, isPaused: Bool, mayPropose: Bool)
-        /// `awaits`: the entry of this import that it may not append yet, from the leader of `term`.
+        /// The replica follows the leader of `term`. `awaits` is a log entry that it cannot append until it has the
+        /// records.
         case follower(awaits: IngestedRange?, term: Term)
     }
 
@@ -34,14 +36,14 @@ public struct ImportContext: Sendable {
 }
 
 extension SliceSize {
-    /// Bounds the memory of many imports into one disk. Each holds two slices.
+    /// The slice size in bytes, capped to bound the memory of `imports` concurrent imports, which hold two slices each.
     public static func bytes(rate: UInt64, copied: UInt64, imports: Int) -> Int {
         min(bytes(rate: rate, copied: copied), max(1 << 20, 4 * bytesMax / max(1, imports)))
     }
 }
 
 extension GroupState {
-    /// Bounds the slices in memory: a restore activates all shards of a table at once.
+    /// The most shards that a group restores at a time. It bounds memory, since a restore activates all shards at once.
     private static let restoresMax = 4
 
     /// The shards that a leader copies now: all moves with records left, and the first few restores.
@@ -52,8 +54,8 @@ extension GroupState {
     }
 }
 
-/// Decides what to pull, ingest and log. It lives in memory only: the replicated cursor is the durable progress.
-/// Call `poll` after every event, and regularly. `Block` is opaque here.
+/// One replica's state machine for importing a shard: it decides what to pull, ingest and log. It is not persisted,
+/// since the replicated cursor is the durable progress. Call `poll` after every event, and regularly.
 public struct ShardImport<Block: Sendable>: Sendable {
     public enum Action: Sendable {
         /// Pull records, then call `didPull` or `didFailToPull`.
@@ -86,8 +88,8 @@ public struct ShardImport<Block: Sendable>: Sendable {
     /// The ingested slices that the cursor has not passed.
     private var durable: [SliceSummary] = []
     private var pipeline = SlicePipeline<SliceSummary, Block>()
-    /// Slices go below the engine's recent writes. So the activation's range deletion, and older records of a
-    /// reversed move, must be in the base store first, and must never be replayed.
+    /// The state of the checkpoint that must precede ingestion. Slices go below the engine's recent writes, so the
+    /// activation's range deletion and a reversed move's older records must be flushed first, and never be replayed.
     private var checkpoint = Checkpoint.needed
     /// Set once the shard has proved too large for the log.
     private var usesSlices = false
@@ -95,7 +97,8 @@ public struct ShardImport<Block: Sendable>: Sendable {
     private var isExhausted = false
     /// The leader alone pulls the remainder, and logs it whatever its size.
     private var logsRemainder = false
-    /// Until then even pulls for the log name the floor, so that no revival goes unnoticed.
+    /// Whether the source's unsafe quorum recovery has been noticed. Until then every pull names the floor, to detect
+    /// one.
     private var isSourceRevived = false
     private var isPulling = false
     private var isIngesting = false
@@ -109,7 +112,8 @@ public struct ShardImport<Block: Sendable>: Sendable {
     private var owesReport = false
     private var quorum: ImportQuorum?
 
-    /// `since`: from `ImportHints`. A remainder of up to `loggedBytesMax` goes through the log.
+    /// The replica already has the records up to `since`. A remainder of up to `loggedBytesMax` is copied through the
+    /// log.
     public init(_ owned: OwnedShard, since: Sequencer, loggedBytesMax: Int) {
         shard = owned.shard.id
         epoch = owned.shard.epoch
@@ -126,7 +130,7 @@ public struct ShardImport<Block: Sendable>: Sendable {
     /// The end positions of the durable and the closed slices, in order.
     private var ends: [CopyPosition] { durable.map(\.end) + pipeline.closed.map(\.summary.end) }
 
-    /// Whether the entry may be appended. `cursor`: as applied here.
+    /// Whether this replica has all records of `range`, ingested or below its applied `cursor`, and so may append it.
     public func covers(_ range: IngestedRange, cursor: CopyPosition) -> Bool {
         let from = max(CopyPosition(range.from), cursor)
         return range.to <= from || ingested.lowerBound <= from && range.to <= ingested.upperBound
@@ -331,8 +335,9 @@ public struct ShardImport<Block: Sendable>: Sendable {
 
     // MARK: Follower
 
-    /// Needs no lease, because the log waits. Earlier entries bring the cursor to `range.from`, but they cannot be
-    /// awaited: under a new leader they may only be committed after this one has been appended.
+    /// Pulls the records of a log entry that this follower cannot append yet. That needs no lease. It does not wait for
+    /// the cursor to reach `range.from`: under a new leader, earlier entries may only commit after this one is
+    /// appended.
     private mutating func catchUp(
         with range: IngestedRange, in term: Term, _ context: ImportContext,
         _ actions: inout [Action]

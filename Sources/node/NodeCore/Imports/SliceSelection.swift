@@ -1,5 +1,3 @@
-// Which records a replica may send in answer to a pull.
-
 import KVBase
 import ReplicationCore
 import ShardCore
@@ -13,13 +11,13 @@ public struct SliceSelection: Sendable {
     /// The position after `range`.
     public let end: CopyPosition
     private let since: Sequencer
-    /// A peer leaves out what its group wrote: those records reach the asker through the log.
+    /// The highest sequencer to send. A peer omits its own group's writes, which reach the requester through the log.
     private var ceiling: Sequencer?
     private var includesTombstones = true
 
-    /// `ingested`: what this replica has ingested of the shard. `leadsIn`: its term, if it is the leader.
-    /// Throws `.fenced` if the records are no longer here, `.unavailable` if they may still come, and `.staleEpoch` if
-    /// a revival may have changed them.
+    /// `ingested` is the part of the shard that this replica has ingested, and `leadsIn` its term if it leads. Throws
+    /// `.fenced` if the records are gone, `.unavailable` if they may still come, and `.staleEpoch` if an unsafe quorum
+    /// recovery may have changed them.
     public init(
         _ query: SliceQuery, in state: GroupState, ingested: Range<CopyPosition>?, leadsIn: Term?
     ) throws(DatabaseError) {

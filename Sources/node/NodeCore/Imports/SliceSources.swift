@@ -1,5 +1,3 @@
-// Which replica a pull goes to, and when to stop hoping for one.
-
 import KVBase
 import ReplicationCore
 
@@ -15,22 +13,22 @@ public struct SliceSource: Hashable, Sendable {
 
 /// Chooses the replica to pull slices from. It stays with a source until that fails, and a round ends when all have failed.
 public struct SliceSources: Sendable {
-    /// A replica that is far behind may also lack the shard, so a refusal is not believed at once.
+    /// How long to retry after a source has said that the records are gone, since it may just be far behind.
     private static let patienceIfGone = Nanoseconds.seconds(1)
-    /// Longer than a restart takes: the alternative is a copy of the whole group.
+    /// How long to retry failing sources. It outlasts a restart, because giving up means copying the whole group.
     private static let patience = Nanoseconds.seconds(20)
 
     private var failed: [SliceSource] = []
     private var failingSince: Instant?
     private var isGone = false
     private var wasRefused = false
-    /// The former owner was revived and fenced again, so replicas may have copied different records from it.
+    /// Whether the former owner was fenced again after an unsafe quorum recovery, so that copies from it may differ.
     public private(set) var sawRevivedSource = false
 
     public init() {}
 
-    /// The first choice: the former owner on the asker's node, in its zone, anywhere. `isLocalFenced`: whether its
-    /// replica on the asker's node has applied the fence; nil if there is none.
+    /// Orders the former owner's nodes by preference: the requester's own, those in its zone, then the rest. The own
+    /// node comes last if its replica has not applied the fence (`isLocalFenced`), and is omitted if that is nil.
     public static func formerOwners(
         _ placed: [NodeID], for asker: Member, isLocalFenced: Bool?, isNear: (NodeID) -> Bool
     ) -> [NodeID] {
@@ -43,7 +41,7 @@ public struct SliceSources: Sendable {
         return nodes
     }
 
-    /// The second choice: the asker's leader, then the other members of its group.
+    /// The nodes to pull from when the former owner fails: the requester's leader, then the other members of its group.
     public static func peers(of asker: Member, in membership: Membership, leader: NodeID)
         -> [NodeID]
     {
@@ -61,7 +59,7 @@ public struct SliceSources: Sendable {
 
     public mutating func didSucceed() { (failingSince, isGone, wasRefused) = (nil, false, false) }
 
-    /// `code`: as `SliceSelection` and `ImportHints` throw it; nil unless the source's group had the records first.
+    /// Records a failed pull. `code` is the error if the source belongs to the former owner, and otherwise nil.
     public mutating func didFail(_ source: SliceSource, with code: ErrorCode?) {
         failed.append(source)
         if code == .staleEpoch { sawRevivedSource = true }
@@ -69,7 +67,7 @@ public struct SliceSources: Sendable {
         if wasRefused || code == .fenced { isGone = true }
     }
 
-    /// The former owner only answers queries for the log, and no peer has more.
+    /// Whether all sources have failed and the former owner refused slices, so that the rest must go through the log.
     public func refuseSlices(at now: Instant) -> Bool { wasRefused && isExhausted(at: now) }
 
     public func isExhausted(at now: Instant) -> Bool {

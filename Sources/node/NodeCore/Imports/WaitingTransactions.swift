@@ -1,5 +1,3 @@
-// Transactions on shards that are being copied: which of their records the former owners are asked for, and when.
-
 import KVBase
 
 /// Holds transactions until the records that they need from former owners are logged. One may name thousands of large records,
@@ -22,7 +20,8 @@ public struct WaitingTransactions {
         }
     }
 
-    /// What an operation, or a `WATCH`, needs of its record. Only values count toward the transaction's limit.
+    /// What an operation, or a `WATCH`, needs to know of its record. Only values count toward the transaction's read
+    /// limit.
     public enum Need: Sendable { case nothing, version, value }
 
     /// A transaction that waits no longer.
@@ -51,11 +50,12 @@ public struct WaitingTransactions {
         public fileprivate(set) var asked: Instant
     }
 
-    /// About how much may be asked for, or logged and not applied: the group's other writes wait behind it.
+    /// The approximate limit for bytes requested, or logged and not yet applied. The group's other writes wait behind
+    /// them.
     static let windowBytes = 16 << 20
     /// The limit for the total size of waiting transactions.
     static let waitingBytesMax = 256 << 20
-    /// The least that a question or a transaction counts for, which bounds their numbers: 256 and 4,096.
+    /// The minimum size charged for a fetch or a waiting transaction, which limits them to 256 and 4,096.
     static let weightMin = 64 << 10
 
     private let valueBytesMax: Int
@@ -118,7 +118,7 @@ public struct WaitingTransactions {
         order.insert(number, at: index ?? order.count)
     }
 
-    /// Each key once. Behind an operation that overwrites a record, others do not see its old value.
+    /// Returns the keys to fetch, each once. A value is not needed if an earlier operation overwrites the record.
     private static func wanted(of needs: [(key: Key, need: Need)]) -> [(key: Key, need: Need)] {
         var (overwritten, taken) = (Set<Key>(), Set<Key>())
         return needs.filter { key, need in

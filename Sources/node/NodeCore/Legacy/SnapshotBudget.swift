@@ -1,5 +1,3 @@
-// How a snapshot that advances with its group divides its bytes between changes and the scan, and when it ends.
-
 /// Divides the chunks of a pushed snapshot between the scan and changed keys. As many bytes as the group logs are exempt from
 /// the rate limit, or a group that is written faster than that would never be copied.
 ///
@@ -8,7 +6,7 @@
 ///
 /// Changes are sent in bursts, so that the receiver's table files in between overlap no others and need no compaction.
 public struct SnapshotBudget: Sendable {
-    /// A receiver that has stalled for long is not flooded afterwards.
+    /// The most bytes exempt from the rate limit that can accumulate, so that a long-stalled receiver is not flooded.
     private static let unpacedBytesMax = 256 << 20
 
     /// The bytes that were logged and are not yet matched by bytes sent.
@@ -37,13 +35,14 @@ public struct SnapshotBudget: Sendable {
         areChangesDue ? min(chunkBytes, changeBytes) : 0
     }
 
-    /// How much of a chunk the scan may use: always some, so that it ends, but not the share of changes that ran out of time.
+    /// The bytes of a chunk left for the scan, at least an eighth. `changes` is the bytes of changed records in the
+    /// chunk. If more are waiting (`leavesChanges`), the scan may not use their share either.
     public func forScan(of chunkBytes: Int, changes: Int, leavesChanges: Bool) -> Int {
         let taken = leavesChanges ? max(changes, forChanges(of: chunkBytes)) : changes
         return max(chunkBytes / 8, chunkBytes - taken)
     }
 
-    /// Returns how many bytes of a chunk count against the pace.
+    /// Records a chunk's bytes of changed and scanned records, and returns how many count against the rate limit.
     public mutating func spend(changes: Int, scan: Int, leavesChanges: Bool) -> Int {
         changeBytes -= changes
         // Nothing is saved up.

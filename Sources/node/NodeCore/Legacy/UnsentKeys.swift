@@ -1,5 +1,3 @@
-// The keys whose records a snapshot has to send again.
-
 import KVBase
 
 /// The changed keys that a pushed snapshot has yet to send. A key that is written many times meanwhile is sent once.
@@ -7,7 +5,7 @@ public struct UnsentKeys: Sendable {
     /// The memory that a key needs beside its bytes, for its array and its slot in a set.
     private static let overhead = 64
 
-    /// Many small sets: one large set would stop the event loop whenever it grows.
+    /// The keys, divided by hash into many small sets, because growing one large set would stall the event loop.
     private var parts = [Set<Bytes>](repeating: [], count: 256)
     private var nextPart = 0
     /// The rest of the part whose turn it is.

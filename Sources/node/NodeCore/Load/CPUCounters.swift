@@ -1,5 +1,3 @@
-// Cumulative CPU times for metrics, with a bounded number of series.
-
 import KVBase
 
 /// Cumulative CPU times for a bounded number of keys. A key's counter never decreases while it exists. The time of keys without
@@ -32,7 +30,7 @@ public struct CPUCounters<Key: Hashable & Comparable & Sendable>: Sendable {
         counters[key, default: Counter()].add(time.count)
     }
 
-    /// Ends a period. Up to a quarter of the counters, those that grew least, make way if `other` grew more.
+    /// Ends a period. Removes up to a quarter of the counters, those that grew least, if they grew less than `other`.
     public mutating func turn() {
         let cheapest = counters.sorted { ($0.value.recent, $0.key) < ($1.value.recent, $1.key) }
         for (key, counter) in cheapest.prefix(countMax / 4) where counter.recent < overflow.recent {

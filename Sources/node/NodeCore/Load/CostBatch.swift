@@ -41,7 +41,7 @@ public struct CostBatch: Sendable {
         }
     }
 
-    /// In a larger batch, a sample of this many requests pays for all, which bounds the cost of charging.
+    /// The most requests that are charged. In a larger batch a random sample is charged for all, to bound the overhead.
     public static let chargesMax = 16
     /// Handling this many bytes costs about as much as one more small request.
     private static let bytesPerOperation = 1_024

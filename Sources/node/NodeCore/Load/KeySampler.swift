@@ -5,7 +5,8 @@ import ShardCore
 
 /// Holds two reservoirs of keys for each of at most `LoadReport.shardsMax` shards.
 struct KeySampler: Sendable {
-    /// One small request in this many is sampled, at irregular distances, so that no rhythm of the clients can hide.
+    /// On average one small request in this many is sampled. The distances are random, so periodic patterns cannot bias
+    /// it.
     static let interval: UInt64 = 16
     private static let evaluationsPerReport = 8
 
@@ -45,7 +46,7 @@ struct KeySampler: Sendable {
             routedKey, number: sampleNumber, &generator)
     }
 
-    /// Moves the samples from `key` on to `right`, and returns their share, or a half if there are too few to tell.
+    /// Moves the samples from `key` on to `right`. Returns their fraction `above / all`, or 1/2 if samples are too few.
     mutating func split(_ shard: ShardID, at key: Bytes, into right: ShardID) -> (
         above: UInt64, all: UInt64
     ) {
@@ -68,7 +69,7 @@ struct KeySampler: Sendable {
         }
     }
 
-    /// Updates the oldest figures. `shards` lists the busiest first, and that order breaks ties.
+    /// Recomputes the key statistics of the few shards whose results are oldest. Ties go to the earlier in `shards`.
     mutating func evaluate(_ shards: [OwnedShard], in window: RateWindow, now: Instant) {
         let sampled = shards.compactMap { owned -> (age: Nanoseconds, owned: OwnedShard)? in
             guard let known = samples[owned.shard.id], known.needsEvaluation else { return nil }

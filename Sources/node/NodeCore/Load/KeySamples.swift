@@ -64,7 +64,7 @@ struct KeySamples: Sendable {
     static let samplesMin = 64
     /// A median must leave at least 1 / `sideShare` of the load on either side. Otherwise one key has most of the load.
     private static let sideShare: UInt64 = 4
-    /// A key with less than this part of the load is not named.
+    /// The hottest key is reported only if it has at least this percentage of the load.
     private static let hottestPercentMin: UInt64 = 10
 
     var recent = KeyReservoir()
@@ -100,7 +100,7 @@ struct KeySamples: Sendable {
         return upper
     }
 
-    /// The weight of the samples below `key`, and of all. `part` of `whole` as in `figure`.
+    /// The weight of the samples below `key`, and of all. The previous window counts with the fraction `part / whole`.
     func share(below key: Bytes, part: UInt64, whole: UInt64) -> (below: UInt64, all: UInt64) {
         var below: UInt64 = 0
         var all: UInt64 = 0
@@ -111,8 +111,8 @@ struct KeySamples: Sendable {
         return (below, all)
     }
 
-    /// Finds the figures again. The window before counts with `part` of `whole`: as much of it as
-    /// still lies in the last ten seconds.
+    /// Recomputes the median, the hottest key and the key distribution. The previous window counts with the fraction
+    /// `part / whole`, which is how much of it lies in the last ten seconds.
     mutating func figure(
         _ owned: OwnedShard, part: UInt64, whole: UInt64, spreadParts: UInt64, now: Instant
     ) {
@@ -186,9 +186,8 @@ struct KeySamples: Sendable {
         max(2 * below, total) - min(2 * below, total)
     }
 
-    /// Whether the load moves over the keys, as inserts in order do: of the older half of the samples
-    /// far more lie on one side of the median than of the newer half. What halved the load then
-    /// does not halve what comes.
+    /// Whether the load drifts across the keys, as with sequential inserts, so that the median will not halve future
+    /// load. It does if the older and the newer samples fall very differently around the index `position`.
     private func wanders(_ samples: [Weighted], at position: Int) -> Bool {
         let numbers = samples.map(\.number).sorted()
         let middle = numbers[numbers.count / 2]
@@ -199,7 +198,8 @@ struct KeySamples: Sendable {
         return abs(olderBelow * newer - newerBelow * older) * 2 > older * newer
     }
 
-    /// A sample weighs as much as the keys that it stands for, in 1,024ths.
+    /// Returns all samples, weighted by the keys they represent, in 1,024ths. The previous window counts `part /
+    /// whole`.
     private func weighted(_ part: UInt64, _ whole: UInt64) -> [Weighted] {
         var all: [Weighted] = []
         all.reserveCapacity(recent.samples.count + previous.samples.count)

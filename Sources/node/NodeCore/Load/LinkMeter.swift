@@ -37,7 +37,8 @@ public struct LinkMeter: Sendable {
         public init() {}
     }
 
-    /// A single lost packet is repaired well within this time, and a leader gives up after about as long.
+    /// The shortest silence that counts as an interruption. One lost packet is resent sooner; a leader gives up about
+    /// then.
     private static let interruptionMin = Nanoseconds.seconds(1)
     private static let pingsKept = 5
 

@@ -11,10 +11,10 @@ import ShardCore
 ///
 /// It keeps about 200 bytes for each shard with requests in the last 20 s, up to `countedShardsMax` shards.
 public struct LoadMeter: Sendable {
-    /// Bounds the samples of one large request, so that it does not pass for a hot key.
+    /// The highest sampling weight of one request, in small requests, so that a large one does not look like a hot key.
     private static let weightMax = 4 * KeySampler.interval
     private static let samplesPerPageMax: UInt64 = 32
-    /// A shard with less than one request per second is named only from this cost on, in µs/s.
+    /// A shard with less than one request per second is reported only if it uses this many µs of CPU time per second.
     private static let rareCostMin: UInt32 = 1_000
     static let sampledShardsMax = LoadReport.shardsMax
     static let countedShardsMax = 65_536
@@ -106,8 +106,8 @@ public struct LoadMeter: Sendable {
         }
     }
 
-    /// Counts one page of a list as a read of each of its shards. In a RANGE table it falls on the key
-    /// it starts from; in a HASH table it falls on all virtual ranges and says nothing of the keys.
+    /// Counts one page of a scan as a read of each shard in `parts`. A RANGE table samples the start key `from`; a HASH
+    /// table samples no key, since the page covers all virtual ranges.
     public mutating func countList(_ parts: [OwnedShard], group: GroupID, from: Bytes) {
         for owned in parts {
             if case .range = owned.partitioning, owned.shard.range.contains(from) {
@@ -256,7 +256,7 @@ public struct LoadMeter: Sendable {
         _ = add(slot)
     }
 
-    /// The group hands the shard over to another one.
+    /// Removes the shard's load from `group`, which has handed the shard over to another group.
     public mutating func didHandOver(_ shard: ShardID, from group: GroupID) {
         guard let position = indexes[shard], slots[position].group == group else { return }
         if let index = groups.firstIndex(where: { $0.group == group }) {
@@ -353,13 +353,13 @@ public struct LoadMeter: Sendable {
         return reads + writes > 0 || cost >= Self.rareCostMin ? UInt64(max(1, cost)) : 0
     }
 
-    /// How far the window's rate is below the true rate of a shard that has been counted only `since` then.
+    /// The rate to add to the window's rate for a shard that has only been counted from `since` on.
     private func missing(_ tally: WindowCounter, _ since: Instant?, _ now: Instant) -> UInt64 {
         let (whole, counted) = (window.rate(tally, since: since, now), window.rate(tally, now))
         return whole - min(counted, whole)
     }
 
-    /// Groups that are not led here any more are forgotten.
+    /// Updates each group's counters from its cumulative totals, and forgets groups that are no longer led here.
     private mutating func recordTotals(_ totals: [GroupTotals]) {
         var known = groups[...]
         groups = totals.map { group in

@@ -12,7 +12,7 @@ struct WindowCounter: Sendable {
     /// Starts from a cumulative count that belongs to neither window.
     init(total: UInt64 = 0) { (self.total, atTurn) = (total, total) }
 
-    /// A group's total arrives only with reports, so the count of a departed shard may be ahead of it.
+    /// The count in the current window. It is clamped at 0, since a departed shard's count may be ahead of its group's.
     var current: UInt64 { total - min(atTurn, total) }
     var isIdle: Bool { total == atTurn && previous == 0 }
 
@@ -46,11 +46,11 @@ struct WindowCounter: Sendable {
     }
 }
 
-/// A rate covers the current window, and the part of the previous one that lies within the last ten seconds.
-/// A jump therefore shows in full after 10 to 20 s.
+/// Computes rates over the last ten seconds, from the current window and the overlapping part of the previous one. A
+/// change in the rate therefore shows in full after 10 to 20 s.
 struct RateWindow: Sendable {
     static let length = Nanoseconds.seconds(10)
-    /// Over a shorter time, the requests that queued during a handover would dominate the rate.
+    /// The shortest time over which a rate is computed. Otherwise requests queued during a handover would dominate it.
     private static let shortest = Nanoseconds.milliseconds(250)
 
     private var start: Instant

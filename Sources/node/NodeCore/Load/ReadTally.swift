@@ -1,4 +1,4 @@
-// Reads of one group, counted away from the meter.
+// Counts one group's reads outside the event loop's `LoadMeter`, to which they are added later.
 
 import KVBase
 import ShardCore

@@ -6,13 +6,14 @@ import ShardCore
 /// Replication is spread over many turns and threads, so it cannot be timed entry by entry. Instead, the entries share
 /// the CPU time that remains after timed work. A leader assumes that an entry costs its followers what it costs here.
 public struct ReplicationCost: Sendable {
-    /// The weights are nominal nanoseconds on one replica. An entry takes messages, wake-ups and a sync.
+    /// The nominal CPU nanoseconds per entry on one replica, for its messages, wake-ups and sync.
     private static let entryWeight: UInt64 = 200_000
     private static let writeWeight: UInt64 = 1_500
     private static let byteWeight: UInt64 = 5
     /// The leader's work grows by this percentage for each follower.
     private static let sendPercent: UInt64 = 15
-    /// The time of frames is uncertain by about this percentage, which a few entries must not be blamed for.
+    /// The percent error of the CPU time measured for frames. It damps the price, so that few entries are not charged
+    /// for it.
     private static let frameErrorPercent: UInt64 = 10
     /// The time constant with which older measurements fade.
     private static let memory = Nanoseconds.seconds(5)
@@ -43,11 +44,13 @@ public struct ReplicationCost: Sendable {
         if isQuorum { quorumWeight += entry } else { weight += entry }
     }
 
-    /// Requests to quorum tables are not timed, so they share the same CPU time.
+    /// Adds the nominal cost of a quorum table request. These are not timed, so they share the untimed CPU time with
+    /// entries.
     public mutating func addQuorumRequest(weight: UInt64) { quorumWeight += weight }
 
-    /// Takes the result of `UntimedWork` since the last update, and the part of it that was charged for frames.
-    /// The price is held during copies and without entries. Returns the time that is due to quorum tables.
+    /// Recalibrates the cost of entries, except during copies or without entries, and returns the CPU time due to
+    /// quorum tables. `untimed` is the untimed CPU time since the last update, and `frames` the part already charged to
+    /// requests.
     public mutating func update(
         untimed: Nanoseconds, frames: Nanoseconds, isCopying: Bool, now: Instant
     ) -> Nanoseconds {

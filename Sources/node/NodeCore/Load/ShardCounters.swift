@@ -112,7 +112,7 @@ struct CostRates {
 
 struct TimedHeat: Sendable {
     let shard: ShardHeat
-    /// The measured part of the heat's time.
+    /// The microseconds of the shard's CPU time that were measured, not estimated from request counts.
     let timed: UInt32
 
     /// Returns as many of the costliest entries as fit in a report.

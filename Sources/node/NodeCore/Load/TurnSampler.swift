@@ -1,12 +1,10 @@
-// Chooses the turns of the event loop in which frames of requests are timed.
-
 import KVBase
 
-/// Reading a thread's CPU clock is a system call, so a busy loop times only a random sample of its turns.
+/// Chooses the event loop turns to time. Reading the CPU clock is a system call, so a busy loop times a random sample.
 public struct TurnSampler: Sendable {
     private static let period = Nanoseconds.milliseconds(100)
     private static let samplesPerPeriod: UInt64 = 50
-    /// A rare large frame would be missed or overrated by a sample, and can afford its own clock readings.
+    /// Frames of at least this size are always timed: sampling would miss or overrate them, and the overhead is small.
     private static let largeFrameBytes = 16 << 10
 
     private var generator: SeededRandom
@@ -27,7 +25,8 @@ public struct TurnSampler: Sendable {
         isSampled = generator.chance(1, in: interval)
     }
 
-    /// Returns how many batches of this size one in the current turn stands for, or nil if it is not to be timed.
+    /// Returns the factor by which to multiply the measured time of a batch of this size, or nil if it is not to be
+    /// timed.
     public func scale(forBytes bytes: Int) -> UInt64? {
         bytes >= Self.largeFrameBytes ? 1 : isSampled ? interval : nil
     }

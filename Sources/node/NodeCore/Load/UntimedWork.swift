@@ -20,7 +20,8 @@ public struct UntimedWork: Sendable {
         }
     }
 
-    /// More than this, in nanoseconds per second, is background work such as a copy or the recovery of the log.
+    /// The most CPU nanoseconds per second that count as idle use. More is background work, such as a copy or log
+    /// recovery.
     private static let idleRateMax: UInt64 = 50_000_000
 
     private var last: (reading: Reading, at: Instant)?

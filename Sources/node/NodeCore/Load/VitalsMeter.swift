@@ -1,11 +1,10 @@
-// Turns clock readings into a node's vitals.
-
 import KVBase
 import ShardCore
 
 /// Measures stalls of the process by adding up how much a sleeping thread oversleeps.
 public struct VitalsMeter: Sendable {
-    /// Well below the 100 ms period of a CPU quota. Up to this much of each stall goes unnoticed.
+    /// How long the measuring thread sleeps, well below a CPU quota's 100 ms period. This much of a stall can go
+    /// unnoticed.
     public static let sleepTime = Nanoseconds.milliseconds(25)
     /// Ordinary scheduling latency, which is no stall.
     private static let tolerance = Nanoseconds.milliseconds(5)

@@ -9,7 +9,8 @@ public struct PageSearch: Sendable {
 
     public init() {}
 
-    /// Starts over in another term, since other leaders may have added pages.
+    /// Returns the shard's keys that remain to be searched for pages. A new term starts over, as pages may have been
+    /// added.
     public func remainingRange(of shard: ShardID, _ epoch: Epoch, in term: Term) -> KeyRange {
         var range = ReservedKey.range
         // Stored scripts do not prevent a split.

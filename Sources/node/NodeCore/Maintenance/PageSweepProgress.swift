@@ -30,7 +30,7 @@ public struct PageSweepProgress: Sendable {
         return from
     }
 
-    /// Every step gets one seek, however slow the disk is.
+    /// Whether the step has used up its seeks, deletions or time. It always gets one seek, however slow the disk is.
     public func isStepOver(at now: Instant) -> Bool {
         seeks >= Self.seeksMax || deletionsLeft <= 0 || seeks > 0 && now > end
     }
@@ -46,6 +46,6 @@ public struct PageSweepProgress: Sendable {
 
     public mutating func endRound() { (shard, from) = (.none, []) }
 
-    /// Nil if the step found nothing to delete, so that the next can wait for the periodic one.
+    /// The delay before the next step, or nil if this one deleted nothing, so that the periodic step is soon enough.
     public var delayOfNextStep: Nanoseconds? { deletions > 0 ? Self.busyInterval : nil }
 }

@@ -1,9 +1,7 @@
-// A digest over records, alike wherever they are stored.
-
 import KVBase
 
-/// Takes in keys, sequencers, flags and values, in order of keys. Two replicas that hold the
-/// same records have the same digest, whatever their engines and stores.
+/// A digest of the keys, sequencers, flags and values of records, added in key order. Replicas with the same records
+/// have the same digest, whatever their engines and stores.
 public struct RecordDigest: Equatable, Sendable {
     /// A record without its content.
     private struct Head: Sendable {
@@ -32,7 +30,7 @@ public struct RecordDigest: Equatable, Sendable {
         left.records == right.records && left.value == right.value
     }
 
-    /// `body`: the flags byte and what lies behind it.
+    /// Adds the next record. `body` is its flags byte followed by its content.
     public mutating func add(
         _ routedKey: UnsafeRawBufferPointer, _ sequencer: Sequencer, _ body: UnsafeRawBufferPointer
     ) {

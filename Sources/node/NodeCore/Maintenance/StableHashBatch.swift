@@ -1,5 +1,3 @@
-// Computes `stableHash` of four inputs at once.
-
 import KVBase
 
 /// Computes `stableHash` of several inputs at once. Each word of a hash waits for the multiplications of the word before it,
@@ -14,7 +12,8 @@ struct StableHashBatch: Sendable {
     private var lengths = SIMD4<Int>()
     private var count = 0
 
-    /// A shorter input gains less than its copy costs. The upper bound limits memory.
+    /// Whether to batch an input of this size. A shorter one gains less than copying it costs; the maximum limits
+    /// memory.
     static func isWorthwhile(byteCount: Int) -> Bool { byteCount >= 256 && byteCount <= 128 << 10 }
 
     var isFull: Bool { count == starts.scalarCount }

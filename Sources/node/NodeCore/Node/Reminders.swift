@@ -1,4 +1,4 @@
-// An admission, as the replicas of the node hear of it.
+// The log positions that the controller remembers for a node's replicas, sent when it admits the node.
 
 import KVBase
 import ReplicationCore

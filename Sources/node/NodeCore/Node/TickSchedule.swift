@@ -1,10 +1,9 @@
-// When a node looks after what no event brings about.
-
 import KVBase
 
-/// To wake a thread costs more than a tick that finds nothing, so a node at rest sleeps until something is due.
+/// Schedules a node's periodic tick. Waking a thread costs more than an empty tick, so an idle node sleeps until work
+/// is due.
 public struct TickSchedule: Sendable {
-    /// It bounds the delay in noticing what causes no event, such as a disk that has become slow.
+    /// The longest time between ticks. It bounds the delay in noticing what causes no event, such as a slow disk.
     public static let pauseMax = Nanoseconds.milliseconds(50)
 
     /// The shortest time between the starts of two ticks, and thus the rate of work that takes one step per tick.

@@ -1,5 +1,3 @@
-// A shard without a leader as one of its replicas holds it, besides its records.
-
 import KVBase
 import QuorumCore
 import ShardCore
@@ -99,8 +97,8 @@ public struct RangeStep: Hashable, Sendable {
 // MARK: - Records
 
 extension QuorumRecord {
-    /// Lends the record in its engine format. With `CONFLICTS LAST` that is the format of any other table. Otherwise the whole
-    /// encoded record is the value, under the newest of its sequencers.
+    /// Calls `body` with the record in its engine format. With `CONFLICTS LAST` that is the format of any other table.
+    /// Otherwise the whole encoded record is the value, under the newest of its sequencers.
     public func withStored<R>(
         _ body: (_ sequencer: Sequencer, _ flags: UInt8, _ value: UnsafeRawBufferPointer) -> R
     ) -> R {

@@ -1,11 +1,9 @@
-// Sends the records of a restored quorum shard to its owners, one page at a time.
-
 import KVBase
 import QuorumCore
 
-/// Sends the pages of a restored quorum shard to its owners. Owners may be replaced meanwhile: a page counts when enough of
-/// each set have stored it in one epoch. A hidden table has no deletes, so pages may be repeated. Each page carries `progress`,
-/// from which another sender resumes.
+/// Sends the records of a restored quorum shard to its owners, one page at a time. Owners may be replaced meanwhile, so
+/// a page is done when enough of the old and of the new owners have stored it in one epoch. The table is hidden and has
+/// no deletes, so pages may be repeated. Each carries `progress`, from which another sender resumes.
 public struct QuorumRestore: Sendable {
     private struct Page {
         var entries: [RecordPage.Entry]
@@ -48,7 +46,7 @@ public struct QuorumRestore: Sendable {
         if entries.isEmpty { cursor = next } else { page = Page(entries: entries, next: next) }
     }
 
-    /// What is to be sent now, in the placement's epoch, and to whom.
+    /// Returns the current page's records and the owners that lack them, or nil if nothing is due to be sent now.
     public mutating func due(
         in placement: QuorumPlacement, now: Instant
     ) -> (entries: [RecordPage.Entry], owners: [ReplicaID])? {
@@ -73,7 +71,8 @@ public struct QuorumRestore: Sendable {
         if cursor == start, page?.epoch == epoch { page?.stored.append(replica) }
     }
 
-    /// Ends the page if every read would find it, and none of `awaited` lacks it. Others get it when owners are compared.
+    /// Moves past the current page if every read quorum has it and no replica in `awaited` lacks it. Anti-entropy does
+    /// the rest.
     public mutating func advance(
         in placement: QuorumPlacement, _ policy: QuorumPolicy, awaited: [ReplicaID]
     ) {

@@ -14,7 +14,8 @@ public struct RollbackCheck: Sendable {
         unverified[replica] = logEnd
     }
 
-    /// Only the first call for a replica counts: later the controller also remembers what this process has logged.
+    /// Whether the log at startup ended below `remembered`, the controller's last known index. Only the first call can
+    /// be true, because later the controller also knows what this process has logged.
     public mutating func isRolledBack(_ replica: ReplicaID, remembered: LogIndex) -> Bool {
         unverified.removeValue(forKey: replica).map { $0 < remembered } ?? false
     }

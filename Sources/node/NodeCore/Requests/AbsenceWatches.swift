@@ -16,7 +16,7 @@ public struct AbsenceWatches: Sendable {
     private struct Watch {
         /// Nil until a read finds the key missing, and again once the key is created.
         var token: Sequencer?
-        /// While a shard is in another group, its writes are not seen here. It returns with a higher epoch.
+        /// The key's shard. It returns from another group, whose writes are not seen here, only with a higher epoch.
         let shard: ShardID
         let epoch: Epoch
         /// The last log entry that may create the key.
@@ -35,7 +35,7 @@ public struct AbsenceWatches: Sendable {
 
     public var isEmpty: Bool { recent.isEmpty }
 
-    /// No record has a sequencer with this time.
+    /// Whether the sequencer is a token for a missing key. Tokens have the maximum time, which no record has.
     public static func isToken(_ sequencer: Sequencer) -> Bool { sequencer.time == .max }
 
     /// Call when the read of a WATCH is admitted, so that writes queued behind it are noticed.
@@ -47,7 +47,7 @@ public struct AbsenceWatches: Sendable {
             ?? Watch(shard: owned.shard.id, epoch: owned.lowestEpoch)
     }
 
-    /// Call when that read finds the key missing. The token of an untracked key is never valid.
+    /// Returns the token for a key that a WATCH has found missing. It is never valid unless the key is tracked.
     public mutating func token(for key: UInt64, nonce: UInt64) -> Sequencer {
         if let token = (recent[key] ?? older[key])?.token { return token }
         let token = Sequencer(

@@ -1,5 +1,3 @@
-// The records that a large transaction is going to read, looked up over several turns before it is applied in one.
-
 import KVBase
 import ReplicationCore
 import ShardCore
@@ -45,7 +43,8 @@ public struct FetchedRecords {
     private var findings: [UInt64: Finding] = [:]
     private var bytesLeft: Int
 
-    /// Once the records have more than `bytesMax`, only the versions are still wanted.
+    /// `records` and `versions` are the storage keys whose record or only version is needed. Records stop after
+    /// `bytesMax`.
     public init(records: [Bytes], versions: [Bytes], bytesMax: Int) {
         versionKeys = versions
         bytesLeft = bytesMax
@@ -53,8 +52,8 @@ public struct FetchedRecords {
         findings.reserveCapacity(wanted.count)
     }
 
-    /// Looks the first of `wanted` up, after which others may be wanted than before. An error or a damaged record ends
-    /// the fetching: applying meets it too, and knows what to do about it.
+    /// Looks up the first key in `wanted`, which may change the rest. An error or a damaged record ends the
+    /// prefetching, and is handled when the transaction is applied.
     public mutating func findNext(_ lookUp: (Bytes) throws -> Bytes?) {
         let key = wanted.removeFirst()
         let record: Bytes?

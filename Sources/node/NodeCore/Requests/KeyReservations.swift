@@ -2,8 +2,8 @@
 
 import KVBase
 
-/// A program cannot run while an ordinary write to one of its keys is unapplied, so it reserves those keys. Like
-/// `RequestQueue`, this tracks slots instead of keys.
+/// The keys that waiting programs have reserved, since a program cannot run while an ordinary write to one of its keys
+/// is unapplied. Like `RequestQueue`, this tracks hash buckets (slots) instead of keys.
 public struct KeyReservations: Sendable {
     /// The keys that one program has waited for, in any of its attempts.
     public struct Request: Sendable {
@@ -30,8 +30,8 @@ public struct KeyReservations: Sendable {
         return reserved.contains(slot) && transactionSlots[slot] == nil
     }
 
-    /// Call before the waiting programs are tried, in order. One within a transaction is logged as an ordinary write. It
-    /// then yields only to earlier programs, so no two wait for each other.
+    /// Clears the reservations before the waiting programs are retried in order. A program in a transaction is logged
+    /// as an ordinary write, and so yields only to earlier programs; no two wait for each other.
     public mutating func beginRound() { reserved = [] }
 
     /// Reserves the keys of a program that still waits after its attempt.

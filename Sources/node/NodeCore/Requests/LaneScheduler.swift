@@ -1,9 +1,7 @@
-// Decides whether to serve reads in parallel lanes, and on how many threads.
-
 import KVBase
 
-/// Schedules lanes by their recent performance. Work is measured in request bytes: about 45 per
-/// get.
+/// Decides from recent results whether to serve reads in parallel lanes, and on how many threads. Work is measured in
+/// request bytes: about 45 per get.
 public struct LaneScheduler: Sendable {
     /// What a lane has done in a round.
     public struct Yield: Sendable {
@@ -29,7 +27,7 @@ public struct LaneScheduler: Sendable {
     static let copiedBytes = 1 << 10
     /// Reading a group's state costs as much as skipping this many requests.
     static let groupPrice = 24
-    /// The credit after a rest, in skipped requests.
+    /// The net loss, in skipped requests, that lanes may cause after starting before they are paused again.
     static let firstCredit = 128
     static let creditMax = 4_096
     static let rest = Nanoseconds.milliseconds(250)
@@ -75,7 +73,8 @@ public struct LaneScheduler: Sendable {
         if credit < 0 { (credit, restsUntil) = (Self.firstCredit, now + Self.rest) }
     }
 
-    /// A helper that keeps the loop waiting for longer than that has worked has probably lost its processor.
+    /// Records how long the loop worked and then waited for helper threads. A longer wait suspends them: they lack a
+    /// CPU.
     public mutating func didShare(worked: Nanoseconds, waited: Nanoseconds, at now: Instant) {
         if waited > worked { aloneUntil = now + min(Self.rest, waited * Self.aloneFactor) }
     }

@@ -1,5 +1,3 @@
-// The requests of a connection that were passed over, so that none is overtaken by one for its key.
-
 import KVBase
 import ShardCore
 

@@ -11,7 +11,7 @@ public struct PendingConversions: Sendable {
 
     public init() {}
 
-    /// Whether an empty shard proves nothing. `isConvertedHash`: nil if the table is not known.
+    /// Whether the shard may still await a hash's fields. `isConvertedHash` is nil if the table is not known.
     public func mayInclude(
         _ shard: ShardID, range: KeyRange, isConvertedHash: Bool?, formatVersion: FormatVersion
     ) -> Bool {
@@ -19,7 +19,7 @@ public struct PendingConversions: Sendable {
             && (formatVersion < .hashConversion || isConvertedHash != false)
     }
 
-    /// `shardCount`, of the group, bounds the memory for shards that are gone.
+    /// Records that the shard is not empty. The set is cleared beyond twice the group's `shardCount`, to bound memory.
     public mutating func didFindRecords(in shard: ShardID, shardCount: Int) {
         if filled.count > 2 * shardCount { filled = [] }
         filled.insert(shard)

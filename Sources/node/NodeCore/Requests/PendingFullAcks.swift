@@ -1,9 +1,7 @@
-// Write responses that wait for replication to every voter.
-
 import KVBase
 
-/// Writes that a leader has applied but not acknowledged. On timeout, the response says only that a
-/// majority has the write.
+/// Applied writes whose responses wait until every voter has them. On timeout, the response says only that a majority
+/// has the write.
 public struct PendingFullAcks: Sendable {
     public struct Outcome: Sendable {
         public var waiter: Waiter
@@ -25,7 +23,7 @@ public struct PendingFullAcks: Sendable {
     /// The held responses, in log order.
     private var waiting: [(index: LogIndex, since: Instant, answer: Outcome)] = []
 
-    /// A write was refused or timed out since the last `recordAllVotersPresent`. Repair then awaits no node.
+    /// Whether a write was refused or timed out since all voters were last present. Repair then skips its grace period.
     public private(set) var isBlocked = false
 
     public init() {}

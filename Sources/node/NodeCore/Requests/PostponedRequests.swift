@@ -1,5 +1,3 @@
-// Requests that wait so that others need not.
-
 import KVBase
 import ShardCore
 

@@ -26,7 +26,8 @@ public struct ReadAdmission: Sendable {
     }
 
     public let role: Role
-    /// Requests are waiting for a former owner. They may outlast the import.
+    /// Whether requests are waiting for records from a shard's former owner, which they may do after the import has
+    /// ended.
     public let hasFetches: Bool
 
     @inlinable

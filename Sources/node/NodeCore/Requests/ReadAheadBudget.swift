@@ -1,8 +1,6 @@
-// How much is gathered for one round of reading ahead.
-
 /// Limits one round of read-ahead. It admits requests or entries whole, and one that exceeds a round gets a round to itself.
 public struct ReadAheadBudget {
-    /// So many bytes of keys count as one key: they are copied and hashed.
+    /// This many bytes count as one key in the budget, because they are copied and hashed.
     static let keyBytes = 4 << 10
 
     private var left: Int

@@ -1,19 +1,15 @@
-// The order of a group's requests: writes on their way through the log, and the reads between them.
-
 import KVBase
 import ReplicationCore
 import ShardCore
 
-/// What a leader was asked and has not applied yet, in the order in which it came.
+/// The requests that a leader has admitted but not yet applied, in order of arrival.
 ///
-/// Writes collect in batches, each the payload of one log entry. A read of a key that is written by one
-/// of them *rides* in the last such batch: it is answered when applying comes to its place there, behind
-/// the writes that came before it and in front of those that came later. So the requests for a key take
-/// effect in their order, and reads need no entries.
+/// Writes collect in batches, each the payload of one log entry. A read of a key with a pending write joins the last
+/// batch that writes the key, and is answered when applying reaches its place in that batch. So the requests for a key
+/// take effect in order, and reads need no entries.
 ///
-/// The caller that admits a read ensures that the replica leads at that moment. Its place is then a sound
-/// one even if the leadership ends before it is reached: whatever was acknowledged when the read came
-/// lies before it in the log.
+/// The caller must ensure that the replica leads when it admits a read. The read is then linearizable even if
+/// leadership ends before it is served, because every write acknowledged earlier precedes it in the log.
 public struct RequestQueue: Sendable {
     /// The most operation bytes in one log entry, except for a single larger operation.
     public static let entryBytes = 256 << 10
@@ -70,7 +66,8 @@ public struct RequestQueue: Sendable {
         fileprivate var aloneCount = 0
         /// Whether the batch has a command that may change shards.
         fileprivate var hasOwn = false
-        /// Its writes were admitted before a batch with `hasOwn` was applied, so applying may reject them.
+        /// Whether its writes were admitted before a command that may change shards was applied, so that they may be
+        /// rejected.
         fileprivate var isAdmissionOutdated = false
 
         public var count: Int { waiters.count }
@@ -195,7 +192,7 @@ public struct RequestQueue: Sendable {
     public var hasUnlogged: Bool { firstUnlogged < batches.count }
     public var hasLogged: Bool { head < firstUnlogged }
     public var loggedCount: Int { firstUnlogged - head }
-    /// Whether `takeAlone` may find something.
+    /// Whether any queued write asked for the leader's acknowledgement alone and has not received it.
     public var hasAlone: Bool { aloneCount > 0 }
     /// Whether a controller's command is under way.
     public var hasCommands: Bool {
@@ -237,7 +234,8 @@ public struct RequestQueue: Sendable {
         write(command, keyHash: nil, waiter, recordCount: Self.entryOperationsMax + 1)
     }
 
-    /// Starts an entry for operations that must be committed together, and returns its index. `last`: of the log.
+    /// Starts an entry for operations that must be committed together, and returns its index. `last` is the log's last
+    /// index.
     public mutating func beginEntry(after last: LogIndex) -> LogIndex {
         batches.append(Batch())
         batches[batches.count - 1].begin()
@@ -393,13 +391,12 @@ public struct RequestQueue: Sendable {
         unloggedBytes = 0
     }
 
-    /// Takes note of writes that only the own disk is known to have, up to `stored`, and returns those that may be
-    /// answered so. The others are answered when they are applied: those up to `committed`, which is now; all, while
-    /// the oldest that is under way has been so for longer than `lagMax`, for a leader may die; what was admitted while a
-    /// command to shards was pending, which may take the key away; and what comes behind a read, which the next leader would answer
-    /// with the write.
+    /// Marks as acknowledged, and returns, the writes with leader-only acknowledgement that are on this disk up to
+    /// `stored`. These wait until they are applied instead: writes up to `committed`, which are applied now; all writes
+    /// while the oldest batch has been pending for over `lagMax`, since the leader may fail; writes admitted during a
+    /// shard command, which may take their key away; and writes after a queued read, which a retry would let see them.
     ///
-    /// Precondition: the log's writer leads, in the term of `stored`, and no other can.
+    /// Precondition: this replica leads in the term of `stored`, and no other can.
     public mutating func takeAlone(
         through stored: LogPosition, committed: LogIndex, lagMax: Nanoseconds, at now: Instant
     ) -> [(waiter: Waiter, sequencer: Sequencer)] {

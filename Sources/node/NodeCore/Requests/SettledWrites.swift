@@ -1,6 +1,3 @@
-// Which numbered writes took effect lately: so that a new leader can tell what became of those that its
-// predecessor has not answered.
-
 import KVBase
 import ShardCore
 
@@ -62,18 +59,18 @@ public struct SettledWrites: Sendable {
         var serial: UInt32
     }
 
-    /// Most writes in each of the two lists: those of a second under full load.
+    /// The most writes in each of `older` and `recent`: about one second's worth under full load.
     private static let countMax = 32_768
     /// This many writes are remembered however old they are.
     private static let countKept = 1_024
     /// The most routers that are tracked. Each start of a router counts as a new one.
     private static let routersMax = 4_096
-    /// Most bytes of answers, and of records before writes.
+    /// The limit for the total bytes of stored responses and previous values.
     public static let outcomeBytesMax = 32 << 20
     /// How long writes are remembered at least: twice as long as a router waits by default.
     public static let ageInterval = Nanoseconds.seconds(10)
 
-    /// In the order of the log, without a gap from the first one on; `older` comes before `recent`.
+    /// The older of two consecutive lists that together hold the latest writes in log order, without gaps.
     private var older: [Name] = []
     private var recent: [Name] = []
     /// By router: the serial of its last write that was dropped from the lists. All its later writes are in them, so
@@ -112,7 +109,7 @@ public struct SettledWrites: Sendable {
         outcomes[Name(router: number.router, serial: number.serial)] = outcome
     }
 
-    /// Gives back the memory of a burst, in time; to be called every second.
+    /// Forgets old writes and outcomes, which frees the memory of a burst. Call it every second.
     public mutating func age(at now: Instant) {
         guard now - agedAt >= Self.ageInterval else { return }
         agedAt = now

@@ -1,5 +1,3 @@
-// Reads that do not trust the leader's lease.
-
 import KVBase
 import ReplicationCore
 
@@ -46,10 +44,11 @@ public struct UnconfirmedResponses: Sendable {
         !reads.isEmpty && keys[stableHash(key)] != nil
     }
 
-    /// Begins with a read. If its answer has to wait, the waiter gets a number, and its replica is to be given the event.
+    /// Starts tracking a read whose response must wait, numbers its waiter, and returns the Raft event that confirms
+    /// it. Returns nil if it need not wait.
     ///
-    /// One without a lease waits rather than being refused, or the writes behind it would overtake it. One with a lease
-    /// waits for earlier reads of its key: if they had to be repeated, they could see something newer than it has.
+    /// A read without a lease waits instead of being refused, or later writes would overtake it. One with a lease waits
+    /// only for earlier reads of its key, which could see a newer value than it did if they had to be repeated.
     public mutating func ask(
         _ group: GroupID, key: UnsafeRawBufferPointer, isLeased: Bool, _ waiter: inout Waiter
     ) -> Event? {
@@ -72,7 +71,7 @@ public struct UnconfirmedResponses: Sendable {
         return .send
     }
 
-    /// A request will begin again, or never be answered. Returns its waiter as it was before `ask`.
+    /// Stops tracking a read that will be restarted or never answered. Returns its waiter as it was before `ask`.
     @discardableResult public mutating func withdraw(_ waiter: Waiter) -> Waiter {
         guard waiter.slot >= 0 else { return waiter }
         _ = remove(waiter.confirmation)

@@ -1,10 +1,8 @@
-// Frames of requests for which no turn had time yet.
-
 import KVBase
 
 /// The unread parts of one connection's request frames, in order.
 public struct UnreadFrames {
-    /// Whether a frame is for groups with a leader, and when it came (`Waiter.received`).
+    /// Whether a frame is for Raft groups, not quorum tables, and when it arrived (`Waiter.received`).
     public typealias Label = (isRaftGroup: Bool, received: UInt32)
 
     /// The limit for unread bytes: twice what a router leaves unanswered at one node.
@@ -32,8 +30,8 @@ public struct UnreadFrames {
         frames.append((Bytes(rest)[...], label))
     }
 
-    /// Has `body` read one request after the other for as long as it accepts them, and returns how many it did. They
-    /// all stay. One that cannot be read is the last and counts, so that a caller that reads that many meets the error.
+    /// Passes requests to `body` while it returns true, without removing them, and returns how many it accepted. A
+    /// malformed request ends the pass and is counted, so that a caller that reads that many meets the error.
     public func peek(
         atMost countMax: Int, _ body: (inout ByteReader, Label) throws(DatabaseError) -> Bool
     ) -> Int {
@@ -52,8 +50,8 @@ public struct UnreadFrames {
         return count
     }
 
-    /// Has `body` read the requests that begin in the first `bytesMax`, and takes those out that it has dealt with.
-    /// Returns how many of them stay. One that cannot be read is the last and counts, as in `peek`.
+    /// Passes the requests that begin in the first `bytesMax` bytes to `body`, and removes those for which it returns
+    /// true. Returns how many of them remain. A malformed request ends the pass and is counted, as in `peek`.
     public mutating func sift(
         bytesMax: Int, _ body: (inout ByteReader, Label) throws(DatabaseError) -> Bool
     ) -> Int {
@@ -97,7 +95,7 @@ public struct UnreadFrames {
         byteCount -= start
     }
 
-    /// Gives frame after frame to `body`, until that leaves some of one.
+    /// Passes the frames to `body` in order and removes what it reads, until it leaves part of a frame unread.
     public mutating func read(
         _ body: (inout ByteReader, Label) throws(DatabaseError) -> Void
     ) throws(DatabaseError) {

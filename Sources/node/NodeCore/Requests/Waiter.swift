@@ -1,9 +1,7 @@
-// Who waits for the answer of a request.
-
 import ShardCore
 
-/// Names a request that waits for its answer. Outlives its session safely: a slot that was reused
-/// has another generation.
+/// Identifies the recipient of a pending response. It can safely outlive its session, because a reused session slot has
+/// another generation.
 public struct Waiter: Sendable {
     public var slot: Int32
     public var generation: UInt32

@@ -1,7 +1,5 @@
-// How much a write changes the size of a table, learned from the segments that were read again.
-
-/// A put does not look up the record that it replaces, so only a scan can tell inserts from overwrites. The median
-/// keeps one unusual segment, such as the end of a table that is appended to, from standing for all others.
+/// Estimates how much a write changes a table's size, from rescanned key ranges, since a put does not know whether it
+/// inserts or overwrites. The median keeps one unusual range, such as the end of a growing table, from dominating.
 struct GrowthRate: Sendable {
     /// The change in size per `unit` writes, which is negative where records are deleted.
     struct Sample: Sendable {

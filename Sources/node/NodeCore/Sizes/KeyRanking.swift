@@ -17,7 +17,7 @@ public struct KeyRanking: Sendable {
         case found(key: Bytes, kind: ValueKind, recordBytes: Int)
         /// The collection was deleted or replaced, and its pages await the sweep.
         case unreferenced
-        /// The last result still applies.
+        /// The key was not looked up this time, so the previous result is used.
         case skipped
     }
 

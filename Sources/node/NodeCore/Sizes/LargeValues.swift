@@ -1,5 +1,3 @@
-// The largest values that scans found in a range of keys. Those of adjacent ranges add up.
-
 import KVBase
 import ShardCore
 import ValueCore
@@ -8,18 +6,18 @@ import ValueCore
 public struct LargeValue: Equatable, Sendable {
     /// Collections compare in the order of their pages.
     public enum Source: Hashable, Comparable, Sendable {
-        /// The owner stays the same when the collection is renamed.
+        /// The pages of a collection. `owner` is the collection's ID, which stays the same when it is renamed.
         case pages(slot: UInt16, owner: UInt64)
         case record(keyHash: UInt64)
     }
 
     public var source: Source
-    /// Uncompressed, as MEMORY USAGE counts them.
+    /// The uncompressed size, as MEMORY USAGE counts it.
     public var bytes: Int
-    /// Cut to `LargeKeyLimits.keyBytesMax`. A scan of pages does not reveal the key and its kind.
+    /// The key, truncated to `LargeKeyLimits.keyBytesMax`. For a collection's pages it is empty until it is looked up.
     public var key: Bytes = []
     public var kind = ValueKind.page
-    /// `.none` within a segment, which outlives splits and merges.
+    /// The value's shard. It is `.none` while stored in a size segment, because segments outlive splits and merges.
     public var shard = ShardID.none
 
     /// The largest come first.
@@ -28,19 +26,19 @@ public struct LargeValue: Equatable, Sendable {
     }
 }
 
-/// The pages of a collection are adjacent, so only the first and the last collection can continue in another range.
-/// Those two are kept however small they are.
+/// The largest values that scans found in a key range. A collection's pages are adjacent, so only the first and the
+/// last collection can continue in another range. Those two are kept however small they are, so ranges can be joined.
 public struct LargeValues: Sendable {
     private let countMax: Int
     private var first: LargeValue?
     /// The last collection of the range; nil while there is only one.
     private var last: LargeValue?
-    /// Unsorted, and fewer than twice `countMax`.
+    /// The candidates that lie wholly inside the range, unsorted, and fewer than twice `countMax`.
     private var complete: [LargeValue] = []
     /// A smaller value cannot be among the largest.
     private var threshold = LargeKeyLimits.valueBytesMin
 
-    /// The default of `countMax` is the one for a segment.
+    /// Keeps the `countMax` largest values. The default suits one segment of a shard.
     public init(countMax: Int = 16) { self.countMax = countMax }
 
     /// The largest values, in descending order of size.

@@ -1,18 +1,16 @@
-// The key that halves a shard's bytes and those that quarter them, found in one pass in bounded memory.
-
 import KVBase
 import ShardCore
 
-/// Finds the key that halves a shard's bytes, from all its records in key order.
+/// Finds the key that halves a shard's bytes, in one pass over its records in key order and in bounded memory.
 ///
-/// It sets one mark in each *stride* of bytes. When there are too many, every other one is dropped and the stride doubled. So
-/// the nearest mark is off by at most a stride, which is below 1/250 of all bytes, plus one record or, in a HASH table, one
-/// virtual range.
+/// It keeps one candidate cut (mark) per `stride` bytes. When there are too many, every other one is dropped and the
+/// stride doubled. So the nearest mark is off by at most a stride, which is below 1/250 of all bytes, plus one record
+/// or, in a HASH table, one virtual range.
 public struct MiddleKey: Sendable {
     private static let marksMax = 512
     /// The limit for all marks together, so long keys leave fewer marks.
     private static let markBytesMax = 4 << 20
-    /// Keys that have more in common make no cut, so that a report stays small.
+    /// The longest cut key, so that reports stay small. Keys with a longer common prefix are not separated.
     static let keyBytesMax = 64 << 10
 
     struct Mark: Sendable {
@@ -32,7 +30,7 @@ public struct MiddleKey: Sendable {
     private(set) var last: Bytes = []
     private(set) var lastBytes: UInt64 = 0
 
-    /// `stride`: the initial one, above zero.
+    /// `stride` is the initial number of bytes between candidate cuts, and must be above zero.
     public init(_ partitioning: Partitioning, stride: UInt64 = 1) {
         self.partitioning = partitioning
         self.stride = stride

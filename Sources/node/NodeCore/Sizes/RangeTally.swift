@@ -7,14 +7,14 @@ struct RangeTally: Sendable {
     /// Cuts are kept at the boundaries of about this many equal shares of the bytes.
     private static let shares: UInt64 = 16
 
-    /// Keys, values and record overhead, tombstones included.
+    /// The total size of keys, values and record overhead, including tombstones.
     var bytes: UInt64 = 0
-    /// Without tombstones and pages; expired records count until they are removed.
+    /// The number of records, excluding tombstones and pages. Expired records count until they are removed.
     var records: UInt64 = 0
     /// The earliest deadline of any record or field.
     var deadline = Timestamp.never
     var hasDamagedRecord = false
-    /// The lowest and highest routed key, truncated to `MiddleKey.keyBytesMax`. Meaningless without bytes.
+    /// The lowest routed key (`last` is the highest), truncated to `MiddleKey.keyBytesMax`. Undefined if `bytes` is 0.
     var first: Bytes = []
     var last: Bytes = []
     /// The size of the record with the highest key.
@@ -22,7 +22,7 @@ struct RangeTally: Sendable {
     /// Where the shard may be split, in key order.
     var cuts: [MiddleKey.Mark] = []
 
-    /// Memory held by keys.
+    /// The memory that this tally's own keys and cuts use, in bytes.
     var keyBytes: Int { cuts.reduce(first.count + last.count) { $0 + $1.cut.count } }
 
     /// Adds the range that follows this one.
@@ -46,7 +46,7 @@ struct RangeTally: Sendable {
         (last, lastBytes) = (next.last, next.lastBytes)
     }
 
-    /// Keeps the first cut of each share and the one nearest to the middle, so `report` stays the same.
+    /// Drops cuts to save memory, keeping the first in each sixteenth of the bytes and the one nearest to the middle.
     mutating func thinCuts() {
         guard cuts.count > Self.shares else { return }
         let middle = MiddleKey.middle(of: cuts, total: bytes)?.below

@@ -1,5 +1,3 @@
-// Reads one segment of a shard into tallies.
-
 import KVBase
 import ShardCore
 import ValueCore
@@ -18,7 +16,7 @@ public struct SegmentScan: Sendable {
     /// The storage key from which nothing was read; nil if the scan reached the end of `range`.
     public private(set) var stop: Bytes?
     public private(set) var bytesRead = 0
-    /// False while it is under way, and after a read error.
+    /// Whether the scan has ended. It is false while the scan is running, and after a read error.
     public private(set) var isFinished = false
 
     /// The store's version when the scan was issued.
@@ -38,7 +36,7 @@ public struct SegmentScan: Sendable {
         middle = MiddleKey(owned.partitioning)
     }
 
-    /// `record`: nil if it is damaged. `bytes`: of key and value.
+    /// Counts the next record, which is nil if it is damaged. `bytes` is the size of its key and value.
     public mutating func add(_ key: UnsafeRawBufferPointer, _ record: StoredRecord?, bytes: Int) {
         if open.tally.bytes >= pieceBytes {
             closePiece()
@@ -63,7 +61,8 @@ public struct SegmentScan: Sendable {
         }
     }
 
-    /// `stop`: above the start of `range` and above every key that was added.
+    /// Ends the scan. `stop` is the first unread key, above the range's start and all added keys, or nil if all was
+    /// read.
     public mutating func finish(before stop: Bytes?) {
         closePiece()
         self.stop = stop.flatMap { range.contains($0) ? $0 : nil }

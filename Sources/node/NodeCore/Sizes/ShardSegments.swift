@@ -1,4 +1,4 @@
-// The segments of one shard: adjacent key ranges, each with what its last scan found.
+// A key range of a shard, with the sizes that its last scan found.
 
 import KVBase
 import ShardCore
@@ -8,13 +8,13 @@ struct Segment: Sendable {
     var start: Bytes
     /// The store's version at the last write to it, or later.
     var changedAt: UInt64
-    /// Unless it is stale, `tally` is what a scan would find now.
+    /// Whether the segment may have changed since its last scan. If not, `tally` is what a scan would find now.
     var isStale = true
     /// False until its first scan.
     var isCounted = false
     var tally = RangeTally()
     var large = LargeValues()
-    /// What an unfinished scan has left of the earlier figures. Negative once it has found more than those.
+    /// The earlier size minus what a partial scan has found: an estimate for the unread rest, which may be negative.
     var leftover = (bytes: 0, records: 0)
     /// The number of writes since the segment's last scan.
     var writes = 0
@@ -25,9 +25,10 @@ struct Segment: Sendable {
     var records: Int { Int(tally.records) + leftover.records }
 }
 
-/// Invariant: the segments cover `range` without gaps, in key order.
+/// The segments of one shard, which cover `range` without gaps, in key order.
 struct ShardSegments: Sendable {
-    /// An estimate multiplies a segment by at most so much: more writes than that go to few hot keys.
+    /// A segment's estimated size is at most this multiple of its known size, since more writes likely hit a few hot
+    /// keys.
     private static let growthMax = 4
 
     /// The shard's range of storage keys.
@@ -161,7 +162,8 @@ struct ShardSegments: Sendable {
 
     var deadline: Timestamp { all.reduce(.never) { min($0, $1.tally.deadline) } }
 
-    /// Nil until every segment is counted. `growth`: applied to the writes that no scan has seen yet.
+    /// The shard's size report, or nil until all segments are counted. `growth` estimates the effect of unscanned
+    /// writes.
     func report(of shard: Shard, growth: GrowthRate.Sample?) -> ShardReport? {
         guard all.allSatisfy(\.isCounted) else { return nil }
         func estimate(_ known: Int, _ writes: Int, _ rate: Int?) -> UInt64 {
@@ -175,7 +177,8 @@ struct ShardSegments: Sendable {
         return report
     }
 
-    /// With the cuts around the quartiles. A HASH table has few cuts, and the nearest may be anywhere.
+    /// The tally of the whole shard. A RANGE table keeps only the cuts near the quartiles, and a HASH table all of its
+    /// few.
     private var sum: RangeTally {
         let total = all.reduce(0) { $0 + $1.tally.bytes }
         var sum = RangeTally()

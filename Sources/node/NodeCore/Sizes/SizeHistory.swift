@@ -1,5 +1,3 @@
-// The growth of keys or shards, from repeated measurements of their sizes.
-
 import KVBase
 
 /// Derives growth rates from successive sizes. It remembers only the items of the last `update`.
@@ -9,7 +7,7 @@ public struct SizeHistory<ID: Hashable & Sendable>: Sendable {
         var time: Instant
     }
 
-    /// Growth covers one to two of these, as the other figures of `kvctl load who` do.
+    /// A growth rate covers between one and two of these periods, as the other figures of `kvctl load who` do.
     private static var period: Nanoseconds { .seconds(60) }
 
     private var samples: [ID: (older: Sample, newer: Sample)] = [:]

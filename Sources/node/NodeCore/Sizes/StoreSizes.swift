@@ -1,11 +1,9 @@
-// The sizes of a replica's shards, kept up to date by reading only what was written to.
-
 import KVBase
 import ShardCore
 import ValueCore
 
-/// Decides what the size scan and counts have to read. All keys are storage keys. Empty, and free of cost, until `track`
-/// is first called, which only a leader does.
+/// Tracks the sizes of a replica's shards, and decides what size scans and counts must read: only the segments that
+/// were written to. All keys are storage keys. It is empty and costs nothing until a leader calls `track`.
 public struct StoreSizes: Sendable {
     /// A result of the size scan that is to be reported to the controller.
     public struct Finding: Sendable {
@@ -25,9 +23,9 @@ public struct StoreSizes: Sendable {
         /// The key at which the pass continues; nil at the end.
         var cursor: Bytes?
         var ticks = 0
-        /// The last scan was out of order.
+        /// Whether the last scan went out of key order, to the most written segment.
         var didJump = false
-        /// Since the last tick: the segments whose size had hardly changed.
+        /// The number of segments scanned since the last tick whose size had hardly changed.
         var steadySegments = 0
     }
 
@@ -40,8 +38,8 @@ public struct StoreSizes: Sendable {
         var deadline = Timestamp.never
         /// The last pass found a deadline, or one was written since.
         var hasDeadlines = false
-        /// Cut from a tracked shard, and not reported since. It gets a pass even if it is fenced by then, because the
-        /// controller has only an estimate of what it moves.
+        /// Whether the shard was split off a tracked one and has not been reported since. It is scanned even if it is
+        /// fenced by then, because the controller has only an estimate of what it moves.
         var isNewPart = false
         /// Cut from a shard that was counted, so that it lacks only the segment with the cut.
         var hasInheritedCount = false
@@ -50,8 +48,8 @@ public struct StoreSizes: Sendable {
         /// The figures predate this replica's leadership, until a pass has ended or none is needed.
         var isOutdated = false
 
-        /// Overwrites make segments stale as fast as they are read, so their pass pauses until the next tick. Expiry
-        /// and moves depend on a pass, and do not wait.
+        /// Whether a pass can continue now. Under steady overwrites, segments go stale as fast as they are read, so the
+        /// pass pauses until the next tick, unless expiry or a move depends on it.
         var hasRunnablePass: Bool {
             guard let pass else { return false }
             return pass.steadySegments < StoreSizes.steadySegmentsPerTick || !wasWritten
@@ -63,12 +61,12 @@ public struct StoreSizes: Sendable {
 
     /// Bounds the work of one step on the event loop.
     private static let shardsPerStep = 256
-    /// A longer pass reports estimates at this interval.
+    /// A pass that takes this many ticks or more reports an estimated size at this interval.
     private static let estimateTicks = 3
     private static let steadySegmentsPerTick = 2
-    /// A segment is steady if it changed by at most one part in so many of the target size.
+    /// A segment's size counts as unchanged if it differs by at most the target segment size divided by this.
     private static let steadyParts = 64
-    /// Leadership often returns soon, and the whole group would have to be read again.
+    /// For how many ticks (seconds) a former leader keeps its sizes, to avoid a full rescan if leadership returns.
     private static let followerTicksMax = 600
 
     private let segmentBytesMin: Int
@@ -96,7 +94,8 @@ public struct StoreSizes: Sendable {
     public var isEmpty: Bool { entries.isEmpty }
     public var segmentCount: Int { entries.reduce(0) { $0 + $1.segments.all.count } }
 
-    /// Size and number of segments both grow with the square root of the data: 1 MiB up to 256 MiB, 64 MiB at 1 TiB.
+    /// The target size of a segment. It grows with the square root of the data: 1 MiB up to 256 MiB, and 64 MiB at 1
+    /// TiB.
     private var segmentBytes: Int {
         var scale = 1
         while 256 * scale * scale < knownBytes / segmentBytesMin { scale += 1 }
@@ -125,7 +124,7 @@ public struct StoreSizes: Sendable {
         exchange(&expiringWrites, with: SweepWork())
     }
 
-    /// Anything in the range may have changed.
+    /// Discards the known sizes of the segments that overlap `range`, in which anything may have changed.
     public mutating func invalidate(_ range: KeyRange) {
         version += 1
         for index in indices(overlapping: range) {
@@ -134,7 +133,7 @@ public struct StoreSizes: Sendable {
         }
     }
 
-    /// The next `track` has to look at the shards.
+    /// Records that the group's shards have changed, so that the next `track` reads them again.
     public mutating func recordChangedShards() { tracksCurrentShards = false }
 
     /// Adopts the store's shards, and keeps what is known of their keys. To be called before anything is asked.
@@ -168,7 +167,7 @@ public struct StoreSizes: Sendable {
         growth = [:]
     }
 
-    /// Takes a scan back, whatever has happened since it was issued.
+    /// Records the result of a scan. It is safe to call whatever has changed since the scan was issued.
     public mutating func record(_ scan: SegmentScan) {
         guard let index = scan.range.start.withUnsafeBytes({ self.index(of: $0) }) else { return }
         let size = segmentBytes
@@ -178,8 +177,8 @@ public struct StoreSizes: Sendable {
         if scan.stop != nil { entries[index].needsPass = true }
     }
 
-    /// Lets the verification of an import count it too. `keys`: the part that it has not read yet, from a view taken at
-    /// `version`. Nil unless exactly that part is uncounted.
+    /// Returns a scan with which an import's verification also counts the shard, or nil unless `keys` is exactly the
+    /// uncounted rest. The verification reads `keys` from a view taken at `version`.
     public func firstScan(of keys: KeyRange, asOf version: UInt64) -> SegmentScan? {
         guard let index = keys.start.withUnsafeBytes({ self.index(of: $0) }) else { return nil }
         let (owned, segments) = (entries[index].owned, entries[index].segments)
@@ -191,11 +190,11 @@ public struct StoreSizes: Sendable {
 
     // MARK: The size scan
 
-    /// `nextScans` has work to do before the next tick.
+    /// Whether `nextScans` has work to do before the next tick.
     public var isScanning: Bool { entries.contains { $0.hasRunnablePass } }
 
-    /// What the scheduler is charged for a step that read `bytes`. Its cap is meant for rescans, which never end. A first
-    /// count gets four times that rate, because the shard has no size and no expiry sweep until then.
+    /// The bytes to charge to the I/O scheduler for reading `bytes`. Its limit is meant for endless rescans, so a first
+    /// count is charged a quarter: until it ends, the shard has no size and no expiry sweep.
     public func charge(forReading bytes: Int) -> Int {
         let isFirst = entries.contains {
             $0.pass != nil && !$0.segments.all.allSatisfy(\.isCounted)
@@ -281,8 +280,8 @@ public struct StoreSizes: Sendable {
         }
     }
 
-    /// Reports a part that was just cut off, without reading. With eight segments or more, the one with the cut hardly
-    /// matters.
+    /// Reports the size of a newly split shard from its inherited segments, without reading. It needs eight or more, so
+    /// that the uncounted one at the split key hardly matters.
     public mutating func reportInheritedSize(of id: ShardID) {
         guard let entry = entries.first(where: { $0.owned.shard.id == id }), entry.isNewPart,
             entry.hasInheritedCount, entry.segments.all.count >= 8
@@ -296,8 +295,8 @@ public struct StoreSizes: Sendable {
 
     public mutating func takeFindings() -> [Finding] { exchange(&findings, with: []) }
 
-    /// In a long pass every other scan goes to the segment with the most bytes written, if it may have doubled:
-    /// estimates do not see growth in one place.
+    /// Returns the next stale segment. In a long pass, every other scan instead jumps to the most written segment if
+    /// that may have doubled, since estimates miss growth in one place.
     private func nextSegment(of segments: ShardSegments, _ pass: Pass) -> (Int, isJump: Bool)? {
         let all = segments.all
         guard let cursor = pass.cursor,
@@ -334,8 +333,9 @@ public struct StoreSizes: Sendable {
 
     // MARK: Counts and expiry
 
-    /// Calls `body` with what an exact count takes from `start` to the end of its shard. Returns the key at which the
-    /// step begins that `body` declined; nil if it took all. Precondition: a tracked shard holds `start`.
+    /// Passes the steps of an exact count, from `start` to the end of its shard, to `body` until it returns false.
+    /// Returns the start key of the declined step, or nil if there is none. Precondition: a tracked shard holds
+    /// `start`.
     public func planCount(from start: Bytes, at time: ReadTime, _ body: (CountStep) -> Bool)
         -> Bytes?
     {

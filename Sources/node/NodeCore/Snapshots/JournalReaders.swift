@@ -24,7 +24,7 @@ public struct JournalReaders: Sendable {
 
     public var isEmpty: Bool { readers.isEmpty && unknownUntil == nil }
 
-    /// No reader needs batches that end before it.
+    /// The lowest log index from which any transfer still needs the journal, or `.none` if it is not known.
     public var oldestPosition: LogIndex { readers.map(\.position).min() ?? .none }
 
     public mutating func didRecoverJournal(now: Instant) { unknownUntil = now + Self.patienceMin }

@@ -9,9 +9,9 @@ public struct JournalHeader: Sendable {
     /// The replica's position before and after the batch. Replicas cut the log into different batches.
     public var before: LogPosition
     public var after: LogPosition
-    /// The batch may hold a change of membership.
+    /// Whether the batch changed the group's state, and so may hold a membership change.
     public var changesState: Bool
-    /// Bytes of all batches in this journal so far, values included: before and after this one.
+    /// The cumulative bytes of all batches in this journal, including values, before and after this one.
     public var written: Range<UInt64>
 
     public init(
@@ -24,7 +24,7 @@ public struct JournalHeader: Sendable {
 
     /// Whether a position that some replica has applied is certain to be in this batch, or right before it.
     ///
-    /// Applied logs fork only where a group is revived, at a membership entry of a new term. Within a batch that may
+    /// Applied logs fork only in an unsafe quorum recovery, at a membership entry of a new term. In a batch that may
     /// hold one, it is not known where the old term ends.
     public func contains(_ position: LogPosition) -> Bool {
         if position == before || position == after { return true }
@@ -70,7 +70,7 @@ extension ByteWriter {
 }
 
 extension ByteReader {
-    /// `end` is nil for a single key.
+    /// Reads one change of a journal record: a single key if `end` is nil, and otherwise a key range.
     mutating func readChange() throws(DatabaseError) -> (key: UnsafeRawBufferPointer, end: Bytes?) {
         (try readSlice(), try readOptionalBytes())
     }

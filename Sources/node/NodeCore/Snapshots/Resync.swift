@@ -8,7 +8,8 @@ import ReplicationCore
 import ShardCore
 
 extension LogCommand {
-    /// Whether `replica` is suspect once the command has been applied with `effect`. Nil: as before.
+    /// Whether `replica` may differ from its peers after the command was applied with `effect`, or nil if that is
+    /// unchanged.
     public func makesSuspect(_ replica: ReplicaID, effect: CommandEffect) -> Bool? {
         switch self {
         case .resync(let reference): replica != reference
@@ -19,9 +20,9 @@ extension LogCommand {
     }
 }
 
-/// A follower accepts no entries during its snapshot transfer, so the leader lets suspect voters take turns.
+/// Lets one voter at a time replace its records by a snapshot, because it accepts no entries meanwhile.
 public struct ResyncTurns: Sendable {
-    /// Longer than a follower can hold a lease that the leader has given up.
+    /// How long a turn lasts without renewal: longer than a follower can hold a lease that the leader has given up.
     private static let duration = SnapshotLease.duration + .seconds(2)
 
     private var holder = ReplicaID.none
@@ -29,7 +30,8 @@ public struct ResyncTurns: Sendable {
 
     public init() {}
 
-    /// Each request renews the turn. `hasMajority`: without the follower, which two voters never have.
+    /// Grants or renews the follower's turn, if possible. That needs a majority without it, unless there are only two
+    /// voters.
     public mutating func admit(
         _ follower: ReplicaID, in membership: Membership, hasMajority: Bool, now: Instant
     ) -> Bool {

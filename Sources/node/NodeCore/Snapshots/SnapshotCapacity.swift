@@ -10,7 +10,7 @@ public struct SnapshotCapacity: Sendable {
     public var neededBytes: UInt64 = 0
     /// The free space of the file system.
     public var freeBytes: UInt64 = 0
-    /// The part of that which the copy must leave alone.
+    /// The part of `freeBytes` that the copy must not use.
     public var reservedBytes: UInt64 = 0
     /// Free space within the engine's files.
     public var reusableBytes: UInt64 = 0
@@ -35,12 +35,12 @@ public struct SnapshotCapacity: Sendable {
 public struct SnapshotAdmission: Sendable {
     /// The least space that a copy asks for, even when it has outgrown the estimate of the group's size.
     private static let neededBytesMin: UInt64 = 1 << 20
-    /// A shorter lack of room, as during a compaction, costs no records.
+    /// How long space must be short before the old records are dropped, so that a compaction does not cause that.
     private static let dropAfter = Nanoseconds.seconds(3)
-    /// The interval doubles while the shortage lasts, since each release costs checkpoints.
+    /// The least and most time between attempts to free space. It doubles during a shortage, as each costs checkpoints.
     private static let releaseIntervals = Nanoseconds.seconds(5)...Nanoseconds.seconds(300)
 
-    /// What other snapshot transfers must leave to this one; 0 while it may not copy.
+    /// The disk space reserved for this transfer, which others must leave free. It is 0 while the copy does not fit.
     public private(set) var claimedBytes: UInt64 = 0
     public private(set) var shortage: SpaceShortage?
     public private(set) var shouldDropRecords = false
@@ -54,7 +54,8 @@ public struct SnapshotAdmission: Sendable {
 
     public init() {}
 
-    /// Sets `room.neededBytes` itself. `copiedBytes`: the disk space of the copy so far. `otherClaims`: on the same disk.
+    /// Decides whether the rest of the copy fits, ignoring `room.neededBytes`. `otherClaims` is reserved by other
+    /// transfers.
     public mutating func review(
         _ lease: SnapshotLease, room: SnapshotCapacity, copiedBytes: UInt64, otherClaims: UInt64,
         now: Instant

@@ -18,7 +18,8 @@ extension SnapshotLease {
 
     private static let silenceMax = Nanoseconds.seconds(1)
 
-    /// The leader has the entries after `logStart`, and those after `memoryStart` in memory.
+    /// Updates the lease's floor and up-to-date followers. The log begins after `logStart`, and in memory after
+    /// `memoryStart`.
     public mutating func renew(
         _ replicating: [Follower], in membership: Membership, logStart: LogIndex,
         memoryStart: LogIndex

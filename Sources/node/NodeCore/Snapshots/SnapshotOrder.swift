@@ -6,7 +6,7 @@ import ReplicationCore
 public struct SnapshotOrder: Sendable {
     private static let resyncRetry = Nanoseconds.seconds(60)
 
-    /// A suspect replica asks for no snapshot transfer before then.
+    /// The earliest time at which a replica whose records may differ from its peers' asks for a snapshot again.
     public private(set) var resyncDue = Instant.origin
     /// The current lease. Without one the copy is paused, and the replica goes on with its old records.
     public private(set) var current: (lease: SnapshotLease, leader: NodeID, heard: Instant)?
@@ -15,8 +15,8 @@ public struct SnapshotOrder: Sendable {
 
     public init() {}
 
-    /// Returns the position to report if the lease is fulfilled. `usable`: how far the replica has applied its log; nil
-    /// if that does not count, because its records are suspect or are being replaced.
+    /// Records a lease, and returns the position to report if no copy is needed any more. `usable` is the replica's
+    /// applied position, or nil if its records may be wrong or are being replaced.
     public mutating func receive(
         _ lease: SnapshotLease, from leader: NodeID, usable: LogPosition?, now: Instant
     ) -> LogPosition? {
@@ -31,8 +31,8 @@ public struct SnapshotOrder: Sendable {
         if let order = current.take() { finished = (order.lease.id, position) }
     }
 
-    /// For a suspect replica whose copy does not fit. True if it is to return to the log for a while: its group commits
-    /// nothing without it, not even the deletes that would make room.
+    /// Postpones a resync whose copy does not fit, and returns true, if the group has no majority without this replica.
+    /// The replica then follows the log for a while, so that the deletes that would make room can commit.
     public mutating func postponeResync(applied: LogIndex, now: Instant) -> Bool {
         guard let lease = current?.lease, !lease.hasMajority, applied >= lease.floor else {
             return false
@@ -50,7 +50,8 @@ public struct SnapshotOrder: Sendable {
         if isReached || isLeader || now - heard > SnapshotLease.duration { drop() }
     }
 
-    /// Whether a partial copy with this newest view is still worth keeping.
+    /// Whether to keep a partial snapshot copy: one is still ordered, or `view`, its newest position, is ahead of
+    /// `applied`.
     public func needsCopy(at view: LogPosition, applied: LogPosition) -> Bool {
         current != nil || applied.index < view.index && applied.term <= view.term
     }

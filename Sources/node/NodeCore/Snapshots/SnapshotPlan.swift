@@ -1,5 +1,3 @@
-// The target's side of a snapshot transfer: what to pull next, and in which order answers become durable.
-
 import KVBase
 
 /// Decides the steps that write a pulled snapshot. One pull at a time runs beside one step at a time. After a crash between any
@@ -31,11 +29,11 @@ public struct SnapshotPlan<Block> {
     /// The progress of all responses, including those that are not durable yet.
     public private(set) var pulled: SnapshotPullProgress
     public private(set) var stored: SnapshotPullProgress
-    /// What remains to write the oldest slice. The first one is under way or next.
+    /// The remaining steps for writing the oldest slice. The first one is running or runs next.
     public private(set) var steps: [Step] = []
     private var slices = SlicePipeline<Responses, Block>()
     private var isComplete = false
-    /// The scan gets an eighth of what changes took before the next round, so that it ends.
+    /// The bytes to scan before the next round of changes: an eighth of the changes' bytes, so that the scan ends.
     private var scanBytesOwed = 0
     private let began: Instant
     private var lastRound: Instant
@@ -58,7 +56,8 @@ public struct SnapshotPlan<Block> {
 
     public var wantsPull: Bool { !isComplete && slices.hasSpace }
 
-    /// Changes are not paced: a group that is written faster than the pace would never be copied.
+    /// Whether the next pull will return changed records. These are not rate-limited, or a busy group would never be
+    /// copied.
     public var expectsChanges: Bool { pulled.round != nil || pulled.missing.isEmpty }
 
     public func query(for target: ReplicaID, floor: LogIndex, now: Instant) -> SnapshotQuery {
@@ -69,7 +68,7 @@ public struct SnapshotPlan<Block> {
         return SnapshotQuery(target: target, progress: pulled, floor: floor, changes: changes)
     }
 
-    /// Precondition: the answer to the last query, of kind `.scan` or `.changes`.
+    /// Adds the response to the last query, which must be of kind `.scan` or `.changes`.
     public mutating func receive(
         _ response: SnapshotResponse, blocks: [Block], byteCount: Int, sliceBytes: Int, now: Instant
     ) {

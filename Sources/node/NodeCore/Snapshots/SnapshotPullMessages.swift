@@ -4,12 +4,12 @@ import KVBase
 import ReplicationCore
 
 public struct SnapshotQuery: Sendable {
-    /// Whether changes go before the scan. Raw values are on the wire.
+    /// When the source should send changed records instead of continuing the scan. Raw values are on the wire.
     public enum Changes: UInt8, Sendable { case later, ifMany, now }
 
     public var target: ReplicaID
     public var progress: SnapshotPullProgress
-    /// The leader's log may not continue an older view.
+    /// The lowest log index at which the snapshot may end, because the leader's log may not continue from an older one.
     public var floor: LogIndex
     public var changes: Changes
 
@@ -40,7 +40,7 @@ public struct SnapshotResponse: Sendable {
         case scan, changes
         /// The source has not applied `SnapshotQuery.oldestView` yet.
         case behind
-        /// Its journal begins too late, or its log has forked from the one that the target copied.
+        /// The source's change journal begins too late, or its log has forked from the one that the target copied.
         case cannotContinue
     }
 
@@ -76,7 +76,7 @@ public struct SnapshotResponse: Sendable {
     }
 }
 
-/// The leader's order to pull, valid for `duration` and repeated every `interval`.
+/// The leader's order to a replica to pull a snapshot, valid for `duration` and repeated every `interval`.
 public struct SnapshotLease: Hashable, Sendable {
     public static let interval = Nanoseconds.milliseconds(250)
     public static let duration = Nanoseconds.seconds(10)
@@ -85,7 +85,7 @@ public struct SnapshotLease: Hashable, Sendable {
     public var id: UInt64 = 0
     public var leader = ReplicaID.none
     public var term = Term.none
-    /// The oldest view that the leader's log can continue (`SnapshotQuery.floor`).
+    /// The lowest log index at which the snapshot may end, so that the leader's log can continue from it.
     public var floor = LogIndex.none
     /// Followers that respond and are up to date.
     public var followers: [NodeID] = []
@@ -94,23 +94,24 @@ public struct SnapshotLease: Hashable, Sendable {
     /// Whether `groupBytes` covers all shards. Otherwise the leader has yet to count some.
     public var isSizeComplete = false
     public var isPaused = false
-    /// A majority responds and is up to date without the target.
+    /// Whether the group has a responsive, up-to-date majority without the replica that receives the snapshot.
     public var hasMajority = false
 
     public init() {}
 }
 
 public enum SnapshotNotice: Hashable, Sendable {
-    /// Follower to leader: the log is of no use to it.
+    /// Follower to leader: asks for a snapshot, because the follower cannot continue from the log.
     case request
-    /// Follower to leader: it is suspect. Repeated until its snapshot transfer is installed.
+    /// Follower to leader: its records may differ from the others'. Repeated until its snapshot is installed.
     case resync
     case lease(SnapshotLease)
-    /// The target's answer to a lease. `view`: the snapshot will not be older.
+    /// The target's progress under a lease. The snapshot will end at the log index `view` or later.
     case progress(lease: UInt64, view: LogIndex, bytes: UInt64)
     /// The target's response to a lease once it needs only the entries after `position`.
     case done(lease: UInt64, position: LogPosition)
-    /// To all other members. `.none`: the target has stored no position yet.
+    /// Target to all other members: keep the change journal after this index, which is `.none` if it has no position
+    /// yet.
     case keepJournal(after: LogIndex)
     case releaseJournal
 

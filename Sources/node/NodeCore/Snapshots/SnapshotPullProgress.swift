@@ -5,7 +5,7 @@
 import KVBase
 import ReplicationCore
 
-/// All that a replica needs to know to answer the next pull.
+/// The progress of a snapshot transfer, from which any replica can answer the next pull.
 ///
 /// Invariant: outside `missing`, the target differs from any view at or after `newestView` only in what the entries
 /// after `position` have changed, and in records that have no effect: tombstones of owned shards, and records ingested
@@ -26,7 +26,8 @@ public struct SnapshotPullProgress: Hashable, Sendable {
     public internal(set) var newestView = LogPosition()
     /// The key ranges that are still to be scanned.
     public internal(set) var missing = Self.allKeys
-    /// Covers the tombstones that were sent. A source may have swept its own by the end of the snapshot transfer.
+    /// Key ranges that cover all tombstones sent, for the target to sweep. The source may have swept its own by the
+    /// end.
     public internal(set) var tombstones = KeyRangeSet()
     /// The first scan has ended. The source keeps one view from now on, so the snapshot transfer ends at any rate of writes.
     public internal(set) var isSettling = false

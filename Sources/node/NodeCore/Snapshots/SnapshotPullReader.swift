@@ -9,7 +9,7 @@ public protocol SnapshotView {
     var store: StoreID { get }
     var state: GroupState { get }
     func get(_ key: Bytes, _ body: (UnsafeRawBufferPointer?) -> Void) throws(DatabaseError)
-    /// In order of keys, while `body` returns true. If it gives up among deleted records, it returns the last key passed.
+    /// Scans in key order while `body` returns true. Returns the last key passed if it stops among deleted records.
     func scan(
         _ range: KeyRange, _ body: (UnsafeRawBufferPointer, UnsafeRawBufferPointer) -> Bool
     ) throws(DatabaseError) -> Bytes?
@@ -25,9 +25,10 @@ public protocol SnapshotSink: AnyObject {
 
 public struct SnapshotPullReader {
     public struct Bounds: Sendable {
-        /// Changes wait until so much was written, so that a record that changes often is sent once for many changes.
+        /// The bytes that must be written before changes are due, so that a record that changes often is sent only
+        /// once.
         public var burstBytes: UInt64 = 16 << 20
-        /// Memory for the keys of a round. Each of its pulls collects and sorts them again.
+        /// The memory limit for the keys of one round of changes. Each pull of the round collects and sorts them again.
         public var roundBytes = 4 << 20
         /// The size limit for each set of ranges in the progress, which must fit in a frame.
         public var rangeBytes = 3 << 20
@@ -40,7 +41,7 @@ public struct SnapshotPullReader {
     private let bounds: Bounds
     private let applied: LogPosition
     private let shards: KeyRangeSet
-    /// Shards whose tombstones have an effect.
+    /// The key ranges of the shards that are fenced or importing, whose tombstones must be sent.
     private let moving: KeyRangeSet
 
     public init(_ view: any SnapshotView, into sink: any SnapshotSink, _ bounds: Bounds = Bounds())
@@ -101,7 +102,7 @@ public struct SnapshotPullReader {
         var tombstones = KeyRange(start: [], end: [])
     }
 
-    /// False for a tombstone that has no effect, and is not sent.
+    /// Sends the record and returns true, unless it is a tombstone outside the moving shards.
     private func send(
         _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, _ sent: inout Sent
     ) -> Bool {
@@ -115,7 +116,7 @@ public struct SnapshotPullReader {
         return true
     }
 
-    /// Keys outside the view's shards are garbage. If a shard comes there later, all its records are changes.
+    /// Sends the next records of the missing ranges. Keys outside the view's shards are garbage, and are skipped.
     private func scan(_ progress: inout SnapshotPullProgress, _ sent: inout Sent)
         throws(DatabaseError)
     {
@@ -145,7 +146,7 @@ public struct SnapshotPullReader {
         progress.missing = KeyRangeSet()
     }
 
-    /// Sends present records, not operations: repeating them, from this view or a later one, does no harm.
+    /// Sends the current records of the keys that the journal lists as changed, so repeating them does no harm.
     private func sendChanges(
         _ progress: inout SnapshotPullProgress, _ sent: inout Sent
     ) throws(DatabaseError) {
@@ -212,7 +213,7 @@ public struct SnapshotPullReader {
         )
     }
 
-    /// Nil if this replica cannot continue the snapshot transfer.
+    /// The bytes written since the target's position, or nil if this replica's journal cannot continue the transfer.
     private func writtenBytes(since progress: SnapshotPullProgress) throws(DatabaseError) -> UInt64?
     {
         let newest = progress.newestView

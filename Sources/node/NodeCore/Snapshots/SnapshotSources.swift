@@ -3,7 +3,7 @@
 import KVBase
 
 public struct SnapshotSources: Sendable {
-    /// A follower that is only a little behind fails for less than this.
+    /// How long followers may fail before the leader is used. One that is only a little behind recovers sooner.
     private static let patience = Nanoseconds.seconds(3)
 
     private var failures: [NodeID: (until: Instant, delay: Nanoseconds)] = [:]
@@ -14,8 +14,9 @@ public struct SnapshotSources: Sendable {
 
     public init() {}
 
-    /// The best first, the leader last. `trusted`: for a new replica, the nodes that the controller has named so far.
-    /// Another follower may be slow, or is being replaced because its records are wrong.
+    /// The nodes to pull from: near followers, other followers, then the leader. If `trusted` is set, only followers
+    /// that the controller has named count, since another may be slow, or is being replaced because its records are
+    /// wrong.
     public static func candidates(
         leader: NodeID, followers: [NodeID], trusted: [NodeID]?, isNear: (NodeID) -> Bool
     ) -> [NodeID] {
@@ -23,8 +24,9 @@ public struct SnapshotSources: Sendable {
         return usable.filter(isNear) + usable.filter { !isNear($0) } + [leader]
     }
 
-    /// `candidates`: the best first. `staysWithLast`: that one keeps a view for this snapshot transfer. Nil: try again later.
-    /// `avoidsLeader`: it serves only once the others have failed for a while.
+    /// Returns the first candidate that is not backing off, or nil to retry later. `staysWithLast` keeps the last
+    /// source, which holds a view for this transfer. `avoidsLeader` uses the leader only after the others have failed
+    /// for a while.
     public func choose(
         from candidates: [NodeID], staysWithLast: Bool, avoidsLeader: Bool = false, now: Instant
     ) -> NodeID? {
@@ -58,7 +60,8 @@ public struct SnapshotSources: Sendable {
         failingSince = failingSince ?? now
     }
 
-    /// Returns whether to start again. The more is at stake, the longer it waits for a replica that can continue.
+    /// Returns whether to restart a transfer that the leader cannot continue. A larger copy waits longer for another
+    /// source.
     public mutating func leaderCannotContinue(copiedBytes: UInt64, now: Instant) -> Bool {
         let since = stuckSince ?? now
         stuckSince = since

@@ -7,8 +7,8 @@ import ShardCore
 public struct CommandEffect: Hashable, Sendable {
     /// The shard whose records are garbage from here on.
     public var garbage: OwnedShard?
-    /// The shard, or the parts of it, that must start without a record: what lies there is left from an earlier
-    /// stay and is deleted with this command.
+    /// The shards, or parts of them, that must start empty. Records left from an earlier ownership are deleted with
+    /// this command.
     public var cleared: [OwnedShard] = []
     /// The shard whose records a flush deletes.
     public var flushed: OwnedShard?
@@ -16,11 +16,12 @@ public struct CommandEffect: Hashable, Sendable {
     public var floor: Sequencer = .zero
     /// The shard that its neighbour has absorbed, whose size figures are now obsolete.
     public var absorbed: ShardID?
-    /// The shard whose records are to be digested as they are behind this command's entry.
+    /// The shard whose digest is to be computed, over its records as of this command's entry.
     public var verified: OwnedShard?
-    /// The shard whose tombstones mean nothing from here on, if it can have any.
+    /// The shard whose import has ended, so that its tombstones can be deleted.
     public var finished: OwnedShard?
-    /// The shard that is whole now, with records that a backup cannot follow by the log.
+    /// The shard that was restored or adopted. Its records did not come through the log, so a backup must copy them
+    /// anew.
     public var restored: OwnedShard?
     /// The shard whose records are to be taken from the former owner's replica on the same disk.
     public var takenOver: OwnedShard?
@@ -73,7 +74,8 @@ extension GroupState {
         return held
     }
 
-    /// Former copies keep their epoch: they serve no client, and their release names it.
+    /// Raises the epoch of the table's owned shards. Fenced ones keep theirs: they serve no client, and their release
+    /// names it.
     private mutating func raiseEpoch(of table: TableID, to epoch: Epoch) throws(DatabaseError) {
         let older = shards.elements.filter { $0.shard.table == table && $0.shard.epoch < epoch }
         if let moving = older.first(where: \.isImporting) {
@@ -183,7 +185,8 @@ extension GroupState {
         return effect
     }
 
-    /// Leaves the same epochs as a move that copies, so that later commands need not tell the two apart.
+    /// Takes over a shard in a handover. It gets the same epochs as after a copy, so later commands need not tell them
+    /// apart.
     private mutating func takeOver(
         _ shard: Shard, _ partitioning: Partitioning, from source: GroupID, floor given: Sequencer
     ) throws(DatabaseError) -> CommandEffect {

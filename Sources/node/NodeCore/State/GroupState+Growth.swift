@@ -5,8 +5,8 @@ import ShardCore
 import ValueCore
 
 extension GroupState {
-    /// Throws the claim's error response, changing nothing, if it cannot take over the fields of
-    /// `hash`. Deterministic across replicas.
+    /// Returns the shard that takes the fields of `hash` when `claim` converts it to a table, or throws the claim's
+    /// error response. It changes nothing, and is deterministic across replicas.
     public func successor(
         of hash: InlineHash, by claim: RecordUpdate
     ) throws(DatabaseError) -> OwnedShard {

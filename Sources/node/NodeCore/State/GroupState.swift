@@ -1,5 +1,3 @@
-// The replicated state of a group besides its records: which shards it owns, and its members.
-
 import KVBase
 import ReplicationCore
 import ShardCore
@@ -36,8 +34,8 @@ public struct GroupState: Sendable {
         try shards.owned(id, epoch)
     }
 
-    /// As `owned`, for a router that asks both groups of a shard in migration: the former owner answers
-    /// what carries the epoch of the new one.
+    /// Like `owned`, but also returns a fenced shard if `epoch` is that of its new owner, so that the former owner can
+    /// serve reads during a move.
     public func readable(_ id: ShardID, _ epoch: Epoch) throws(DatabaseError) -> OwnedShard {
         if let held = shards[id], case .fenced = held.phase, epoch == held.shard.epoch.next() {
             return held
@@ -110,7 +108,7 @@ public struct GroupState: Sendable {
         shards.set(owned, for: id)
     }
 
-    /// Returns the shard whose records are garbage from here on.
+    /// Removes the shard, and returns it if it was present, so that its records can be deleted.
     private mutating func drop(_ shard: Shard) throws(DatabaseError) -> OwnedShard? {
         guard let present = shards[shard.id] else { return nil }
         guard present.shard.epoch <= shard.epoch else {
@@ -126,7 +124,8 @@ public struct GroupState: Sendable {
         return shards.remove(shard.id)
     }
 
-    /// Throws when one more shard, with bounds of so many bytes, would make the state larger than what a frame carries.
+    /// Throws if the group cannot take another shard whose boundary keys have `own` bytes, since its state must fit in
+    /// a frame.
     func checkSpace(adding own: Int) throws(DatabaseError) {
         guard shards.count < Limits.groupShardsMax else {
             throw DatabaseError(
@@ -137,7 +136,7 @@ public struct GroupState: Sendable {
         if let lack = lackOfSpace(for: own, beside: byteCount) { throw lack }
     }
 
-    /// About the bytes that `encode` writes, but for the cursors of copies.
+    /// The approximate number of bytes that `encode` writes, excluding import cursors.
     public var byteCount: Int {
         shards.elements.reduce(released.count * Self.releasedBytes) {
             $0 + Self.shardBytes + $1.boundsByteCount
@@ -179,7 +178,7 @@ public struct GroupState: Sendable {
     private static let shardBytes = 80
     private static let releasedBytes = 12
 
-    /// Membership and shards; position and floor are kept in the applied record instead, which is
+    /// Encodes the membership and shards. The position and floor are kept in the applied record instead, which is
     /// written with every batch.
     public func encode(into writer: inout ByteWriter) {
         membership.encode(into: &writer)
@@ -191,8 +190,8 @@ public struct GroupState: Sendable {
         }
     }
 
-    /// How far each copy has come, on its own: it changes with every chunk, and the whole state of
-    /// a group with many shards is large.
+    /// Encodes only the import cursors. They change with every chunk, and the whole state of a group with many shards
+    /// is too large to write that often.
     public func encodeCursors(into writer: inout ByteWriter) {
         writer.write(list: shards.elements.filter(\.isImporting)) { writer, held in
             writer.write(held.shard.id)
@@ -201,8 +200,8 @@ public struct GroupState: Sendable {
         }
     }
 
-    /// Takes over cursors that were written after this state, or before: a copy only goes forward,
-    /// so the one that is further is the newer one.
+    /// Merges import cursors that were stored before or after this state. A copy only moves forward, so the further
+    /// cursor is the newer one.
     public mutating func mergeCursors(from reader: inout ByteReader) throws(DatabaseError) {
         let cursors = try reader.readList(elementBytesMin: 9) { (reader) throws(DatabaseError) in
             let id: ShardID = try reader.read()
@@ -244,7 +243,8 @@ public struct GroupState: Sendable {
 }
 
 extension SortedRecords where ID == ShardID, Record == OwnedShard {
-    /// As `GroupState.owned`, which copies more of the state than requests should.
+    /// Returns the shard if it serves requests at `epoch`, and otherwise throws. Unlike `GroupState.owned`, it copies
+    /// no other state.
     @inlinable
     public func owned(_ id: ShardID, _ epoch: Epoch) throws(DatabaseError) -> OwnedShard {
         guard let owned = self[id] else {

@@ -5,8 +5,8 @@ import KVBase
 import ValueCore
 
 extension GroupState {
-    /// For an operation that was logged with `sequencer`. The floor counts too: a shard that was taken over may
-    /// have raised it since.
+    /// The time by which an operation logged with `sequencer` judges expiry. It is at least that of the group's floor,
+    /// which a shard that was taken over may have raised since.
     public func time(of sequencer: Sequencer) -> Timestamp { Timestamp(max(floor, sequencer)) }
 }
 

@@ -6,8 +6,8 @@ import KVBase
 import ShardCore
 import ValueCore
 
-/// Operations of a transaction on one hash that are executed as one, at the position of the first. Those between them concern
-/// other records. It is valid only as long as the transaction's bytes.
+/// A transaction's updates of one inline hash, executed as one at the position of the first, so that the hash is
+/// rewritten once. It is valid only as long as the transaction's bytes.
 public struct JoinedUpdates {
     public struct Part: Hashable, Sendable {
         /// The operation's index in the transaction.
@@ -15,8 +15,8 @@ public struct JoinedUpdates {
         fileprivate var fieldCount: Int
     }
 
-    /// A hash that loses its last field loses its deadline, and one that gets fields again has none. So what takes
-    /// fields away is not joined with what puts some.
+    /// Whether the updates keep or remove fields. The two kinds are not joined, because a hash that loses its last
+    /// field also loses its deadline.
     private enum Kind { case keeping, removing }
 
     private struct Subject: Hashable {

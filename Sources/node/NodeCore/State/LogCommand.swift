@@ -13,7 +13,7 @@ public enum LogCommand: Hashable, Sendable {
     case ingested(IngestedRange)
     /// All other replicas replace their records by those of this one.
     case resync(reference: ReplicaID)
-    /// The source of this import was revived, so the replicas may differ when the copy is complete.
+    /// The source group of this import had an unsafe quorum recovery, so the replicas may differ when the copy ends.
     case sourceRevived(ShardID, Epoch)
 
     /// The operation codes of commands in `OperationEncoding`, which follow those of clients.
@@ -90,7 +90,8 @@ public enum LogCommand: Hashable, Sendable {
         return writer.take()
     }
 
-    /// The first step of an entry's payload, if it has this code. Replicas ask this of every entry, so one byte decides.
+    /// Decodes the first step of an entry's payload if it has this code. That is asked of every entry, so one byte
+    /// decides.
     init?(first code: Code, in payload: Bytes) {
         let codeOffset = Sequencer.byteCount + 4 + 12
         guard payload.count > codeOffset, payload[codeOffset] == code.rawValue else { return nil }
@@ -147,7 +148,7 @@ public struct ImportedRecord {
         self.value = value
     }
 
-    /// The bit of a tombstone stands among the operation's flags, where the first release has it.
+    /// Encodes the record as a log operation. The tombstone bit goes in the operation's flags, as in the first release.
     public func encode(for group: GroupID, into writer: inout ByteWriter) {
         writer.writeOperationEncoding(
             group: group, shard: shard, epoch: epoch, code: Self.code,

@@ -5,8 +5,8 @@ import ShardCore
 import ValueCore
 
 extension OwnedShard {
-    /// Decides an `update` or `updateKey`, alike on every replica. `time`: `GroupState.time`. `record`: as of
-    /// the operation before, nil for none. Throws when that is damaged, or the update cannot be read.
+    /// Decides the effect of an `update` or `updateKey`, identically on every replica. `time` is the group time, and
+    /// `record` the key's current record, or nil. Throws if the record is damaged or the update is malformed.
     ///
     /// Precondition: shard, epoch and range were checked with `GroupState.owned`.
     public func decide(

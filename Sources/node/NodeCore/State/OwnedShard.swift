@@ -1,5 +1,3 @@
-// A shard as a group holds it: what it may be asked, and what an operation does to a record of it.
-
 import KVBase
 import ShardCore
 import ValueCore
@@ -16,13 +14,12 @@ public enum ShardSource: Hashable, Sendable {
 public enum ShardPhase: Hashable, Sendable {
     /// Serves reads and writes.
     case owned
-    /// Frozen: the group `to` takes over with the next epoch. No record changes from here on, and
-    /// none of its sequencers is above `floor`. Not `isWhole`: it was being copied from `to` when it
-    /// was fenced, so the shard's records are here and there.
+    /// The shard is frozen, and the group `to` takes over with the next epoch. No record changes, and no sequencer is
+    /// above `floor`. `isWhole` is false if it was still being copied from `to`, so that both groups have some records.
     case fenced(to: GroupID, floor: Sequencer, isWhole: Bool)
-    /// Records of `from` are still being copied. Those below the routed key `cursor` are all here, with nil
-    /// simply all. Every sequencer issued here is above `floor`. Takes all writes, but for a shard from an
-    /// archive, which serves no request yet. Indirect: each request copies its shard, and this would be most of that.
+    /// Records are still being copied. All below the routed key `cursor` are here, or all if it is nil. New sequencers
+    /// are above `floor`. Requests are served unless the source is a backup. The case is indirect to keep the struct
+    /// small, since each request copies it.
     indirect case importing(from: ShardSource, floor: Sequencer, cursor: Bytes?)
 }
 
@@ -31,8 +28,8 @@ public struct OwnedShard: Hashable, Sendable {
     public var shard: Shard
     public var partitioning: Partitioning
     public var phase: ShardPhase
-    /// Requests of every epoch from here to the shard's are served: finishing a move raises the
-    /// epoch and changes nothing for requests under way.
+    /// The lowest epoch of requests that are served. Finishing a move raises the shard's epoch, but must not fail
+    /// requests in flight.
     public var lowestEpoch: Epoch
 
     public init(shard: Shard, partitioning: Partitioning, phase: ShardPhase = .owned) {
@@ -42,7 +39,7 @@ public struct OwnedShard: Hashable, Sendable {
         lowestEpoch = shard.epoch
     }
 
-    /// The bytes of the keys that the group's state names for it.
+    /// The bytes of the shard's boundary keys in the group's state, including the key range of a restore.
     var boundsByteCount: Int {
         guard case .importing(.archive(let records), _, _) = phase else {
             return shard.range.byteCount
@@ -50,7 +47,8 @@ public struct OwnedShard: Hashable, Sendable {
         return shard.range.byteCount + records.keys.byteCount
     }
 
-    /// A delete leaves a tombstone: the former owner may still hold the record.
+    /// Whether the shard is being copied here. A delete then leaves a tombstone, since the former owner may have the
+    /// record.
     @inlinable
     public var isImporting: Bool {
         if case .importing = phase { return true }
@@ -174,8 +172,8 @@ public struct WriteDecision: Sendable {
 }
 
 extension OwnedShard {
-    /// This group's version of a key is the newest there is: all of the former owner's are here, or
-    /// this one was written since.
+    /// Whether `version`, this group's version of the key, is the newest anywhere: the copy has passed the key, or it
+    /// was written here after the move began.
     public func isNewest(
         _ version: RecordVersion?, _ routedKey: UnsafeRawBufferPointer
     ) -> Bool {
@@ -204,9 +202,9 @@ extension OwnedShard {
             "the shard is moving, and the record has not been copied to this group yet")
     }
 
-    /// Decides a put or delete, alike on every replica. `time`: `GroupState.time`. `present` reads the
-    /// key's version as of the operation before. Both are asked only when the answer matters. `asksPrevious`:
-    /// this replica's answer tells it.
+    /// Decides the effect of a put or delete, identically on every replica. `time` is the group time, and `present`
+    /// reads the key's current version; both are evaluated only if needed. `asksPrevious` fills in `previous` even if
+    /// the effect does not depend on it.
     ///
     /// Precondition: shard, epoch and range were checked with `GroupState.owned`.
     public func decide(
@@ -238,8 +236,8 @@ extension OwnedShard {
         return decision
     }
 
-    /// What becomes of a record that is copied here: the higher sequencer stays, whichever group wrote it and
-    /// whether it is over or not.
+    /// Decides whether to store a copied record. The higher sequencer wins, whichever group wrote it, and even if it
+    /// has expired.
     public func decide(
         _ record: ImportedRecord, present: () throws(DatabaseError) -> RecordVersion?
     ) throws(DatabaseError) -> WriteDecision {

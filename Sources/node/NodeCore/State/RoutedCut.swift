@@ -1,10 +1,8 @@
-// Where a shard may be cut in two, given two of its routed keys that should part.
-
 import KVBase
 import ShardCore
 
-/// Cuts between two neighbouring routed keys of a shard. A cut lies above the left one, so it is
-/// never the shard's start, and not above the right one.
+/// Chooses split keys between two neighbouring routed keys of a shard. A cut is above the left key, so it is never the
+/// shard's start, and not above the right one.
 public enum RoutedCut {
     /// Bytes of a routed key in front of the user's key in HASH tables.
     private static let virtualRangeByteCount = 2

@@ -35,10 +35,10 @@ public enum StorageLayout {
     /// Record overhead in bytes, the virtual range of HASH tables included.
     public static let recordOverheadMax = keyPrefixByteCount + 2 + recordHeaderByteCount
 
-    /// The one flag bit of a record that does not say how its value lies (`StoredValue`).
+    /// The bit of a record's flags that marks a tombstone. The others describe the value's format (`StoredValue`).
     public static let tombstoneFlag: UInt8 = 1
 
-    /// The key of a routed key, owned: for range bounds. Hot paths use `StorageKey`.
+    /// Allocates the storage key of a routed key, for range bounds. Hot paths use `StorageKey` instead.
     public static func key(_ store: StoreID, _ table: TableID, _ routedKey: Bytes) -> Bytes {
         bigEndian(store.rawValue) + bigEndian(table.rawValue) + routedKey
     }
@@ -51,7 +51,7 @@ public enum StorageLayout {
                 ?? key(store, TableID(table.rawValue + 1), []))
     }
 
-    /// Records that lie in a range of a stream (`StreamKey`).
+    /// The storage keys of a key range in a quorum replica's backup stream (`StreamKey`).
     public static func range(_ store: StoreID, ofStream range: KeyRange) -> KeyRange {
         KeyRange(
             start: bigEndian(store.rawValue) + StreamKey.stored(range.start),
@@ -74,19 +74,19 @@ public enum StorageLayout {
         return StoreID(UInt32(bigEndian: key.loadUnaligned(as: UInt32.self)))
     }
 
-    /// The applied record: index, term, floor.
+    /// The key of the record with the store's applied index, term and sequencer floor.
     public static func appliedKey(_ store: StoreID) -> Bytes { stateKey(store, "a") }
-    /// The encoded `GroupState`.
+    /// The key of the encoded `GroupState`.
     public static func stateKey(_ store: StoreID) -> Bytes { stateKey(store, "s") }
     /// The key of the cursors that `GroupState.encodeCursors` writes.
     public static func cursorsKey(_ store: StoreID) -> Bytes { stateKey(store, "c") }
-    /// Ranges whose tombstones are still to be deleted.
+    /// The key of the list of ranges whose tombstones are still to be deleted.
     public static func sweepKey(_ store: StoreID) -> Bytes { stateKey(store, "t") }
-    /// Ranges whose records are still to be deleted.
+    /// The key of the list of ranges whose records are still to be deleted.
     public static func garbageKey(_ store: StoreID) -> Bytes { stateKey(store, "g") }
-    /// Present while the records may differ from those of the other replicas (Resync.swift).
+    /// The key that exists while the store's records may differ from those of the other replicas (Resync.swift).
     public static func suspectKey(_ store: StoreID) -> Bytes { stateKey(store, "d") }
-    /// `ImportHints.stored`, unless that is empty.
+    /// The key of the store's encoded `ImportHints`, which is absent if there are none.
     public static func importHintsKey(_ store: StoreID) -> Bytes { stateKey(store, "i") }
 
     /// Marks a fenced shard whose records can be handed over: this store applied the fence itself, and still has them.
@@ -99,8 +99,8 @@ public enum StorageLayout {
         stateKey(store, "e") + bigEndian(shard.rawValue)
     }
 
-    /// The position of the snapshot that the store was received with, the first one for a store that began
-    /// empty. Stores that 0.1 made have none until a later version starts with them.
+    /// The key of the log position of the snapshot from which the store was created, or the initial position if it
+    /// began empty. Stores created by release 0.1 get it when a later release opens them.
     public static func snapshotKey(_ store: StoreID) -> Bytes { stateKey(store, "p") }
 
     /// The key range of the change journal. Its first key marks a store that keeps one.
@@ -129,7 +129,7 @@ public enum StorageLayout {
             + bigEndian(key.withUnsafeBytes { stableHash($0) })
     }
 
-    /// Below all deletes with this sequencer or a higher one.
+    /// The lower bound of the keys of a quorum shard's recorded deletes with this sequencer or a higher one.
     public static func deletesStart(
         _ store: StoreID, _ shard: ShardID, at sequencer: Sequencer
     ) -> Bytes {
@@ -162,7 +162,7 @@ public enum StorageLayout {
         tombstonePrefix + bigEndian(group.rawValue) + bigEndian(replica.rawValue)
     }
 
-    /// Where the log of a replica ended that had to be given up (`RestoredState.owed`).
+    /// The key of the last position of a log that the replica had to discard (`RestoredState.owed`).
     public static func owedKey(_ group: GroupID, _ replica: ReplicaID) -> Bytes {
         [0, 0, 0, 0, UInt8(ascii: "o")] + bigEndian(group.rawValue) + bigEndian(replica.rawValue)
     }
@@ -230,7 +230,7 @@ public enum StorageLayout {
 /// A record in the engine's format, decoded in place.
 public struct StoredRecord {
     public var sequencer: Sequencer
-    /// The flags byte and all that lies behind it: what goes with a record to another group.
+    /// The flags byte and everything after it, which is what is copied with a record to another group.
     public var body: UnsafeRawBufferPointer
     public var isTombstone: Bool
     /// It is empty for a tombstone.
@@ -240,7 +240,7 @@ public struct StoredRecord {
         RecordVersion(sequencer: sequencer, isTombstone: isTombstone, deadline: value.deadline)
     }
 
-    /// Nil when the bytes are no record: the engine's content is damaged.
+    /// Decodes an engine value, or returns nil if it is damaged.
     @inlinable
     public init?(_ bytes: UnsafeRawBufferPointer) {
         guard bytes.count >= StorageLayout.recordHeaderByteCount else { return nil }
@@ -276,7 +276,8 @@ public struct StoredRecord {
     /// Whether operations find it at that time.
     public func isThere(at time: Timestamp) -> Bool { !isTombstone && !value.isExpired(at: time) }
 
-    /// What a read is answered, unless it wants fields of an inline hash (`ClientOperation.fieldNames`).
+    /// The payload of the response to a read, unless it asks for fields of an inline hash
+    /// (`ClientOperation.fieldNames`).
     public func response(to operation: ClientOperation) -> UnsafeRawBufferPointer {
         let namesFields = operation.code == .readRecord && !operation.value.isEmpty
         // TTL asks for no fields, and needs the `PagedHashExpiry` in the content.

@@ -1,8 +1,6 @@
-// What the batch being built does to keys, so that an operation sees those before it in the batch.
-
 import KVBase
 
-/// The last effect on each key of one engine batch. Exact: a key is compared, not only its hash.
+/// The last effect of an engine batch on each key, so that an operation sees earlier ones. Whole keys are compared.
 public struct TouchedKeys: Sendable {
     /// What the batch leaves of a key.
     public enum Effect: Hashable, Sendable {
@@ -38,7 +36,7 @@ public struct TouchedKeys: Sendable {
         keep()
     }
 
-    /// What follows can be taken back until `keep`. Ranges are not deleted meanwhile.
+    /// Sets a savepoint for `rollBack`, which lasts until `keep`. No range may be deleted meanwhile.
     public mutating func mark() {
         keep()
         firstNew = slots.count

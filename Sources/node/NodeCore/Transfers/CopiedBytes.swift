@@ -1,5 +1,3 @@
-// When the progress of a copy is reported ahead of the next regular heartbeat.
-
 /// Counts the bytes of a copy, and decides when to report them. The controller times a copy by when its progress arrives, so a
 /// late report distorts the estimate.
 public struct CopiedBytes: Sendable {

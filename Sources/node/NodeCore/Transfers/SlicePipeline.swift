@@ -8,7 +8,8 @@ protocol PullSummary: Sendable {
     mutating func append(_ next: Self)
 }
 
-/// Pulls collect in the open slice. Closed slices are written one at a time, in order, while pulls continue.
+/// Buffers a bulk transfer. Pulls collect in the open slice while closed slices are written, one at a time and in
+/// order.
 struct SlicePipeline<Summary: PullSummary, Block> {
     struct Slice {
         var summary: Summary

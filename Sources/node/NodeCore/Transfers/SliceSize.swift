@@ -1,11 +1,9 @@
-// How much of a bulk transfer is ingested at once.
-
-/// A slice becomes one table file, and is the unit of progress. So it is small while a slow copy is young, and grows
-/// with the copy, which keeps the number of files low.
+/// Chooses how many bytes of a bulk transfer are ingested at once. A slice is one table file and the unit of progress,
+/// so slices start small in a slow copy, and grow with it to keep the number of files low.
 public enum SliceSize {
     public static let bytesMin = 16 << 10
     public static let bytesMax = 32 << 20
-    /// Keeps pulling and ingesting overlapped in a short, fast copy.
+    /// The size of a fast copy's first slices, small enough for pulling and ingesting to overlap even in a short copy.
     private static let initialBytesMax: UInt64 = 8 << 20
 
     /// The size of the next slice, for a copy that runs at `rate` bytes per second and has `copied` bytes so far.

@@ -1,5 +1,3 @@
-// What controllers ask of this node.
-
 import EventLoop
 import KVBase
 import NodeCore
@@ -51,7 +49,7 @@ final class CommandRunner {
         }
     }
 
-    /// Unless this throws, `waiter` gets the outcome now or later.
+    /// Carries out one command. Unless this throws, `waiter` gets the outcome now or later.
     private func perform(_ action: NodeCommand.Action, _ waiter: Waiter) throws(DatabaseError) {
         switch action {
         case .createReplica(let group, let replica):

@@ -1,5 +1,3 @@
-// The node's side of its controllers: registration, heartbeats, commands, and the cluster map.
-
 import Daemon
 import EventLoop
 import KVBase
@@ -38,9 +36,9 @@ final class ControllerLink {
     /// Whether a registration was sent, and the controller has not said since that it is a standby.
     private var isAsked = false
     private var sequence: UInt64 = 0
-    /// The controller has the reports of all shards up to this one; nil if it has all.
+    /// The highest shard ID whose size report this controller has been sent, or nil once it has all.
     private var sentThrough: ShardID? = ShardID.none
-    /// The newest report of the load that was sent here.
+    /// The number of the newest load report that was sent to this controller.
     private var loadNumber: UInt64 = 0
     private var telemetryCursor = TelemetryOutbox.Cursor()
     private var lastError: DatabaseError?
@@ -97,8 +95,8 @@ final class ControllerLink {
         connection.send(.nodeHeartbeat) { heartbeat.encode(into: &$0) }
     }
 
-    /// Figures that this controller lacks, as many as a frame holds; the rest comes with the next
-    /// heartbeats.
+    /// Returns the shard size reports that this controller lacks, as many as fit in a frame. Later heartbeats carry the
+    /// rest.
     private func takeReports() -> [ShardReport] {
         var reports: [ShardReport] = []
         var bytes = 0

@@ -1,5 +1,3 @@
-// This node's controllers: which of them acts, and what they are still to be told.
-
 import KVBase
 import NodeCore
 import ShardCore

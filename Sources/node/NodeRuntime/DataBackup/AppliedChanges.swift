@@ -12,9 +12,9 @@ struct AppliedChanges: Sendable {
         var run: GroupRun
         /// The offset in `batches` at which the part's batch begins.
         var start: Int
-        /// The part's indices in the recorded changes.
+        /// The indices of this part's changes in `AppliedChanges.noted`.
         var noted: Range<Int>
-        /// The changed floors of quorum shards, which only streams have.
+        /// The changed floors of quorum shards. Only parts from quorum replicas have any.
         var floors: [RecordChange] = []
     }
 

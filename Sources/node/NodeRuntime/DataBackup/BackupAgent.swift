@@ -59,8 +59,8 @@ final class BackupAgent {
         }
     }
 
-    /// Passes the changes that were applied before this start to the uploader. No replica in `found` may have applied anything
-    /// since.
+    /// Passes the changes that were applied before this process started to the uploader. The replicas in `found` must
+    /// not have applied anything since.
     func recover(_ found: [(replica: any HostedReplica, source: SpanSource)]) {
         guard let uploader = capture?.uploader else { return }
         var recovered: [ChangeUploader.Recovered] = []
@@ -145,14 +145,14 @@ extension ReplicaLookup {
 }
 
 extension HostedReplica {
-    /// The group id under which the data backup stores this replica's log.
+    /// The log's ID in the backup: `group` for a Raft group, or the replica's stream ID for a quorum table.
     var backedUpGroup: GroupID { store.backedUpGroup }
 }
 
 extension ReplicaStore {
     var backedUpGroup: GroupID { ranges == nil ? group : GroupID(streamOf: replica) }
 
-    /// Its shards as they are in the backup.
+    /// The shards as the backup names them. A quorum replica's have the table ID and key ranges of its backup stream.
     var backedUpShards: SortedRecords<ShardID, OwnedShard> {
         guard ranges != nil else { return state.shards }
         var shards = SortedRecords<ShardID, OwnedShard>()

@@ -1,5 +1,3 @@
-// The tap on the event loop: notes what applying the logs changed.
-
 import BackupCore
 import EventLoop
 import KVBase

@@ -1,5 +1,3 @@
-// What the node keeps on disk for the backup: objects that wait until they can be stored, and how far each group is stored.
-
 import Glibc
 import KVBase
 import NodeCore
@@ -52,13 +50,13 @@ final class ChangeSpool: Sendable {
         }
     }
 
-    /// What the last process left, the oldest first.
+    /// Returns the objects that the previous process left in the spool, oldest first.
     func recover() throws(DatabaseError) -> [(number: UInt64, name: String)] {
         try objects.sweep()
         return try objects.list().map { (add($0), $0) }
     }
 
-    /// Durable when it returns. The object's number is higher than all before.
+    /// Stores an object durably, and returns its number, which is higher than all earlier ones.
     func write(_ name: String, _ bytes: Bytes) throws(DatabaseError) -> UInt64 {
         try checkSpace(for: bytes.count)
         try objects.put(name, bytes)
@@ -84,7 +82,7 @@ final class ChangeSpool: Sendable {
         return (name, try objects.get(name))
     }
 
-    /// What cannot be deleted now is found at the next start.
+    /// Deletes a spooled object. If that fails, the next start finds it again.
     func delete(_ number: UInt64) {
         guard let name = names.withLock({ $0.byNumber.removeValue(forKey: number) }) else { return }
         try? objects.delete(name)

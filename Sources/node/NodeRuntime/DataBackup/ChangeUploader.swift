@@ -20,7 +20,7 @@ final class ChangeUploader: Sendable {
     /// The uploader's state, published so that the event loop can read it without waiting.
     struct Published: Sendable {
         var report = BackupReport()
-        /// `ChangeTap.neededLog`, as of the last time that the upload progress was made durable.
+        /// How far each group's log may be released, as of the last time that the upload progress was made durable.
         var neededLog: [GroupID: LogPosition] = [:]
         /// The position up to which each group is stored (`ChangeTap.progress`).
         var progress: [BackupProgress] = []
@@ -50,7 +50,8 @@ final class ChangeUploader: Sendable {
         var pagesDue: [GroupID: UInt32] = [:]
     }
 
-    /// The lowest value of `deliveriesMax`: enough for a burst of writes, and small enough for a small machine.
+    /// The lowest limit for queued bytes (`deliveriesMax`): enough for a burst of writes, yet small enough for a small
+    /// machine.
     private static let deliveriesMin = 64 << 20
     /// How long the logs are retained for an uploader whose disk does not respond.
     private static let silenceMax = Nanoseconds.seconds(120)
@@ -64,7 +65,7 @@ final class ChangeUploader: Sendable {
     private let spool: ChangeSpool
     private let metrics: NodeMetrics
     private let log: ComponentLog
-    /// Belongs to `thread`, so the lock is never contended.
+    /// The mutable state. Only `thread` uses it, so the lock is never contended.
     private let state: Mutex<State>
     private let outlook: Mutex<Published>
     private let thread: WorkerThread
@@ -106,7 +107,7 @@ final class ChangeUploader: Sendable {
 
     func receive(_ applied: AppliedChanges) {
         let bytes = applied.byteCount
-        // The next ones do not join then, and their groups start over.
+        // Later changes then do not continue the earlier ones, so the backup of their groups starts over.
         guard deliveries.load(ordering: .relaxed) < deliveriesMax else {
             return log.warning("the backup will have a gap: cannot buffer changes on disk")
         }
@@ -120,7 +121,7 @@ final class ChangeUploader: Sendable {
         }
     }
 
-    /// Stores what is due. Ticks that come while the thread is at work count as one.
+    /// Starts the uploads and maintenance that are due. Ticks that arrive while the thread is busy count as one.
     func tick(at now: Instant) {
         guard !isTicking.exchange(true, ordering: .relaxed) else { return }
         edit { [self] state in
@@ -155,7 +156,7 @@ final class ChangeUploader: Sendable {
 
     func forget(_ group: GroupID) { edit { $0.tap.forget(group) } }
 
-    /// A group that is not listed has not been examined yet, and counts as having one page due.
+    /// Sets how many shards of each group need a backup page. An unlisted group has not been examined, and counts as 1.
     func setPagesDue(_ due: [GroupID: UInt32]) { edit { $0.pagesDue = due } }
 
     private func edit(_ body: @escaping @Sendable (inout State) -> Void) {
@@ -233,7 +234,8 @@ final class ChangeUploader: Sendable {
             }, then: completion)
     }
 
-    /// Puts on disk what is too much for memory or too old for it, and the changes up to `urgent`.
+    /// Spools to disk the changes that exceed the memory or age limits, and each group's changes up to its index in
+    /// `urgent`.
     private func relieve(
         _ state: inout State, isEnding: Bool = false, urgent: [GroupID: LogIndex] = [:]
     ) {
@@ -293,7 +295,8 @@ final class ChangeUploader: Sendable {
 
     private let holdsViews = Atomic(false)
 
-    /// `recover` still reads its views. A discard would make them fail, and leave a gap in the backup.
+    /// Whether `recover` still reads its engine views. Discarding files now would fail them, and leave a gap in the
+    /// backup.
     var isRecovering: Bool { holdsViews.load(ordering: .acquiring) }
 
     /// Takes over what the last process left on disk and in the logs, before anything new is applied.
@@ -347,7 +350,7 @@ final class ChangeUploader: Sendable {
         state.tap.recover(found, at: state.now)
     }
 
-    /// Puts everything on disk that is not stored, and ends the threads.
+    /// Spools all changes that are not uploaded yet, and ends the threads.
     func close() {
         archive.store.abort()
         sender.close()

@@ -15,7 +15,7 @@ final class CheckpointGate {
 
     private let loop: EventLoop
     private let spool: Spool
-    /// The entries with such commands that no call of `spool` covers yet.
+    /// Per group, the last entry that added, removed or flushed a shard and that no call of `spool` covers yet.
     private var unspooled: [GroupID: LogIndex] = [:]
     private var waiting: [(number: UInt64, start: () -> Void)] = []
     private var lastNumber: UInt64 = 0
@@ -25,12 +25,12 @@ final class CheckpointGate {
         self.spool = spool
     }
 
-    /// The group has applied such a command, in an entry up to `index`.
+    /// Records that the group has applied a command that adds, removes or flushes a shard, in an entry up to `index`.
     func didApplyShardCommand(in group: GroupID, through index: LogIndex) {
         unspooled[group] = index
     }
 
-    /// Calls `start` when everything applied so far may become durable, and after those of earlier calls.
+    /// Calls `start` once a checkpoint may cover everything applied so far, or after `timeout`. Calls keep their order.
     func pass(_ start: @escaping () -> Void) {
         guard !unspooled.isEmpty || !waiting.isEmpty else { return start() }
         lastNumber += 1

@@ -1,5 +1,3 @@
-// Pages of the groups whose changes this node sends to the backup: taken one after the other, no faster than clients notice.
-
 import BackupCore
 import DataBackup
 import KVBase
@@ -30,7 +28,7 @@ final class PageCopies {
     private var failures = 0
     /// How many shards of each group have something to be copied.
     private var due: [GroupID: UInt32] = [:]
-    /// Groups that got more to be copied since the last look began.
+    /// The groups for which `renew` was called since the last check for due pages began.
     private var renewed: Set<GroupID> = []
 
     init(_ context: NodeContext, replicas: any ReplicaLookup, _ uploader: ChangeUploader)
@@ -40,7 +38,7 @@ final class PageCopies {
         thread = try WorkerThread(name: "backup-pages")
     }
 
-    /// Called every second.
+    /// Starts to copy the next due page, unless one is in progress or a pause has not ended. Call it every second.
     func advance() {
         guard !isBusy, context.now >= notBefore else { return }
         isBusy = true

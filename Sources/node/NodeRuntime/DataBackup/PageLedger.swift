@@ -1,5 +1,3 @@
-// What this node knows of the pages of the groups whose changes it sends to a backup.
-
 import BackupCore
 import KVBase
 import NodeCore
@@ -20,7 +18,7 @@ struct PageDemand: Sendable {
     }
 }
 
-/// Keys that are to be copied.
+/// A key range of a shard that needs a new page in the base backup.
 struct DuePage: Sendable {
     var group: GroupID
     var owned: OwnedShard
@@ -43,8 +41,8 @@ final class PageLedger: Sendable {
 
     private struct State {
         var books: [GroupID: PageIndex] = [:]
-        /// Whether each one's pages were looked up. That happens on the second encounter, because a new table needs no page,
-        /// which is known once its log is uploaded.
+        /// The shards without known pages, and whether the backup was searched for them. That happens at the second
+        /// check, because a new table needs no page, which is known once its log is uploaded.
         var strangers: [UnknownShard: Bool] = [:]
         var gaps: [GroupID: LogIndex] = [:]
         /// The shard that was chosen last, for taking turns.
@@ -91,8 +89,8 @@ final class PageLedger: Sendable {
         state.withLock { $0.books[group, default: PageIndex()].renew(range, of: table) }
     }
 
-    /// What is to be copied next, in turn, and how many shards of each group have something to be copied. `list` gives the
-    /// pages of tables that are in the backup, and may take its time.
+    /// Returns the next range to copy, taking shards in turn, and how many shards of each group need a page. `list`
+    /// returns the backup's pages of the given tables, and may block.
     func next(
         _ demands: [PageDemand],
         list: (Set<TableID>) throws(DatabaseError) -> [StoredPage]

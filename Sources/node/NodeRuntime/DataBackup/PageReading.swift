@@ -1,5 +1,3 @@
-// A page on its way from a view of an engine into an object.
-
 import BackupCore
 import DataBackup
 import KVBase
@@ -8,8 +6,8 @@ import ShardCore
 import StorageAPI
 import Synchronization
 
-/// The records of a range of keys as they are behind one entry of the log, read piece by piece. The view ends with the last
-/// reference, which may be the scanner's.
+/// Reads a key range, as of one log entry, into a page of the base backup, one slice at a time. The engine view is
+/// released with the last reference, which may be on the scanner's thread.
 final class PageReading: Sendable {
     enum Progress: Sendable {
         /// The page is incomplete, and the last slice had this many bytes.
@@ -43,8 +41,8 @@ final class PageReading: Sendable {
     private let view: any EngineSnapshot
     private let state: Mutex<State>
 
-    /// `mark`: the highest sequencer that was logged with what `store` has applied. `time`: milliseconds since 1970.
-    /// `bytesMax`: of records; what is left of the range then goes into another page.
+    /// `mark` is the highest sequencer that `store` has applied, and `time` is in milliseconds since 1970. After
+    /// `bytesMax` bytes of records, the rest of the range is left for another page.
     init(
         _ due: DuePage, from store: ReplicaStore, mark: Sequencer, into archive: DataArchive,
         at time: UInt64, bytesMax: Int = PageReading.bytesMax
@@ -73,7 +71,7 @@ final class PageReading: Sendable {
 
     var progress: Progress { state.withLock { $0.progress } }
 
-    /// What the last call of `readSlice` read, however it ended.
+    /// The bytes that the last call of `readSlice` read, even if it failed.
     var lastSliceBytes: Int { state.withLock { $0.lastSliceBytes } }
 
     /// On the scanner's thread: takes in the next records.

@@ -21,7 +21,7 @@ struct SpanSource: Sendable {
     /// The applied entries that are still in the log.
     var entries: [LogEntry]
 
-    /// Whether the position is one of the log that was applied here, or behind it.
+    /// Whether the position matches the log that was applied here, or may lie after its end.
     private func hasPassed(_ position: LogPosition) -> Bool {
         let entry = entries.first { $0.index == position.index }
         return entry.map { $0.term == position.term } ?? (position.term >= applied.term)
@@ -80,7 +80,8 @@ struct SpanSource: Sendable {
 }
 
 extension SpanSource {
-    /// The log of a quorum replica holds requests without their outcomes, so its backup starts over.
+    /// Captures a replica's state at startup. A quorum replica's log lacks outcomes, so it is left out and the backup
+    /// starts over.
     init(_ log: RecoveredGroup, _ store: ReplicaStore) {
         group = store.backedUpGroup
         self.store = store.id

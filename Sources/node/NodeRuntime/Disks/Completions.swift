@@ -1,5 +1,3 @@
-// Continuations of background jobs: kept on the loop, run there when the job reports.
-
 import EventLoop
 import KVBase
 import Synchronization

@@ -42,8 +42,8 @@ struct DataDirectories {
         if known == nil, let first = lost.first { throw first.error }
     }
 
-    /// Blocking. `open` gets the place of a directory and whether it is known to have held data. A fresh
-    /// one among others takes the place of one that was lost, or is a new one. Throws when none is left.
+    /// Opens the directories, blocking, and throws if none works. `open` gets a directory's index and whether it is
+    /// known to have held data. An empty directory among others replaces a lost one, or is new.
     mutating func open(
         _ open: (_ index: Int, _ path: String, _ expectExisting: Bool) throws(DatabaseError) -> Disk
     ) throws(DatabaseError) -> [Disk] {

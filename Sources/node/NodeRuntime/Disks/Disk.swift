@@ -1,5 +1,3 @@
-// One data directory: a log, the engines on it, and the threads that may block on it.
-
 import EventLoop
 import Glibc
 import KVBase
@@ -26,7 +24,7 @@ final class Disk {
     private let reclaimer: WorkerThread
     /// The thread for size scans, which are slow and interruptible, and so kept apart from checkpoints.
     let scanner: WorkerThread
-    /// The thread that reads list pages over many ranges. `widePages` counts its jobs.
+    /// The thread that reads scan pages that span many key ranges. `widePages` counts its jobs.
     let lister: WorkerThread
     var widePages = 0
     let transferThreads: TransferThreads
@@ -39,13 +37,13 @@ final class Disk {
         fileSystem: UInt64(0), totalBytes: UInt64(0), freeBytes: UInt64(0), dataBytes: UInt64(0)
     )
     private(set) var space = DiskSpace()
-    /// All engines together, as of the last measurement.
+    /// The statistics of all engines added up, as of the last measurement.
     private(set) var engineFigures = EngineStatistics()
     /// Calls the node once when the disk fails.
     var didFail: (Disk) -> Void = { _ in }
     /// Called for each staged `Persist` of a replica once it is durable, in order.
     var didBecomeDurable: (GroupID, ReplicaID, PersistTicket) -> Void = { _, _, _ in }
-    /// Nil without a data backup.
+    /// Delays checkpoints until the data backup no longer needs their log entries. It is nil without a data backup.
     weak var checkpointGate: CheckpointGate?
     /// The next unused store id.
     private(set) var nextStore = StoreID(1)
@@ -111,7 +109,7 @@ final class Disk {
         measure()
     }
 
-    /// What the log held at the start; taken once by the node.
+    /// The groups that the log held at startup, until the node takes them.
     private var recovered: [RecoveredGroup]
     var holdsReplicas: Bool { !recovered.isEmpty }
     func takeRecovered() -> [RecoveredGroup] {
@@ -134,7 +132,7 @@ final class Disk {
 
     var wantsReadAhead: Bool { engines.contains { $0.engine.wantsReadAhead } }
 
-    /// What the loop's own counts lack: records from the cache, and blocks that other threads read ahead.
+    /// Adds the reads that the loop's own counts lack: record cache hits, and blocks that other threads read ahead.
     func addReads(to counts: inout LSMReadCounts) {
         let ahead = lsm?.countsOfReaders ?? LSMReadCounts()
         counts.hits += ahead.hits + engineFigures.cachedReads
@@ -278,8 +276,8 @@ final class Disk {
         }
     }
 
-    /// Makes every engine durable up to what `replicas` have applied now, and lets go of their log up
-    /// to there; where there is a backup, up to `backedUp` at most.
+    /// Checkpoints every engine, then releases each replica's log up to its applied position. With a data backup, a
+    /// group's log is released no further than its position in `backedUp`.
     func checkpoint(_ replicas: [GroupReplica], backedUp: [GroupID: LogPosition]?) {
         guard !schedule.isUnderWay, failure == nil else { return }
         schedule.begin(at: EventLoop.runningNow())
@@ -364,14 +362,15 @@ final class Disk {
         reclaims.includes(partOf: range, of: kind)
     }
 
-    /// A table or a replica is about to be deleted, which takes space before it frees any.
+    /// Deletes the reserve files if the disk is almost full, since dropping a table or replica takes space before it
+    /// frees any.
     func releaseReserves() {
         guard isSpent else { return }
         space.didGiveUpReserves()
         probes.submit { [volume] in volume.removeReserves() }
     }
 
-    /// Begins to give back what was deleted, off the loop, if it is time for that.
+    /// Starts a background round that frees the disk space of deleted ranges, if one is due.
     func reclaimIfDue() {
         if let pending = reclaims.takeUnsaved() {
             worker.submit { [path] in ReclaimFile(in: path).save(pending) }
@@ -412,8 +411,8 @@ final class Disk {
 
     // MARK: Jobs
 
-    /// Has a thread do a job, then calls back on the loop unless that failed. What lacks room or
-    /// descriptors is tried again until it gets them.
+    /// Runs a job on `thread`, then calls back on the loop unless it failed. A job that lacks space or file descriptors
+    /// is retried until the disk closes.
     private func run(
         on thread: WorkerThread, _ job: @escaping @Sendable () throws(DatabaseError) -> Void,
         completion: @escaping () -> Void

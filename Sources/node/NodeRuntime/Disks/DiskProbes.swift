@@ -13,20 +13,21 @@ import Threads
 final class DiskProbes {
     /// How often an idle disk is probed.
     static let interval = Nanoseconds.seconds(1)
-    /// A disk that takes longer is slow. Twice a leader's longest lease: a sync on a healthy disk takes some
-    /// 10 ms.
+    /// A disk with a higher latency counts as slow. It is twice a leader's longest lease; a healthy sync takes about 10
+    /// ms.
     static let slowBound = Nanoseconds.milliseconds(500)
     /// If a log write takes longer, this node transfers its leaderships itself, since no controller has.
     static let handOverAfter = Nanoseconds.seconds(2)
     /// If a log write takes longer than this, the node's leaders step down without a successor.
     static let stepDownAfter = Nanoseconds.seconds(4)
-    /// This is added to both limits while a controller is active, since only that can tell whether other nodes are stalled too.
+    /// Added to `handOverAfter` and `stepDownAfter` while a controller is active, since only it knows if other nodes
+    /// stall too.
     static let controllerGrace = Nanoseconds.seconds(8)
 
     /// The latency of the log, as of the last measurement.
     private(set) var logDelay = Nanoseconds.zero
     private(set) var engineDelay = Nanoseconds.zero
-    /// What the log waits for, if that is not the disk.
+    /// The error that blocks the log's writes, such as a lack of space, or nil if it only waits for the device.
     private(set) var obstacle: DatabaseError?
 
     private let worker: WorkerThread
@@ -71,7 +72,7 @@ final class DiskProbes {
     func close() { worker.finish() }
 }
 
-/// One read at a time; begun by the loop, ended by the worker.
+/// Times the one read probe in flight, which the loop begins and the worker thread ends.
 private final class ReadProbe: Sendable {
     private struct State {
         var startedAt: Instant?

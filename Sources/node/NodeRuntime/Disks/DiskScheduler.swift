@@ -1,5 +1,3 @@
-// Queues a disk's background work and runs it when `IOBudget` allows.
-
 import EventLoop
 import KVBase
 import Metrics
@@ -65,8 +63,8 @@ final class DiskScheduler {
         return request
     }
 
-    /// Records what a step really used. Charging zero bytes hands an unused grant to the next in line at once.
-    /// `cost`: what counts against the budget, if not all of `bytes`.
+    /// Records the bytes that a step used; zero passes the grant on at once. `cost`, if given, is charged instead of
+    /// `bytes`. `peer` is the load at the other end of a copy.
     func charge(
         _ kind: IOClass, bytes: Int, records: Int = 0, cost: Int? = nil, peer: PeerLoad? = nil
     ) {
@@ -84,7 +82,8 @@ final class DiskScheduler {
     /// The bytes of copies that this disk has received or served, since the start.
     var transferredBytes: UInt64 { copiedBytes &+ metrics.servedBytes.value }
 
-    /// For protocols in which the peer's strain arrives apart from the bytes.
+    /// Records the client latency (strain) at the other end of a copy, for protocols that report it apart from the
+    /// data.
     func observe(peerStrain: UInt32) {
         budget.observe(peerStrain: peerStrain, now: EventLoop.monotonicNow())
     }
@@ -101,7 +100,7 @@ final class DiskScheduler {
         metrics.bytes[IOClass.repair.rawValue].increment(by: UInt64(bytes))
     }
 
-    /// A request would be granted without waiting, so a small step may skip the queue. It is charged all the same.
+    /// Whether a request would be granted at once, so that a small step may skip the queue. It must still be charged.
     func isReady(_ kind: IOClass) -> Bool {
         queues[kind.rawValue].isEmpty && budget.readyAt(kind) <= EventLoop.monotonicNow()
     }
@@ -125,7 +124,7 @@ final class DiskScheduler {
 
     func observe(expiringWrites: SweepWork) { budget.observe(expiringWrites: expiringWrites) }
 
-    /// Called every `LatencyWindow.slice`.
+    /// Updates the rates from the clients' `strain` (p99 in percent of its bound). Call it every `LatencyWindow.slice`.
     func advance(strain: UInt32) {
         budget.advance(strain: strain, now: EventLoop.monotonicNow())
         for kind in IOClass.allCases {

@@ -17,7 +17,7 @@ final class DiskScrub: ScrubRateLimiter {
     enum Outcome: Sendable {
         case whole
         case stopped
-        /// `inLog`: bytes of the log, not of an engine.
+        /// The scrub found damage: in the log if `inLog`, and otherwise in an engine.
         case damaged(DatabaseError, inLog: Bool)
         /// The data could not be read, so it is unknown whether it is damaged.
         case unreadable(DatabaseError)
@@ -37,13 +37,13 @@ final class DiskScrub: ScrubRateLimiter {
         var outcome: Outcome?
         var doneBytes: UInt64 = 0
         var totalBytes: UInt64 = 0
-        /// Read by all checks since the start of the process.
+        /// The bytes that all scrubs have read since the process started.
         var allBytes: UInt64 = 0
         /// A counter that rises with every step.
         var steps: UInt64 = 0
         /// The size of the last grant; 0 while the thread waits for the next.
         var grantedBytes = 0
-        /// Read and not yet charged.
+        /// The bytes that were read but not yet charged to the scheduler.
         var usedBytes = 0
         var usage: Mailbox<Usage>?
         /// Whether the loop has cancelled the scrub.
@@ -61,7 +61,7 @@ final class DiskScrub: ScrubRateLimiter {
     /// Signalled after a grant, and when the check should stop.
     private let wakeUp = Semaphore()
 
-    /// Blocking: reads the record of earlier checks, and begins one.
+    /// Starts the thread, and reads or creates the record of earlier scrubs. It blocks.
     init(disk index: Int, directory: String) throws(DatabaseError) {
         self.directory = directory
         worker = try WorkerThread(name: "disk\(index)-scrub", isBackground: true)
@@ -82,8 +82,8 @@ final class DiskScrub: ScrubRateLimiter {
         state.withLock { $0.usage = mailbox }
     }
 
-    /// Starts a check of engines and log; `ended` is called on the scrub's thread. False when one is
-    /// under way.
+    /// Starts a scrub of the log and engines, or returns false if one is running or the disk is closed. `ended` is
+    /// called on the scrub's thread.
     func start(
         _ engines: [any StorageEngine], _ log: @escaping DiskLog.ScrubJob, totalBytes: UInt64,
         ended: @escaping @Sendable () -> Void
@@ -111,7 +111,7 @@ final class DiskScrub: ScrubRateLimiter {
         return true
     }
 
-    /// Ends the check under way soon; it did not succeed.
+    /// Asks the running scrub to stop soon. It then counts as incomplete.
     func cancel() {
         if isRunning { wake { $0.isCancelled = true } }
     }
@@ -213,26 +213,26 @@ final class DiskScrub: ScrubRateLimiter {
     }
 }
 
-/// What is known of the checks of a data directory, over restarts.
+/// The times of a data directory's scrubs, kept across restarts.
 struct ScrubRecord: Hashable, Sendable {
-    /// When the directory was first opened by a program that checks, in seconds since 1970.
+    /// When the directory was first opened by a release that scrubs, in seconds since 1970.
     var opened: UInt64
-    /// When a check last found everything whole; 0: never.
+    /// When a scrub last found no damage, in seconds since 1970, or 0 if none has.
     var succeeded: UInt64
 
     /// The time from which the scrub period is counted.
     var since: UInt64 { max(opened, succeeded) }
 
-    /// Whether so many seconds lie between the last success and `now`, whichever is the later one: the clock that
-    /// told it may have been ahead.
+    /// Whether the last success is at least `period` seconds from `now`, in either direction, since the clock may have
+    /// been ahead then.
     func isOver(_ period: UInt64, now: UInt64) -> Bool {
         max(now, succeeded) - min(now, succeeded) >= period
     }
 
     private static func path(in directory: String) -> String { directory + "/scrub" }
 
-    /// Reads the record; begins one where there is none that can be read. A full disk is no reason not
-    /// to start: the record is written with the next success then.
+    /// Reads the record, or creates one if none is readable. A failed write, as on a full disk, is ignored: the next
+    /// successful scrub writes it.
     static func open(in directory: String) -> ScrubRecord {
         if let bytes = try? DurableFile.read(path(in: directory)) {
             let known = try? ByteReader.decode(bytes) { (reader) throws(DatabaseError) in

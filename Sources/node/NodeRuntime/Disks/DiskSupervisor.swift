@@ -1,5 +1,3 @@
-// What a node does about its disks and the replicas on them.
-
 import EventLoop
 import KVBase
 import Metrics
@@ -13,7 +11,7 @@ import SystemdSupport
 /// Checkpoints, measures and probes a node's disks. It moves leaderships off a disk that stalls, and stops the replicas
 /// of a disk that fails.
 final class DiskSupervisor {
-    /// A disk whose engines hold more than this in memory alone gets a checkpoint.
+    /// A disk gets a checkpoint when its engines hold more than this many unflushed bytes.
     private static let unflushedBytesMax: UInt64 = 64 << 20
     /// How much of its disk's log a stopped replica may retain, in case a later release can continue it.
     private static let stoppedLogBytesMax: UInt64 = 1 << 30

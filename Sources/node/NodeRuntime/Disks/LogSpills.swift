@@ -1,5 +1,3 @@
-// Writes, reads and removes the log entries that the replicas of one disk keep for members that are behind.
-
 import EventLoop
 import KVBase
 import Metrics
@@ -16,14 +14,14 @@ import Threads
 final class LogSpills {
     private typealias Owner = SpillFiles.Owner
 
-    /// Entries wait in memory for the thread. If it falls further behind, they are dropped.
+    /// The most bytes of entries that may wait in memory for the thread. Beyond that, spilled entries are dropped.
     private static let queuedBytesMax = 512 << 20
 
     private let files: SpillFiles
     private let thread: WorkerThread
     private let metrics: NodeMetrics
     private var completions: Completions?
-    /// Bytes of the replicas that have files.
+    /// The spilled bytes of each replica that has files.
     private var kept: [Owner: Int] = [:]
     private var keptBytes = 0
     private var queuedBytes = 0
@@ -50,8 +48,8 @@ final class LogSpills {
         enforceLimits(on: disk, of: replicas)
     }
 
-    /// Call every second. Also deletes the files of replicas that were removed or have stopped, so it must not
-    /// be called at shutdown: the next process needs them.
+    /// Applies the space limits; call it every second. It also deletes the files of removed or stopped replicas, so it
+    /// must not be called at shutdown: the next process needs them.
     func enforceLimits(on disk: Disk, of replicas: GroupReplicas) {
         let shortfall = kept.isEmpty ? 0 : Self.snapshotShortfall(on: disk, of: replicas)
         // The largest gives way first.

@@ -1,5 +1,3 @@
-// Requests to delete unused log segments early, which the next checkpoint of all engines carries out.
-
 /// Tracks requests to trim the log. A checkpoint serves only the requests that were made before it began.
 struct LogTrims {
     private struct Requests {

@@ -1,13 +1,11 @@
-// The deleted ranges of a disk whose space has not been reclaimed yet, kept across restarts.
-
 import Glibc
 import KVBase
 import NodeCore
 import ReplicatedLog
 import ShardCore
 
-/// A hint: reclaiming a range changes no record. So a file that is stale, damaged or cannot be written is no error, and
-/// versions that do not know it can ignore it.
+/// The file that keeps a disk's deleted but unreclaimed ranges across restarts. Reclaiming changes no record, so a file
+/// that is stale, damaged or cannot be written is no error, and older releases can ignore it.
 ///
 /// Layout: the list of ranges of the LSM engine, then that of the B+ tree.
 struct ReclaimFile: Sendable {

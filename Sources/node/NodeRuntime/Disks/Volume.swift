@@ -8,9 +8,9 @@ import StorageAPI
 
 /// The file system of a data directory. All calls block, and may be made on any thread.
 protocol Volume: Sendable {
-    /// Nil if the file system does not report it.
+    /// The size and free space of the file system, or nil if it does not report them.
     var space: (totalBytes: UInt64, freeBytes: UInt64)? { get }
-    /// Equal for directories that share a file system.
+    /// An ID of the file system, equal for directories that share one.
     var fileSystem: UInt64? { get }
 
     func createReserves(forFileSystemOf total: UInt64)
@@ -19,11 +19,11 @@ protocol Volume: Sendable {
 }
 
 extension Volume {
-    /// Whether less than that is known to be free.
+    /// Whether the file system is known to have less than `bytes` free.
     func lacks(_ bytes: UInt64) -> Bool { space.map { $0.freeBytes < bytes } ?? false }
 }
 
-/// Locks the directory for as long as it exists.
+/// The volume of a real data directory, which it keeps locked for as long as it exists.
 struct DirectoryVolume: Volume {
     private let path: String
     private let lock: DirectoryLock

@@ -18,14 +18,14 @@ protocol HandoverReplica: HostedReplica {
 final class Handovers {
     /// How the next entry, a `HandoverStep`, is to be applied.
     private enum Plan {
-        /// It needs no records: it is a release, a repetition, or will be refused.
+        /// The command needs no records from the other replica: it is a release, a repetition, or will be refused.
         case plain
         case take(from: ReplicaStore)
-        /// The neighbour has taken the records.
+        /// Releases a shard whose records the target's replica has already taken, so that there is nothing to delete.
         case releaseEmpty
         /// An unsafe quorum recovery has lost the fence. The target takes what the source had before it.
         case salvage(from: ReplicaStore)
-        /// After such a recovery, applying it would hide or delete the best records. Reconciliation will find them.
+        /// Refuses the command, which after an unsafe quorum recovery would hide or delete the best records.
         case refuse
     }
 
@@ -52,7 +52,7 @@ final class Handovers {
 
     private var store: ReplicaStore { replica.store }
 
-    /// The replica will apply its next entries one by one, and not skip them by a snapshot.
+    /// Whether the replica will apply its next entries one by one, and not skip them with a snapshot.
     private var isFollowingLog: Bool { !replica.isFailed && !snapshots.isReceiving }
 
     // MARK: Before the log
@@ -64,7 +64,8 @@ final class Handovers {
         try check(shard.id, at: shard.epoch, from: source)
     }
 
-    /// Throws unless this replica can take the shard's records, or has passed that step. `unavailable` may pass.
+    /// Throws unless this replica can take the shard's records, or is past that step. An `unavailable` error may be
+    /// temporary.
     func check(_ shard: ShardID, at epoch: Epoch, from source: GroupID) throws(DatabaseError) {
         guard !store.state.hasPassed(epoch, of: shard) else { return }
         // Such a replica may skip the takeover, and its neighbour would then drop the records.
@@ -176,7 +177,8 @@ final class Handovers {
         return nil
     }
 
-    /// Whether an unsafe quorum recovery follows the waiting entry, and every survivor has had time to do better.
+    /// Whether an unsafe quorum recovery follows the waiting entry, and every survivor has had time to try it as
+    /// leader.
     private func isPastRecovery() -> Bool {
         if HandoverWait.includesRecovery(replica.backlog.entries, after: store.state.membership) {
             wait?.didSeeRecovery(at: context.now)
@@ -204,7 +206,7 @@ final class Handovers {
         }
     }
 
-    /// Makes the other replicas copy what this disk has.
+    /// Marks this replica's records as possibly different, so that the group resyncs and the other replicas copy them.
     private func becomeSuspect(for command: LogCommand) {
         context.log.warning(
             "an unsafe quorum recovery interrupted a handover: keeping the records on this disk",

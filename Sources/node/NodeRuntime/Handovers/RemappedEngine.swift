@@ -8,7 +8,7 @@ import Synchronization
 /// It translates every key by a `StoreMap`, which it keeps in the engine. Its users see only logical keys, so to
 /// snapshots, digests, backups and garbage collection a store is still everything under one prefix.
 final class RemappedEngine: StorageEngine {
-    /// `range` has keys without a store ID.
+    /// A swap of a key range between two stores. The keys of `range` have no store ID.
     struct Exchange {
         var range: KeyRange
         var stores: (StoreID, StoreID)
@@ -22,7 +22,7 @@ final class RemappedEngine: StorageEngine {
     }
 
     let base: any StorageEngine
-    /// For the owner's thread, which needs no lock. Other threads use `shared`.
+    /// The key mapping, read without a lock on the thread that owns the engine. Other threads use `shared`.
     @exclusivity(unchecked) nonisolated(unsafe) private(set) var map: StoreMap
     nonisolated(unsafe) private var translated = EngineBatch()
     private let shared: Mutex<Shared>
@@ -139,7 +139,7 @@ final class RemappedEngine: StorageEngine {
         try map.scan(base, from: from, to: to, passing: deletedMax, body)
     }
 
-    /// For the owner. The view keeps the map of this instant.
+    /// Takes a view that keeps the current key mapping. Call it only on the thread that owns the engine.
     func snapshot() throws(DatabaseError) -> any EngineSnapshot {
         let view = try base.snapshot()
         return map.isEmpty ? view : RemappedSnapshot(view, map)
@@ -174,7 +174,8 @@ final class RemappedEngine: StorageEngine {
         try base.reclaim(ranges.flatMap { map.pieces(of: $0).map(\.physical) })
     }
 
-    /// An abandoned store takes part in no further exchange, so its keys stay where the current map has them.
+    /// Discards an abandoned store's key range. Such a store takes part in no further exchange, so the current map
+    /// applies.
     func discard(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer) throws(DatabaseError) {
         for piece in currentMap.pieces(of: KeyRange(start: Bytes(from), end: Bytes(to))) {
             let range = piece.physical

@@ -29,7 +29,7 @@ extension ReplicaStore {
         }
     }
 
-    /// Sets or removes the marks in the batch, for a command that changed the shard.
+    /// Makes the batch mark a newly fenced shard as ready for a handover, or unmark a fenced shard that has changed.
     func updateFrozenMark(from before: OwnedShard?, to after: OwnedShard?) {
         guard changes.allowsHandovers, let before, before != after else { return }
         if before.phase == .owned, let after, after.isFenced {

@@ -30,7 +30,8 @@ extension StoreMap {
         }.get()
     }
 
-    /// Both scans of `EngineReader`. `deletedMax` applies to each piece.
+    /// Scans logical keys. With `deletedMax`, it returns the key at which a contiguous piece had that many deleted
+    /// records.
     func scan(
         _ reader: any EngineReader, from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer?,
         passing deletedMax: Int?,
@@ -92,7 +93,7 @@ extension StoreMap {
         return found
     }
 
-    /// Replaces the content of `physical`.
+    /// Replaces the content of `physical` with the operations of `batch`, translated to physical keys.
     func translate(_ batch: EngineBatch, into physical: inout EngineBatch) {
         physical.removeAll()
         batch.forEachOperation { operation in

@@ -1,5 +1,3 @@
-// What a backup has, as the readers of this node found it.
-
 import BackupCore
 import DataBackup
 import KVBase
@@ -11,7 +9,7 @@ final class ArchiveListing: Sendable {
     private let archive: DataArchive
     private let coverage = Mutex<Coverage?>(nil)
     private let skipsGaps: Bool
-    /// The controller has read the objects, and has reported what damage costs.
+    /// Whether the controller has read the objects, and has already reported which writes damaged ones lose.
     private let isAssessed: Bool
     private let newestSeen = Mutex(Sequencer.zero)
 
@@ -21,8 +19,8 @@ final class ArchiveListing: Sendable {
         self.skipsGaps = skipsGaps
     }
 
-    /// Opens the records of a range of routed keys. Nothing is given where some would be missing.
-    /// `shard`: ends with the range, if that is not all of it.
+    /// Opens a reader of a range of routed keys, or throws if the backup lacks some records and gaps are not skipped.
+    /// `shard` is the shard's whole range, if `range` is only its last part.
     func open(
         _ records: ArchivedRecords, _ range: KeyRange, of shard: KeyRange? = nil,
         poll: () throws(DatabaseError) -> Void = {}
@@ -36,7 +34,7 @@ final class ArchiveListing: Sendable {
         }
     }
 
-    /// Nil for a table without collections.
+    /// Opens a reader that skips gaps in the backup without breaking collections, or returns nil if that is not needed.
     private func openAcrossGaps(
         _ records: ArchivedRecords, _ shard: KeyRange, _ start: Bytes,
         _ poll: () throws(DatabaseError) -> Void
@@ -154,7 +152,8 @@ final class ArchiveListing: Sendable {
         }
     }
 
-    /// The code tells `BackupReadRetries` whether objects are lost or may still appear.
+    /// The error for a gap in the backup: `.malformed` if objects are unusable, and `.refused` if they may still
+    /// appear.
     private static func failure(_ gap: CoverageGap, latest: Sequencer?) -> DatabaseError {
         let remedy =
             latest.map { "the latest restorable time is \($0.lastWholeMillisecond.utc)" }

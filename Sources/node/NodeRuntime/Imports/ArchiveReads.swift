@@ -1,5 +1,3 @@
-// What shards here are restored with: a few at a time, on threads of their own.
-
 import KVBase
 import NodeCore
 import ShardCore
@@ -10,9 +8,9 @@ import Threads
 final class ArchiveReads {
     /// The most readers at a time, since each merges objects in memory.
     private static let readersMax = 4
-    /// A reader holds three chunks.
+    /// The size limit of a chunk, which bounds memory because a reader holds three at a time.
     private static let chunkBytesMax = 2 << 20
-    /// A shard without a read for this long is paused, gone, or led elsewhere.
+    /// A reader is freed after this long without a request, since its shard is then paused, gone, or led elsewhere.
     private static let idleTime = Nanoseconds.seconds(5)
 
     private final class Reader {

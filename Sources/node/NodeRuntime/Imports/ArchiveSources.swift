@@ -1,5 +1,3 @@
-// The backups from which this node restores shards, as ordered by the controller.
-
 import DataBackup
 import EventLoop
 import KVBase
@@ -12,7 +10,7 @@ final class ArchiveSources {
 
     private let context: NodeContext
     private var orders: [ShardID: (source: RestoreSource, at: Instant)] = [:]
-    /// By `RestoreSource.identity`. `foreign` is nil for this cluster's own backup.
+    /// The open backups, by their source without credentials. `foreign` is nil for this cluster's own backup.
     private var opened: [RestoreSource: (listing: ArchiveListing, foreign: SourceBackup?)] = [:]
     private var probeJobs: BackgroundJobs?
     private var probed: [SourceBackup] = []
@@ -27,7 +25,7 @@ final class ArchiveSources {
         opened[source.identity]?.foreign?.renew(source.secrets.credentials)
     }
 
-    /// Nil while the source is unknown.
+    /// The listing of the backup from which the shard is restored, or nil if that is not known yet or cannot be opened.
     func listing(for shard: ShardID, of cluster: UInt64) -> ArchiveListing? {
         if let order = orders[shard] { return try? open(order.source) }
         // Below format version 6 there are no orders, and no other source than the destination.

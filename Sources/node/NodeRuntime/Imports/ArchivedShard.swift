@@ -1,5 +1,3 @@
-// The records of a restored shard, read from a backup on a thread that may wait for it.
-
 import BackupCore
 import KVBase
 import NodeCore
@@ -10,7 +8,7 @@ import ValueCore
 
 /// Reads the records of one shard from a backup, at least one chunk ahead of the leader that logs them.
 final class ArchivedShard: Sendable {
-    /// Gives the next records, about so many bytes of them; none at the end.
+    /// Passes the next records, about `bytesMax` bytes of them, to `emit`. It emits none at the end.
     typealias Records = (_ bytesMax: Int, _ emit: (ChangeList.Change) -> Void) throws(DatabaseError)
         -> Void
     /// Opens a reader of the routed keys in a range, in order. `poll` throws once the records are no longer wanted.
@@ -47,14 +45,14 @@ final class ArchivedShard: Sendable {
     }
 
     private let range: KeyRange
-    /// The range is in user keys, which follow the routing prefix of the routed keys.
+    /// The range of user keys to restore, which are compared without the routing prefix.
     private let keys: KeyRange
     private let prefix: Int
     /// False for a quorum table, whose values of one key may together exceed the size limit of a value.
     private let isRaftGroup: Bool
-    /// Another cluster's claims in `_keys` hold its table IDs. Restored tables claim their names again.
+    /// Whether to skip the records in `_keys` that reserve table names. Another cluster's hold its own table IDs.
     private let omitsClaims: Bool
-    /// Before format version 7, replicas may be unable to decode a larger page.
+    /// Whether the larger pages of format version 7 are accepted, which older replicas may be unable to decode.
     private let allowsLargeFields: Bool
     private let open: Opening
     private let state = Mutex(State())
@@ -184,7 +182,7 @@ final class ArchivedShard: Sendable {
         return isAtEnd ? nil : Chunk(blocks: blocks, summary: summary)
     }
 
-    /// An invalid record in the log would stop every replica.
+    /// Returns the record's body, or nil if it is invalid or too large, since logging it would stop every replica.
     private func validBody(of change: ChangeList.Change) -> UnsafeRawBufferPointer? {
         guard let body = change.record,
             StoredRecord(change.sequencer, body: body)?.isTombstone == false,

@@ -1,5 +1,3 @@
-// How far the shard imports of a leader are, and which are paused.
-
 import KVBase
 import NodeCore
 import ShardCore
@@ -18,7 +16,7 @@ final class ImportProgress {
 
     init(_ context: NodeContext) { self.context = context }
 
-    /// An import with another epoch starts from zero.
+    /// The copy progress of the shard, which starts from zero if its epoch has changed.
     func account(of owned: OwnedShard) -> Account {
         if let known = accounts[owned.shard.id], known.epoch == owned.shard.epoch { return known }
         return Account(epoch: owned.shard.epoch)

@@ -1,9 +1,7 @@
-// Fetched records that this leader has logged recently.
-
 import KVBase
 
-/// The leader's engine cannot tell a logged record from an ingested one. Without this cache, each conditional write
-/// that fails would log the record again. Forgetting is always safe.
+/// The records fetched from a former owner that this leader has recently logged, which its engine cannot tell from
+/// ingested ones. Without this cache, each failed conditional write would log its record again. Forgetting is safe.
 struct LoggedImports {
     private static let bytesMax = 4 << 20
     private static let overheadBytes = 1 << 10

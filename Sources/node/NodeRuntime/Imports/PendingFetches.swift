@@ -33,7 +33,7 @@ struct PendingFetches {
     var isEmpty: Bool { operationCount == 0 }
     var all: [Fetch] { fetches.sortedByKey.map(\.value) }
 
-    /// Ordered like `all`, but only the matches are sorted.
+    /// The fetches that satisfy `matches`, in the order of their tokens.
     func all(where matches: (Fetch) -> Bool) -> [Fetch] {
         fetches.filter { matches($0.value) }.sortedByKey.map(\.value)
     }
@@ -44,14 +44,14 @@ struct PendingFetches {
         tokens[Key(shard: shard, routedKey: routedKey)]
     }
 
-    /// Precondition: its key is not being fetched, and it has an operation.
+    /// Adds a fetch, which must have an operation, and whose key must not be in flight already.
     mutating func insert(_ fetch: Fetch) {
         fetches[fetch.token] = fetch
         tokens[Key(shard: fetch.shard, routedKey: fetch.routedKey)] = fetch.token
         operationCount += fetch.operations.count
     }
 
-    /// Precondition: the fetch exists.
+    /// Adds an operation to the existing fetch with this token.
     mutating func append(_ operation: Bytes, _ waiter: Waiter, to token: UInt64) {
         fetches[token]?.operations.append((operation, waiter))
         operationCount += 1

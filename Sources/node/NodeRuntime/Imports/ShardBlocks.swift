@@ -6,9 +6,9 @@ import StorageAPI
 
 /// Answers one pull from a view of the engine.
 struct ShardBlockSource: BlockSource {
-    /// Skipping a byte costs about this much less than copying it.
+    /// Copying a byte costs about this many times as much as skipping it.
     private static let skipDiscount = 8
-    /// Ends a pull within a long run of deleted keys, before the puller times out.
+    /// The most deleted keys that one pull skips before it ends, so that the puller does not time out.
     private static let deletedMax = 100_000
 
     let selection: SliceSelection
@@ -59,7 +59,7 @@ struct ShardBlocks: Sendable {
     let blocks: [RecordBlock]
     let summary: SliceSummary
 
-    /// Throws unless it answers `query`, for a shard with the routed keys `range`.
+    /// Validates a pull, and throws unless it answers `query` for a shard with the routed keys `range`.
     init(_ pulled: Pulled, answering query: SliceQuery, in range: KeyRange) throws(DatabaseError) {
         let summary = try SliceSummary(decoding: pulled.summary)
         let covered = KeyRange(start: query.from, end: summary.end.key ?? range.end)
@@ -100,7 +100,8 @@ struct ShardBlocks: Sendable {
         return records
     }
 
-    /// The merge rule of ingestion. A damaged stored record stays, for reads and verification to report.
+    /// Whether an ingested record replaces the stored one, by sequencer. A damaged record stays, so that it is
+    /// reported.
     static func replaces(_ stored: UnsafeRawBufferPointer, _ incoming: UnsafeRawBufferPointer)
         -> Bool
     {

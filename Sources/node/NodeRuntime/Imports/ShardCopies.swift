@@ -1,5 +1,3 @@
-// The copies of shards that a group takes over, as its leader keeps them.
-
 import KVBase
 import NodeCore
 import ShardCore
@@ -48,14 +46,14 @@ struct ShardCopies {
     var fetches = PendingFetches()
     var loggedImports = LoggedImports()
     var transactions = WaitingTransactions(valueBytesMax: ReplicaStore.transactionWorkMax)
-    /// Which replica of the former owner to ask; moves on when one does not answer.
+    /// A counter that selects which replica of the former owner to ask. It advances when one does not answer.
     private(set) var turn = 0
     private var turnBegan = Instant.origin
 
     var isIdle: Bool { pages.isEmpty && fetches.isEmpty && transactions.isEmpty }
 
-    /// Turns to the next replica, because a request sent at `asked` has failed. All failures of one replica count once, or the
-    /// turn would come back to it.
+    /// Moves on to the next replica, because a request sent at `asked` has failed. Requests sent before the last move
+    /// are ignored, so that many failures of one replica do not cycle back to it.
     mutating func passOverReplica(asked: Instant, now: Instant) {
         if asked >= turnBegan { (turn, turnBegan) = (turn + 1, now) }
     }

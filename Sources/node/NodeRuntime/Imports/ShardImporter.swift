@@ -1,5 +1,3 @@
-// Dual reads: requests to a shard whose records are still being copied from its former owner.
-
 import KVBase
 import Metrics
 import NodeCore

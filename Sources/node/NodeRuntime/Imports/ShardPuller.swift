@@ -1,5 +1,3 @@
-// Carries out the pulls of one import: waits for the disk's scheduler, and finds a source.
-
 import KVBase
 import NodeCore
 import ReplicationCore
@@ -18,7 +16,7 @@ final class ShardPuller {
     private let owned: OwnedShard
     private(set) var sources = SliceSources()
     private var request: IORequest?
-    /// The pull that `request` is for, while it waits as a `move`.
+    /// The pull that waits for a grant at the priority of a move, kept so that `expedite` can raise that.
     private var throttled: (query: SliceQuery, completion: Completion)?
     private var task: TransferTask?
     private var problem = "cannot copy the shard: no replica of the source group is known"
@@ -33,13 +31,13 @@ final class ShardPuller {
         self.replica = replica
     }
 
-    /// Calls back later, unless it is cancelled.
+    /// Pulls the next records once the disk's scheduler allows it, and then calls back unless it was cancelled.
     func pull(_ query: SliceQuery, then completion: @escaping Completion) {
         // While a follower's log waits for a slice, its group is one replica short.
         start(query, as: query.loggedIn == Term.none ? .move : .repair, completion)
     }
 
-    /// The log has begun to wait for this import. A pull that was requested before must not stay behind the throttle.
+    /// Raises a waiting pull to repair priority, because the replica's log has begun to wait for this import.
     func expedite() {
         guard let (query, completion) = throttled else { return }
         request?.cancel()

@@ -18,7 +18,7 @@ struct ShardReadRequest {
     var from: Bytes
     var to: Bytes?
     var bytesMax: UInt32
-    /// Only earlier releases set or read it.
+    /// Unused. It stays in the wire format because earlier releases set and read it.
     var isGentle = false
 
     func encode(into writer: inout ByteWriter) {
@@ -63,7 +63,7 @@ struct ShardRecords {
     struct Record {
         var routedKey: Bytes
         var sequencer: Sequencer
-        /// The flags byte and what lies behind it, as the former owner has it.
+        /// The record's flags byte and everything after it, as the former owner stores them.
         var body: Bytes
 
         func withStored<R>(_ read: (StoredRecord) -> R) -> R {
@@ -79,13 +79,13 @@ struct ShardRecords {
 
     var target: GroupID
     var token: UInt64
-    /// This replica cannot answer; another one may.
+    /// Why the replica cannot answer, or nil. Another replica may be able to.
     var error: DatabaseError?
     /// The response has all records below this routed key; nil if it has all that were requested.
     var to: Bytes?
     /// The digest of the records as the former owner's engine holds them.
     var digest: UInt64
-    /// How requests fare on the node that answers (`ForegroundLatency.strain`).
+    /// The client p99 latency on the responding node, in percent of its bound (`ForegroundLatency.strain`).
     var strain: UInt32 = 0
     /// The records in key order, including tombstones.
     var records: [Record]

@@ -1,4 +1,4 @@
-// Leaders read shards that move to them, as far as a turn here has time and the link room: one command asks for thousands of records.
+// A request from an importing group's leader for records of a shard that is fenced on this node.
 
 import EventLoop
 import KVBase
@@ -11,8 +11,8 @@ struct ShardRead {
     var request: ShardReadRequest
     /// The node that gets the response, which may be this one.
     var requester: NodeID
-    /// Whether the scan passes any number of deleted records. A node of the first release needs that, since it takes a
-    /// response without records for the end of the shard.
+    /// Whether the scan skips any number of deleted records. A node of the first release needs that, since it treats a
+    /// response without records as the end of the shard.
     var passesAll = false
     var receivedAt: Instant
 }

@@ -1,5 +1,3 @@
-// The shell of one `ShardImport`: performs its actions, and reports their results to it.
-
 import KVBase
 import NodeCore
 import ReplicationCore

@@ -32,7 +32,7 @@ final class ShardTransfers: TransferEndpoint {
     private unowned let replica: any ImportingReplica
     private let services: ImportServices
     private let context: NodeContext
-    /// `poll` runs at every tick, and an idle one avoids the call through `replica`.
+    /// The replica's store, cached so that an idle `poll`, which runs at every tick, needs no call through `replica`.
     private let replicaStore: ReplicaStore
     private var transfers: [ShardID: ShardTransfer] = [:]
     private var gate = AppendGate()
@@ -74,8 +74,8 @@ final class ShardTransfers: TransferEndpoint {
         poll()
     }
 
-    /// Returns the part of an append that the core may see now. The rest is delivered later.
-    /// `term` and `last` are those of the core.
+    /// Returns the part of an append that Raft may process now. The rest is delivered once its records are ingested.
+    /// `term` and `last` are this replica's term and last log position.
     func admit(_ message: Message, from leader: ReplicaID, term: Term, last: LogPosition)
         -> Message?
     {
@@ -164,7 +164,7 @@ final class ShardTransfers: TransferEndpoint {
         }
     }
 
-    /// False while the store cannot be used.
+    /// Drops the transfers if the replica has failed or changed its store, and returns whether the store can be used.
     private func prepare() -> Bool {
         if replica.isFailed || store != replica.store.id { reset() }
         store = replica.store.id

@@ -1,5 +1,3 @@
-// The plain reads of one connection, answered together and on any thread while the loop stands still.
-
 import KVBase
 import NodeCore
 import QuorumCore
@@ -8,8 +6,8 @@ import StorageAPI
 import Threads
 import WireProtocol
 
-/// Answers the reads that `ReadAdmission` admits at once, and leaves everything else to the loop, in order: a lane refuses
-/// nothing, and changes nothing but itself and the frames that it is given.
+/// Serves the reads of one connection that need not wait, on any thread while the loop is paused. It leaves all other
+/// requests to the loop, in order, and changes nothing but itself and the frames that it is given.
 final class ReadLane {
     /// Larger keys and records are left to the loop, which knows when a connection has too much unsent.
     static let recordBytesMax = 4 << 10
@@ -23,7 +21,7 @@ final class ReadLane {
     /// The counts of a round, which the loop adds to the node's figures.
     struct Outcome {
         var yield = LaneScheduler.Yield()
-        /// How many were answered of each frame, by `Waiter.received`.
+        /// The number of reads answered from each frame, with the frame's arrival time (`Waiter.received`).
         var frames: [(received: UInt32, count: Int)] = []
         var tallies: [(group: GroupID, reads: ReadTally)] = []
         var timing: Timing?

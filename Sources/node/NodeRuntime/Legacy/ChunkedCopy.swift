@@ -24,7 +24,7 @@ final class ChunkedCopy {
     private let writes: WritePipeline
     private let importer: ShardImporter
     private let archiveReads: ArchiveReads
-    /// Each shard has at most one chunk in flight.
+    /// The chunks in flight, at most one per shard.
     private var chunks: [Chunk] = []
     private var grantRequest: IORequest?
 
@@ -107,7 +107,7 @@ final class ChunkedCopy {
         }
     }
 
-    /// Returns false if the response is not for a chunk.
+    /// Logs the response's records if it answers a chunk request, and returns whether it does.
     func receive(_ response: ShardRecords) -> Bool {
         guard let index = chunks.firstIndex(where: { $0.token == response.token }) else {
             return false

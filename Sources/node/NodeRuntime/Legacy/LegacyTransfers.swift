@@ -27,7 +27,7 @@ final class LegacyTransfers {
 
     func dropCopy() { copy = nil }
 
-    /// Returns false if the response is not for a chunk.
+    /// Passes the response to the chunked copy, and returns whether it answers one of its chunk requests.
     func receive(_ response: ShardRecords) -> Bool { copy?.receive(response) == true }
 }
 

@@ -40,8 +40,8 @@ struct SnapshotPiece {
     }
 }
 
-/// A piece on its way. The frame's checksum covers it; chunks are numbered from 0 and installed
-/// in order, so a broken connection goes on where the receiver stands.
+/// One piece of a pushed snapshot on the wire, covered by the frame's checksum. Chunks are numbered from 0 and
+/// installed in order, so a transfer resumes at the receiver's position after a reconnection.
 struct SnapshotChunk {
     var group: GroupID
     var from: ReplicaID
@@ -112,7 +112,7 @@ extension SnapshotChunk {
     }
 }
 
-/// The receiver has everything below `next`.
+/// Acknowledges that the receiver has all chunks of a pushed snapshot with numbers below `next`.
 struct SnapshotAck {
     var group: GroupID
     var from: ReplicaID
@@ -123,7 +123,7 @@ struct SnapshotAck {
     var isRefused: Bool
     /// `ForegroundLatency.strain` of the receiving node.
     var strain: UInt32
-    /// The receiver knows snapshots that advance. Earlier versions lack the field, and do not.
+    /// Whether the receiver supports snapshots that move to newer views while they are sent. Earlier releases do not.
     var mayAdvance = true
 
     func encode(into writer: inout ByteWriter) {

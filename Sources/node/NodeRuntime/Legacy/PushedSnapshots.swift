@@ -30,7 +30,7 @@ final class PushedSnapshots {
     var store: StoreID? { incoming?.store }
     var sendingCount: Int { senders.count }
 
-    /// Nil if no snapshot is being sent to `target`.
+    /// The bytes sent so far of the snapshot for `target`, or nil if none is being sent.
     func progressBytes(of target: ReplicaID) -> UInt64? {
         senders[target].map { UInt64($0.progressBytes) }
     }
@@ -90,7 +90,7 @@ final class PushedSnapshots {
 
     // MARK: Follower
 
-    /// Throws `.malformed` for a snapshot that cannot be read.
+    /// Handles a chunk of a pushed snapshot. Throws `.malformed` if it cannot be decoded.
     func receive(_ chunk: SnapshotChunk, from sender: NodeID) throws(DatabaseError) {
         guard !replica.isFailed, chunk.to == replica.id,
             replica.acceptSender(chunk.from, at: sender)
@@ -178,8 +178,8 @@ final class PushedSnapshots {
         receiver.isInstalling = true
     }
 
-    /// Ends the receipt of a snapshot whose sender gave up, or is gone: the replica goes on with what it had, and a
-    /// revival can count on it.
+    /// Drops an incoming snapshot that is no longer needed, or whose sender is silent. The replica continues with its
+    /// old records, which an unsafe quorum recovery can then use.
     func dropIfUnneeded() {
         guard let receiver = incoming, !receiver.isInstalling,
             !replica.core.needsSnapshot(at: receiver.position)
@@ -188,7 +188,7 @@ final class PushedSnapshots {
         drop()
     }
 
-    /// Precondition: it is not being installed.
+    /// Discards the incoming snapshot, which must not be in the middle of its installation.
     func drop() {
         guard let receiver = incoming else { return }
         incoming = nil

@@ -40,14 +40,14 @@ final class SnapshotReader {
     private var cursor: Bytes
     /// Shards that end above the cursor, the next one last.
     private var unscanned: [(range: KeyRange, isOwned: Bool)] = []
-    /// The bytes of the scan, and of changes behind its end: how far the snapshot has got.
+    /// The snapshot's progress: the bytes scanned, plus those of the changes sent after the scan.
     private(set) var progressBytes = 0
 
     private var changed = UnsentKeys()
-    /// Ranges that were deleted before the view was taken, and since.
+    /// The ranges deleted before the current view was taken. `clearedSince` has those deleted afterwards.
     private var cleared: [KeyRange] = []
     private var clearedSince: [KeyRange] = []
-    /// The weight of `cleared` and `clearedSince` together.
+    /// The total of `KeyRange.weight` over `cleared` and `clearedSince`, in bytes.
     private var clearedBytes = 0
     private var changedShardsSince = false
 
@@ -121,8 +121,8 @@ final class SnapshotReader {
 
     // MARK: Reading
 
-    /// The next piece, of about `bytesMax` unless `isLate` ends it sooner, and how many of its bytes count against the
-    /// pace. Precondition: the last one was not read yet.
+    /// Reads the next piece, of about `bytesMax` bytes unless `isLate` ends it sooner. Also returns how many of its
+    /// bytes count against the rate limit. Precondition: the last piece has not been read yet.
     func read(
         bytesMax: Int, isLate: () -> Bool
     ) throws(DatabaseError) -> (piece: SnapshotPiece, pacedBytes: Int) {
@@ -190,7 +190,7 @@ final class SnapshotReader {
         return taken
     }
 
-    /// Returns how many bytes it went through, as `scan` does.
+    /// Adds the current records of changed keys to the piece, and returns the bytes processed.
     private func readChanged(
         into piece: inout SnapshotPiece, _ bytesMax: Int, _ isLate: () -> Bool
     ) throws(DatabaseError) -> Int {

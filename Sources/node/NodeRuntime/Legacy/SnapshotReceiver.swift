@@ -10,7 +10,7 @@ import StorageAPI
 /// Receives one snapshot. Until the switch the replica's own store is untouched; a crash before it
 /// leaves garbage in an unused store, never a half-filled replica.
 final class SnapshotReceiver {
-    /// A sender that is silent for so long has ended, or starts over.
+    /// An incoming snapshot is dropped after its sender has been silent for this long.
     static let patience = Nanoseconds.seconds(10)
 
     let snapshot: UInt64
@@ -37,7 +37,7 @@ final class SnapshotReceiver {
 
     var hasWaiting: Bool { !waiting.isEmpty }
 
-    /// Keeps the chunk when it is the next one: the sender repeats others.
+    /// Queues the chunk if it is next in sequence and there is room. The sender repeats the others.
     func add(_ chunk: SnapshotChunk) {
         guard Int(chunk.sequence) == Int(next) + waiting.count, !isWhole,
             waiting.count < SnapshotSender.window
@@ -69,8 +69,8 @@ final class SnapshotReceiver {
 }
 
 extension ReplicaStore {
-    /// Writes to a store that no replica has yet, `id`, and empties it before the first piece: a
-    /// receiver that died with an earlier process may have left records.
+    /// Writes a snapshot piece to the unused store `id`. The store is emptied before the first piece, since a transfer
+    /// in an earlier process may have left records.
     func fill(_ id: StoreID, with piece: SnapshotPiece, isFirst: Bool) throws(DatabaseError) {
         var batch = EngineBatch()
         let all = StorageLayout.range(id)

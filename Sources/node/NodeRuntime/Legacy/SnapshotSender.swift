@@ -35,7 +35,7 @@ final class SnapshotSender {
     private var lastHeard: Instant
     private var timer: LoopTimer?
     private var request: IORequest?
-    /// The strain that the follower's node reported last.
+    /// The follower's last reported client latency, in percent of its bound.
     private var strainThere: UInt32 = 0
     private(set) var sentBytes = 0
 
@@ -58,7 +58,7 @@ final class SnapshotSender {
 
     deinit { cancel() }
 
-    /// The snapshot has everything up to here, or will have more.
+    /// The log position of the snapshot's current view, which may still advance.
     var position: LogPosition { reader.contents.state.applied }
     var progressBytes: Int { reader.progressBytes }
 
@@ -67,7 +67,7 @@ final class SnapshotSender {
         request?.cancel()
     }
 
-    /// The first chunk goes in any case, so that the follower has a snapshot to keep.
+    /// Whether the controller has paused the snapshot. The first chunk is always sent, so that the follower starts one.
     private var isPaused: Bool { nextSequence > 0 && isHeld() }
 
     /// Reads and sends, as the disk's scheduler allows, until the window is full.

@@ -1,5 +1,3 @@
-// A `requestCosts` frame that is filled in after the responses that follow it were written.
-
 import KVBase
 import NodeCore
 import WireProtocol
@@ -26,7 +24,7 @@ struct CostFrame {
         RequestCost(token: token, time: time, isExecution: isExecution).encode(into: &writer)
     }
 
-    /// Unused entries have all bits set, which is the token of no request.
+    /// Writes the charges into the reserved space. Unused entries have all bits set, which is no request's token.
     func fill(_ charges: [(waiter: Waiter, time: Nanoseconds)], in output: inout ByteWriter) {
         var frame = ByteWriter(reserving: Self.placeholder.count)
         let start = Frame.begin(.requestCosts, in: &frame)

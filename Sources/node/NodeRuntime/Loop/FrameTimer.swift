@@ -6,7 +6,8 @@ import NodeCore
 struct FrameTimer {
     private static let sentBytesPerNanosecond: UInt64 = 2
 
-    /// The socket sends many responses at once, so each one's part of that is estimated.
+    /// Estimates the CPU time to send `bytes`, which cannot be measured because the socket sends many responses at
+    /// once.
     static func sendTime(ofBytes bytes: Int) -> Nanoseconds {
         Nanoseconds(UInt64(bytes) / sentBytesPerNanosecond)
     }
@@ -21,7 +22,7 @@ struct FrameTimer {
     private var sampler: TurnSampler
     private var overhead = FrameOverhead()
     private var timed = Nanoseconds.zero
-    /// Nil unless the current turn is sampled.
+    /// The clock and the replication counter at the start of the current turn, or nil if it is not sampled.
     private var turn: (start: Start, otherWork: UInt64)?
     private var framesInTurn: UInt64 = 0
 
@@ -31,7 +32,7 @@ struct FrameTimer {
         sampler = TurnSampler(seed: seed)
     }
 
-    /// See `TurnSampler.scale`.
+    /// The factor by which to multiply the measured time of a batch of this size, or nil if it is not to be timed.
     func scale(forBytes bytes: Int) -> UInt64? { sampler.scale(forBytes: bytes) }
 
     func start() -> Start { Start(cpuTime: clock(), timed: timed) }

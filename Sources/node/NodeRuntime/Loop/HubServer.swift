@@ -40,7 +40,8 @@ final class HubServer {
         hub.remove(router: session.generation)
     }
 
-    /// Call periodically, for routers that do not hear of the next leader.
+    /// Closes the hub if this node no longer leads its group. Call it periodically, for routers that miss the new
+    /// leader.
     func checkLeadership() {
         guard let term = hub.term, leader(in: term) == nil else { return }
         var output = Hub.Output()

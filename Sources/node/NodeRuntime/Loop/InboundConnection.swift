@@ -1,5 +1,3 @@
-// What others dial: routers with requests, nodes with replication messages.
-
 import KVBase
 import Metrics
 import NodeCore

@@ -1,5 +1,3 @@
-// Messages to routers about leaders, and about the writes of former leaders.
-
 import KVBase
 import NodeCore
 import RPC

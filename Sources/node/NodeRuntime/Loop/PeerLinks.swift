@@ -12,7 +12,7 @@ import WireProtocol
 /// One outgoing connection and the messages that this turn collected for it.
 final class PeerLink {
     static let frameBytes = 4 << 20
-    /// Beyond this many unsent bytes messages are dropped: replication repeats what matters.
+    /// Replication messages are dropped while this many bytes are unsent. Raft resends what matters.
     static let backlogBytesMax = 64 << 20
 
     let target: NodeID
@@ -26,7 +26,7 @@ final class PeerLink {
     private var formatVersion = FormatVersion.first
     /// Whether the last attempt to connect was refused, or the connection broke.
     fileprivate(set) var isLost = false
-    /// Messages that were dropped: no connection, or too much unsent.
+    /// The number of messages dropped because there was no connection or too much was unsent.
     fileprivate(set) var sendFailures: UInt64 = 0
     fileprivate(set) var meter = LinkMeter()
 
@@ -159,12 +159,12 @@ final class PeerLinks {
         }
     }
 
-    /// Peers whose connection was refused or broke and is not made again, in order.
+    /// The peers whose connection was refused or broke and has not been reestablished, in order of their IDs.
     var lost: [NodeID] { links.elements.filter(\.isLost).map(\.target) }
 
     func isOpen(_ node: NodeID) -> Bool { links[node]?.isOpen ?? false }
 
-    /// Nil while there is no connection to the node.
+    /// The node's address, or nil while there is no connection to it.
     func reachableAddress(of node: NodeID) -> SocketAddress? {
         isOpen(node) ? links[node]?.address : nil
     }
@@ -188,7 +188,7 @@ final class PeerLinks {
         for link in links.elements { link.measure(now: now) }
     }
 
-    /// Each measurement is returned only once, so call this only when it can be sent.
+    /// Returns the link measurements that are due. Each is returned only once, so call this only when they can be sent.
     func takeReports(now: Instant) -> [LinkMeasurement] {
         let all = Array(links.elements)
         return LinkMeter.due(all.map(\.meter), now: now).map { index in

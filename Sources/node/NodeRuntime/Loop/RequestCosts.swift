@@ -1,5 +1,3 @@
-// Charges CPU time to the shard and table of each request, and through its router to its client.
-
 import KVBase
 import Metrics
 import NodeCore
@@ -31,10 +29,10 @@ final class RequestCosts {
     @exclusivity(unchecked) private var batch = CostBatch()
     /// The time of all evaluations and the weight of all requests, from which the controller derives its price.
     @exclusivity(unchecked) private var total = NodeTime()
-    /// What was charged for frames since the last update.
+    /// The CPU time charged for request frames since the last `update`.
     private var frameTime = Nanoseconds.zero
     private var transferredBytes: UInt64 = 0
-    /// The cumulative CPU time that is due to requests that are only counted.
+    /// The cumulative CPU time attributed to requests that are counted but not timed.
     private(set) var countedTime = Nanoseconds.zero
 
     init(
@@ -48,7 +46,8 @@ final class RequestCosts {
         hasClock = vitals.processTime > .zero
     }
 
-    /// Records the weight of a request, and returns the part of it that no measurement replaces.
+    /// Records a request's nominal cost. Returns it for charging, or zero if the request's CPU time is measured
+    /// instead.
     func count(_ weight: NodeTime, isQuorum: Bool = false) -> NodeTime {
         total += weight
         if isQuorum { replication.addQuorumRequest(weight: weight.weight) }
@@ -69,7 +68,7 @@ final class RequestCosts {
 
     // MARK: Frames
 
-    /// See `TurnSampler.scale`. Lanes may call this on their threads.
+    /// The factor for the measured time of a batch of this size, or nil if it is not timed. Read lanes may call this.
     func scale(forBytes bytes: Int) -> UInt64? { isMeasuring ? timer.scale(forBytes: bytes) : nil }
 
     /// Runs `body`, which executes up to `bytes` of the session's requests, and charges them if it is sampled.
@@ -176,7 +175,7 @@ final class RequestCosts {
         replication.apply(writes: writes, bytes: bytes, isQuorum: isQuorum)
     }
 
-    /// Call once for each load report. Returns the result of `UntimedWork.advance`.
+    /// Call once for each load report. Returns the untimed CPU time and the requests' nominal cost since the last call.
     func update() -> (cpuTime: UInt64, weight: UInt64) {
         let reading = UntimedWork.Reading(
             cpuTime: vitals.processTime, requests: total,

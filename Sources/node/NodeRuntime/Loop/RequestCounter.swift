@@ -1,5 +1,3 @@
-// The accounting of one replica's requests.
-
 import KVBase
 import NodeCore
 import ShardCore
@@ -21,8 +19,8 @@ final class RequestCounter {
         (group, isRaftGroup) = (store.group, store.ranges == nil)
     }
 
-    /// Counts a request for one record; `store.key` holds its key. What is carried out again
-    /// after it waited for the former owner was counted before, but is logged only now.
+    /// Counts a request for one record, whose key must be in `store.key`. A request that has waited for a former owner
+    /// was counted before, so it is only added to the writes that pay for the log entry.
     func count(_ operation: ClientOperation, _ owned: OwnedShard, _ waiter: Waiter) {
         let (isWrite, bytes) = (operation.code.isWrite, operation.key.count + operation.value.count)
         if !operation.flags.contains(.previousImported) {

@@ -1,5 +1,3 @@
-// Frames of requests, read as far as a turn has time for.
-
 import EventLoop
 import KVBase
 import Metrics
@@ -27,9 +25,9 @@ final class RequestIntake {
     @exclusivity(unchecked) var laneScheduler: LaneScheduler
     /// The sessions with frames that are not read to their end, in the order in which they are served.
     private var unreadSessions: [RouterSession] = []
-    /// A timer is set for `unreadSessions`. Otherwise they are read at the end of this turn.
+    /// Whether a timer is set to read `unreadSessions`. Otherwise they are read at the end of this turn.
     private var readsLater = false
-    /// A timer is set to retry postponed operations.
+    /// Whether a timer is set to retry postponed operations.
     private var isResuming = false
 
     init(
@@ -52,9 +50,9 @@ final class RequestIntake {
         if !unreadSessions.isEmpty, !readsLater { readOn() }
     }
 
-    /// Writes wait for the end of the turn; reads are answered now. What the turn has no time for is read in the next
-    /// ones, as if it were still on its way: so the order of a connection stays. While engines read ahead, or
-    /// lanes are wanted, all wait for the end of the turn, so that many frames are dealt with together.
+    /// Handles a frame of requests: reads are answered now, and writes are proposed at the end of the turn. What the
+    /// turn has no time for is read in later turns, in order. While read-ahead or read lanes are in use, the whole
+    /// frame waits for the end of the turn, so that many frames are handled together.
     func receiveRequests(
         _ reader: inout ByteReader, isRaftGroup: Bool, _ session: RouterSession
     ) throws(DatabaseError) {
@@ -82,7 +80,7 @@ final class RequestIntake {
         if isFirst { unreadSessions.append(session) }
     }
 
-    /// How far the frames of a session are read.
+    /// Limits the reading of a session's frames by a deadline and a number of requests.
     private struct Allowance {
         let end: Instant
         var requests: Int
@@ -153,7 +151,7 @@ final class RequestIntake {
         }
     }
 
-    /// Takes a session out of the rounds for a moment, or they would spin on it.
+    /// Stops reading from a backlogged session for 2 ms, so that the loop does not spin on it.
     private func suspend(_ session: RouterSession) {
         context.loop.schedule(after: .milliseconds(2)) { [unowned self] in
             unreadSessions.append(session)
@@ -167,7 +165,7 @@ final class RequestIntake {
         if !unreadSessions.isEmpty { readLater() }
     }
 
-    /// Sessions that were served go behind the others, so that each has its turn.
+    /// Reads one round of requests from the first waiting sessions, and moves those that were served to the back.
     private func readRound(until end: Instant) {
         let chosen = unreadSessions.prefix(readAheadMin)
         unreadSessions.removeFirst(chosen.count)
@@ -283,7 +281,7 @@ final class RequestIntake {
         (try? operation.withOperation { admit($0, responder.unconfirmed.withdraw(waiter)) }) ?? true
     }
 
-    /// False when the operation has to come again later.
+    /// Passes the operation to its replica, or refuses it. Returns false if it must be retried later.
     private func admit(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
         guard let replica = replicas[operation.group], !replica.isFailed else {
             responder.reply(
@@ -306,7 +304,7 @@ final class RequestIntake {
         max(readAheadMin, engine.readAheadCount)
     }
 
-    /// So many bytes count as a step: a large transaction brings no keys, and is decoded all the same.
+    /// Decoding this many request bytes counts as one key in the read-ahead budget, even if they name no keys.
     static let stepBytes = 4 << 10
 
     private var wantsReadAhead: Bool { disks.contains { $0.wantsReadAhead } }
@@ -385,7 +383,7 @@ final class RequestIntake {
 
     // A round of lanes: the loop and its helpers answer the plain reads of many connections side by side.
 
-    /// Returns the sessions of which the loop has to read in this round. Others that have more go behind those that wait.
+    /// Serves the sessions' plain reads in parallel, and returns the sessions with requests that the loop must handle.
     private func respondInLanes(_ sessions: [RouterSession], until end: Instant) -> [RouterSession]
     {
         // What a lane has left is read before it looks again.
@@ -403,10 +401,10 @@ final class RequestIntake {
         return forLoop
     }
 
-    /// Nil for those that there was no time for.
+    /// Runs the sessions' read lanes in parallel, and returns their outcomes, with nil where time ran out.
     ///
-    /// Meanwhile nothing of the node changes, so any thread may read it. One look at a lease does for all reads: they
-    /// came before it, and the engines stay as they are.
+    /// The node does not change meanwhile, so any thread may read it. One lease check covers all reads, because they
+    /// arrived before it and the engines do not change.
     private func runLanes(of sessions: [RouterSession], from began: Instant, until end: Instant)
         -> [ReadLane.Outcome?]
     {

@@ -50,19 +50,19 @@ struct RequestTimes {
     /// When the last turn ended, and how long the loop had been busy by then.
     private(set) var turnEnd = Instant.origin
     private var busyBefore: UInt64 = 0
-    /// Requests may be slower than they are without copies of shards until then.
+    /// Until this time background work may be slowing requests, so their latency does not update the baseline.
     private var disturbedUntil = Instant.origin
     private var slowestMicroseconds: UInt32 = 0
 
     init(slowAfter: Nanoseconds) { slowBound = SlowBound(duration: slowAfter) }
 
-    /// How long requests take, in percent of what a copy may make them take.
+    /// The p99 latency of requests, in percent of the most that background work may cause. It is 0 without clients.
     var strain: UInt32 { latency.strain }
 
-    /// Background work, here or on a follower, may be slowing requests.
+    /// Records that background work, here or on a follower, may be slowing requests for the next two seconds.
     mutating func recordDisturbance(at now: Instant) { disturbedUntil = now + .seconds(2) }
 
-    /// Called every `LatencyWindow.slice`.
+    /// Updates the p99 latency and its baseline. Call it every `LatencyWindow.slice`.
     mutating func advance(to now: Instant) { latency.advance(isDisturbed: now < disturbedUntil) }
 
     // MARK: The turn

@@ -1,5 +1,3 @@
-// Responses to requests and commands.
-
 import EventLoop
 import KVBase
 import NodeCore
@@ -23,7 +21,7 @@ final class Responder {
         (self.quorum, self.observer) = (quorum, observer)
     }
 
-    /// Does nothing if the connection of the request is closed.
+    /// Sends a successful response. It does nothing if the request's connection is closed.
     func reply(
         _ waiter: Waiter, flags: ResponseFlags, sequencer: Sequencer,
         payload: UnsafeRawBufferPointer? = nil

@@ -1,11 +1,9 @@
-// A router's (or another client's) connection to this node: answers collected per turn.
-
 import KVBase
 import NodeCore
 import RPC
 import WireProtocol
 
-/// Collects the responses of one turn in frames of a few megabytes.
+/// A router's or tool's connection to this node. It collects each turn's responses in frames of a few megabytes.
 final class RouterSession {
     static let frameBytes = 4 << 20
     /// A response above `largeResponseBytes` is postponed while this many bytes are unsent.
@@ -46,8 +44,8 @@ final class RouterSession {
         self.generation = generation
     }
 
-    /// Whether another answer of `bytes` would hold up those of others: the router's other clients, and
-    /// the requests that wait for the end of this turn.
+    /// Whether a response of `bytes` should wait: it is large, and so much is unsent that it would delay other clients
+    /// and the requests of this turn.
     func isBusy(for bytes: Int) -> Bool {
         bytes > Self.largeResponseBytes
             && output.count + connection.pendingBytes >= Self.unsentBytesMax
@@ -56,7 +54,7 @@ final class RouterSession {
     /// Whether the peer has left too many responses unread.
     var isCongested: Bool { output.count + connection.pendingBytes >= Self.backlogBytesMax }
 
-    /// New requests stay in `unread`, which closes the connection when it is full.
+    /// Whether the session's new requests must stay in `unread`. The connection is closed when that is full.
     var isBacklogged: Bool { isCongested || postponed.memoryBytes >= Self.postponedBytesMax }
 
     func respond(as kind: FrameKind = .responses, _ body: (inout ByteWriter) -> Void) {

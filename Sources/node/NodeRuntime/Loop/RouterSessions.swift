@@ -1,5 +1,3 @@
-// The connections of routers (and other clients) to this node, by slot.
-
 import NodeCore
 import RPC
 

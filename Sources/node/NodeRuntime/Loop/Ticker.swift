@@ -1,5 +1,3 @@
-// The timer of a node's periodic work.
-
 import EventLoop
 import KVBase
 import NodeCore

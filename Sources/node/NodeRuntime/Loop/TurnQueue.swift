@@ -1,5 +1,3 @@
-// The replicas that have work at the end of a turn.
-
 import EventLoop
 import KVBase
 
@@ -18,7 +16,7 @@ final class TurnQueue {
 
     var isEmpty: Bool { dirty.isEmpty }
 
-    /// Only `RaftDriver.markDirty` calls this, which keeps a group from being queued twice.
+    /// Queues the group for the end of this turn. Only `RaftDriver.markDirty` calls this, so no group is queued twice.
     func add(_ group: GroupID) { dirty.append(group) }
 
     /// Empties the queue, and returns its replicas except for those that were removed meanwhile.

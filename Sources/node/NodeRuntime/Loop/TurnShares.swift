@@ -3,8 +3,8 @@
 import KVBase
 
 struct TurnShares {
-    /// How long requests, and the entries of one group, may go on looking into engines in a turn. A look takes
-    /// microseconds, but a millisecond on a cold disk or beside long keys, and one command brings tens of thousands: the
+    /// The time per turn for which one kind of work, or one group's entries, may read from engines. A lookup can take a
+    /// millisecond on a cold disk or near long keys, and one command can need tens of thousands, so without this limit
     /// groups would lose their leader.
     static let engineShare = Nanoseconds.milliseconds(20)
 

@@ -7,14 +7,14 @@ import ShardCore
 import StorageAPI
 import ValueCore
 
-/// Holds the records of the keys from one slice of the digest, and the state of one check.
+/// Checks the integrity of the collections that a shard's digest encounters, a few at a time.
 struct CollectionScan: Sendable {
     /// A lookup costs at least as much as scanning this many bytes.
     private static let lookupBytesMin = 1 << 10
 
     private let store: StoreID
     private let owned: OwnedShard
-    /// No command can read a collection that had expired by then.
+    /// Collections that had expired by this time are skipped, since no command can read them.
     private let time: Timestamp
     private var pending: ArraySlice<(key: Bytes, value: NewValue)> = []
     private var check: CollectionCheck?

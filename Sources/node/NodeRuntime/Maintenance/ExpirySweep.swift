@@ -19,7 +19,7 @@ final class ExpirySweep {
 
     private let context: NodeContext
     private let replicas: any ReplicaLookup
-    /// By `Disk.index`. The first of each has a step that waits for the scheduler or is under way.
+    /// The shards to sweep, by `Disk.index`. The first of each queue has a step that is waiting or running.
     private var queues: [Int: ArraySlice<Cursor>] = [:]
     /// The shards that are in `queues`.
     private var shards: Set<ShardID> = []
@@ -28,7 +28,7 @@ final class ExpirySweep {
         (self.context, self.replicas) = (context, replicas)
     }
 
-    /// The size scan has found something expired in the shard.
+    /// Queues a shard in which the size scan has found something expired.
     func add(_ shard: ShardID, of replica: any HostedReplica) {
         guard shards.insert(shard).inserted else { return }
         let disk = replica.disk
@@ -73,7 +73,7 @@ final class ExpirySweep {
         }
     }
 
-    /// `next`: the storage key at which the shard's sweep continues; nil ends it.
+    /// Charges a step and starts the next. `next` is the storage key at which the shard's sweep continues; nil ends it.
     private func endStep(on disk: Disk, _ work: SweepWork = SweepWork(), next: Bytes? = nil) {
         disk.scheduler.charge(.expiry, bytes: work.bytes, cost: work.cost)
         guard var cursor = queues[disk.index]?.popFirst() else { return }
@@ -86,7 +86,8 @@ final class ExpirySweep {
         requestStep(on: disk)
     }
 
-    /// False when the rest of the shard has to wait until it is counted again.
+    /// Logs the removal of the expired records. Returns false if that fails, which leaves the rest to the next size
+    /// scan.
     private func logExpiry(of found: [SweepSlice.Found], at cursor: Cursor) -> Bool {
         guard let (replica, owned) = leader(of: cursor) else { return false }
         for record in found {

@@ -1,6 +1,4 @@
-// The records of shards and replicas that are gone, deleted a bounded piece at a time.
-
-/// Queues the stores that have records to delete, and works on the oldest first.
+/// Deletes the records of removed shards and replicas, a bounded piece at a time, oldest first.
 final class GarbageCollector {
     private var replicas: [any HostedReplica] = []
     private var removed: [RemovedReplica] = []

@@ -1,5 +1,3 @@
-// A node's background work on its own data.
-
 /// Connects the tasks that scan, verify and clean up a node's stores. Each runs in steps that a disk's scheduler
 /// grants, or that are short enough for the event loop.
 final class Maintenance {

@@ -64,7 +64,7 @@ final class PageSweep {
             .sorted { $0.1.shard.id < $1.1.shard.id }
     }
 
-    /// False if the step has ended before the shard.
+    /// Sweeps the shard from the routed key `start`. Returns false if the step's budget ends before the shard does.
     private func sweep(_ owned: OwnedShard, of replica: any HostedReplica, from start: Bytes)
         throws(DatabaseError) -> Bool
     {
@@ -111,7 +111,7 @@ final class PageSweep {
 }
 
 extension OwnedShard {
-    /// A page is here only if the key of its collection is.
+    /// Whether the shard is sure to hold each collection's key together with all of its pages.
     var hasWholeSlots: Bool { partitioning.usesSlots || shard.range == .all }
 
     /// The routed keys at which it may have pages, in order. Each range has an end.
@@ -143,7 +143,7 @@ extension ReplicaStore {
         return (keys, (last ?? stop).map { $0[StorageLayout.keyPrefixByteCount...] + [0] })
     }
 
-    /// The key that refers to the pages of `owner`, and its value; nil if none does.
+    /// The key and root record of the collection with the ID `owner`, or nil if no key refers to its pages.
     func collection(_ owner: UInt64, slot: UInt16, in owned: OwnedShard) throws(DatabaseError) -> (
         key: Bytes, root: NewValue
     )? {

@@ -1,5 +1,3 @@
-// Digests of shards for the comparison of replicas, made off the loop on a view of the engine.
-
 import KVBase
 import NodeCore
 import ReplicationCore
@@ -8,9 +6,9 @@ import StorageAPI
 import Synchronization
 import SystemdSupport
 
-/// One shard as a replica held it behind one entry of the log, digested piece by piece. The view
-/// ends with the last reference, which may be the scanner's. It cannot be renewed between pieces: replicas are
-/// comparable only at the same log index, and each reads at its own speed.
+/// Computes the digest of a shard as of one log entry, a slice at a time. It keeps one engine view throughout, because
+/// replicas are comparable only at the same log index, and each reads at its own speed. The view is released with the
+/// last reference, which may be on the scanner's thread.
 final class ShardDigestScan: Sendable {
     struct Progress: Sendable {
         var digest = RecordDigest()
@@ -37,14 +35,14 @@ final class ShardDigestScan: Sendable {
     let lane: Lane
     let owned: OwnedShard
     let index: LogIndex
-    /// The value for `ShardDigest.floor`.
+    /// The highest sequencer that the replica had applied at `index` (`ShardDigest.floor`).
     let floor: Sequencer
     private let view: any EngineSnapshot
     /// `StoreSizes.version` at the time of the view.
     private let sizesVersion: UInt64
     private let end: Bytes?
     private let progress: Mutex<Progress>
-    /// Locked throughout a slice, so the event loop must not use it.
+    /// The state of the collection checks. It is locked throughout a slice, so the event loop must not use it.
     private let collections: Mutex<CollectionScan?>
 
     /// Takes a view of the store as it is now.
@@ -138,7 +136,8 @@ final class ShardDigestScan: Sendable {
 final class ShardDigests {
     /// The most digests at a time, since each holds a view of an engine.
     private static let jobsMax = 16
-    /// A verification inspects every shard, and heartbeats must not carry all of them for good.
+    /// How long a digest with collection checks is reported. Every shard gets one, so heartbeats must not keep them
+    /// all.
     private static let inspectionLifetime = Nanoseconds.seconds(30)
 
     private let context: NodeContext
@@ -160,7 +159,8 @@ final class ShardDigests {
     /// Releases all views, as the engines require before they close.
     func close() { (jobs, made) = ([], []) }
 
-    /// Called when the engine holds exactly what the entry that asked has left. Replaces an earlier digest of the shard.
+    /// Starts a digest, replacing any earlier one of the shard. Call it right after applying the entry that asks for
+    /// it.
     func start(_ owned: OwnedShard, of replica: any HostedReplica, checksCollections: Bool)
         throws(DatabaseError)
     {
@@ -244,7 +244,7 @@ final class ShardDigests {
         context.reportSoon()
     }
 
-    /// Nil when the digest is not wanted any more.
+    /// The replica that the job reads, or nil if the job was cancelled or the replica has failed or lost the shard.
     private func replica(for job: ShardDigestScan) -> (any HostedReplica)? {
         let shard = job.owned.shard
         let replica = replica(job.replica, of: job.group, with: shard.id, shard.epoch)

@@ -1,5 +1,3 @@
-// How many records and bytes the shards of led groups have, counted off the loop.
-
 import KVBase
 import NodeCore
 import ShardCore
@@ -26,7 +24,7 @@ final class SizeScanner {
         changed.append(report.shard)
     }
 
-    /// The shard is not here any more. It may be here in another group, with a later epoch than this.
+    /// Forgets the size of a shard that has left its group, unless another group here has reported it above `epoch`.
     func forget(_ shard: ShardID, through epoch: Epoch) {
         if let known = reports[shard], known.epoch <= epoch { reports.remove(shard) }
     }
@@ -55,7 +53,8 @@ final class SizeScanner {
         }
     }
 
-    /// The time estimate of a move needs the shard's size, and under load a pass can take as long as the copy.
+    /// Reports a fenced shard's size without a scan. A move's time estimate needs it, and a scan can take as long as
+    /// the copy.
     func publishSize(ofFenced shard: ShardID, in replica: any HostedReplica) {
         let store = replica.store
         store.sizes.track(store.state, in: store.id)
@@ -67,7 +66,7 @@ final class SizeScanner {
         replicas.replica(of: replica.group) === replica && replica.isLeader && !replica.isFailed
     }
 
-    /// The scheduler's queue makes the groups of a disk take turns.
+    /// Requests the group's next scan step from the disk's scheduler, whose queue makes groups take turns.
     private func requestStep(of replica: any HostedReplica) {
         guard isScanned(replica), replica.store.sizes.isScanning,
             busy.insert(replica.group).inserted
@@ -82,7 +81,7 @@ final class SizeScanner {
         }
     }
 
-    /// Each step has a view of its own, so that none holds space for long.
+    /// Runs one scan step off the loop, on a fresh engine view, so that no view retains disk space for long.
     private func runStep(of replica: any HostedReplica, bytesMax: Int) throws(DatabaseError) {
         guard isScanned(replica) else { return endStep(of: replica, []) }
         let store = replica.store
@@ -108,7 +107,8 @@ final class SizeScanner {
         requestStep(of: replica)
     }
 
-    /// A shard on the move keeps the figure that it left with until its new group has all of it.
+    /// Records the replica's new size reports, and queues expiry sweeps. A moving shard keeps its last size until it is
+    /// copied.
     private func publishSizes(of replica: any HostedReplica) {
         for finding in replica.store.sizes.takeFindings() {
             let (id, epoch) = (finding.report.shard, finding.report.epoch)

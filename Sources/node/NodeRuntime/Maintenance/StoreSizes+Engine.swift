@@ -6,7 +6,7 @@ import ShardCore
 import StorageAPI
 
 extension StoreSizes {
-    /// Called with every batch that the engine has taken.
+    /// Marks the segments that a batch has changed. Call it for every batch that the engine has applied.
     mutating func record(_ changes: EngineChanges) {
         if changes.changedState { recordChangedShards() }
         guard !isEmpty else { return }
@@ -36,7 +36,7 @@ extension SegmentScan {
     private static let seekBytes = 4 << 10
     static let scanBytesMin = 2 << 20
 
-    /// What a scan of the size scan is charged. One that stopped early has used its budget, if only on deleted records.
+    /// The bytes charged to the scheduler. A scan that stopped early has used its budget, if only on deleted records.
     var chargedBytes: Int { max(bytesRead, stop == nil ? Self.seekBytes : Self.scanBytesMin) }
 
     /// Attempts scans until about `bytesMax` are read, and returns those. One that fails stays unfinished; the scrub

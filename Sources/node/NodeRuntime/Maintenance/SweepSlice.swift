@@ -1,10 +1,8 @@
-// Finds records to remove, a piece of an engine at a time, off the loop.
-
 import KVBase
 import NodeCore
 import StorageAPI
 
-/// What one step of a sweep has found.
+/// One step of a sweep, which finds records to remove in a part of an engine, off the event loop.
 struct SweepSlice: Sendable {
     struct Found: Sendable {
         /// The storage key.

@@ -1,5 +1,3 @@
-// Node addresses, persisted for use while no controller is available.
-
 import KVBase
 import ShardCore
 import Synchronization
@@ -52,7 +50,7 @@ final class PendingAddressBook: Sendable {
         }
     }
 
-    /// The thread that writes the book calls this.
+    /// Removes and returns the waiting book, for the thread that writes it.
     func take() -> AddressBook? {
         newest.withLock { waiting in
             defer { waiting = nil }

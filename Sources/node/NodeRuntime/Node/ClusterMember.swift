@@ -1,5 +1,3 @@
-// The node's membership in the cluster.
-
 import EventLoop
 import KVBase
 import NodeCore
@@ -198,7 +196,8 @@ final class ClusterMember: ControllerLinkDelegate {
 
     private var addressBookPath: String { "\(disks[0].path)/peers" }
 
-    /// Peers must be reachable when no controller is. The book only helps: the controllers send it again.
+    /// Loads the saved peer addresses, for use without a controller. A failure is only logged: controllers send them
+    /// again.
     func readAddressBook() {
         do throws(DatabaseError) {
             let bytes = try DurableFile.read(addressBookPath, bytesMax: AddressBook.bytesMax)

@@ -17,7 +17,7 @@ struct ClusterView {
         formatVersions = NodeFormatUpgrade(known?.levels ?? DiskFormatVersions())
     }
 
-    /// `.none` until a controller takes this node in.
+    /// This node's ID, which is `.none` until a controller admits it.
     var node: NodeID { identity.node }
 
     /// Where the nodes are, and what the tables are called.
@@ -37,7 +37,7 @@ struct ClusterView {
 
     // MARK: Word of the controllers
 
-    /// The identity to be written to all disks; nil when that was done.
+    /// The identity to write to all disks, or nil if the node has it already. Throws if it has another one.
     func identity(after admission: NodeAdmission) throws(DatabaseError) -> NodeIdentity? {
         if identity.node == admission.node, identity.cluster == admission.cluster { return nil }
         guard identity.node == .none else {

@@ -1,5 +1,3 @@
-// What all parts of a node share.
-
 import BuildInfo
 import EventLoop
 import KVBase

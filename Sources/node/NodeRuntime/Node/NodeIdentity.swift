@@ -1,15 +1,12 @@
-// Who this node is, and at which format version it works: written into every data directory when a controller
-// admits it, and when the format version rises.
-
 import BuildInfo
 import Glibc
 import KVBase
 import NodeCore
 import ReplicatedLog
 
-/// Invariant: a data directory belongs to one node of one cluster for ever, in one place among the node's
-/// directories: the cluster map names replicas by that place. A wiped directory has no identity; a node
-/// whose directories are all wiped registers as a new one.
+/// A node's identity, stored in each data directory. A directory belongs to one node of one cluster forever, at one
+/// position in the node's list, by which the cluster map locates replicas. A wiped directory has no identity, and a
+/// node whose directories are all wiped registers as a new one.
 struct NodeIdentity: Hashable {
     var node: NodeID
     var cluster: UInt64

@@ -6,12 +6,12 @@ import ReplicationCore
 import StorageAPI
 
 struct NodeLimits {
-    /// The setting `log.retain` overrides `retainedBytesMax`.
+    /// The Raft timings and limits. The setting `log.retain` overrides their `retainedBytesMax`.
     var tuning = Tuning()
-    /// Most entry bytes that a replica applies in one turn, except for a single larger entry: about 5 ms of work, so
-    /// that heartbeats and votes stay on time. More than a turn under full load brings.
+    /// The most entry bytes that a replica applies in one turn, except for a single larger entry. That is about 5 ms of
+    /// work, so that heartbeats and votes stay on time, and more than arrives in a turn under full load.
     var applyBytesMax = 256 << 10
-    /// Beyond it a follower accepts no more entries, so a stalled engine causes lag and does not exhaust memory.
+    /// A follower accepts no entries beyond this many unapplied bytes, so that a stalled engine cannot exhaust memory.
     var backlogBytesMax = 256 << 20
     /// The most bytes of one step of background work, whatever the disk's budget allows.
     var grantBytesMax = Int.max

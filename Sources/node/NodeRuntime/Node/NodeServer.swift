@@ -20,8 +20,8 @@ import WireProtocol
 /// Every method runs on the loop's thread.
 final class NodeServer: LoopService {
     static let heartbeatInterval = Nanoseconds.milliseconds(150)
-    /// How often routers are told again who leads: a controller that lost sight of a leader has told
-    /// them that there is no leader.
+    /// How often routers are told again who leads, since a controller that lost contact with a leader may have told
+    /// them that there is none.
     static let reminderInterval = Nanoseconds.milliseconds(250)
 
     let context: NodeContext
@@ -281,8 +281,7 @@ final class NodeServer: LoopService {
         context.peers.flush()
     }
 
-    /// Returns when the next tick has work. Maintenance takes a step with each tick, and the first tick after it has begun
-    /// notices it.
+    /// Does the periodic work, and returns when there is more. Garbage collection and quorum replicas need every tick.
     private func tick() -> Instant {
         status.countTick()
         diskSupervisor.probe()
@@ -329,7 +328,8 @@ final class NodeServer: LoopService {
         }
     }
 
-    /// Replicas and their registry refer to each other, so a process that outlives the node calls this after `close`.
+    /// Breaks the reference cycle between replicas and their registry. A process that outlives the node calls it after
+    /// `close`.
     func releaseReplicas() {
         replicas.removeAll()
         maintenance.garbage.removeAll()
@@ -372,7 +372,7 @@ final class NodeServer: LoopService {
         }
     }
 
-    /// Skips groups that have no up-to-date follower, or a leadership transfer under way.
+    /// Asks each leader to transfer its leadership to its best follower, skipping groups that have no responsive one.
     private func handOver(_ leading: [GroupReplica]) {
         for replica in leading {
             guard let target = replica.bestSuccessor(at: now) else { continue }

@@ -19,8 +19,8 @@ protocol VitalsSource {
     func close()
 }
 
-/// Stalls are measured by a thread that only sleeps. The event loop is also late when it has much to do, which is
-/// no fault of the node.
+/// Measures CPU time and process stalls. Stalls are detected by a thread that only sleeps, because the event loop is
+/// also late when it is merely busy.
 final class VitalsProbe: VitalsSource, Sendable {
     private static let quotaInterval = Nanoseconds.seconds(2)
 

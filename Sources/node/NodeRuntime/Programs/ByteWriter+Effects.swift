@@ -5,7 +5,7 @@ import ShardCore
 import ValueCore
 
 extension ByteWriter {
-    /// A `store`, or a `delete` if `value` is nil.
+    /// Writes a program's effect on `key` as a log operation: a `store`, or a `delete` if `value` is nil.
     mutating func writeEffect(
         _ value: NewValue?, of key: Bytes, group: GroupID, _ shard: ShardID, _ epoch: Epoch
     ) {

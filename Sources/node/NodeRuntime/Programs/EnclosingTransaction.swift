@@ -1,5 +1,3 @@
-// A transaction on tables that contains a program, from its arrival to its log entry.
-
 import KVBase
 import LeaderCommands
 import NodeCore
@@ -16,7 +14,7 @@ struct EnclosingTransaction {
 
     private let request: Bytes
 
-    /// Precondition: it is a valid `transact` with a program.
+    /// Copies the operation, which must be a valid `transact` with a program.
     init(_ operation: ClientOperation) { request = Bytes(operation.bytes) }
 
     var byteCount: Int { request.count }
@@ -42,7 +40,8 @@ struct EnclosingTransaction {
         }
     }
 
-    /// Only the result remains if the program did not finish, so that nothing takes effect.
+    /// Encodes the transaction with the program replaced by its result and effects. An unfinished one drops the
+    /// operations.
     private func replacingProgram(with output: ProgramRunner.Output) throws(DatabaseError) -> Bytes
     {
         try Self.decode(request) { (whole, transaction) throws(DatabaseError) in

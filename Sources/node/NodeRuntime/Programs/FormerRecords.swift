@@ -1,11 +1,9 @@
-// Records that programs have read from the former owner of a moving shard.
-
 import KVBase
 import NodeCore
 import ShardCore
 
-/// Caches the records that programs read from a shard's former owner. That is frozen, so its responses hold for the whole
-/// import. Programs overwrite whole records, so these need not be logged. Forgetting is always safe.
+/// Caches the records that programs read from a moving shard's former owner. Its copy is frozen, so they stay valid for
+/// the whole import. Programs overwrite whole records, so these need not be logged. Forgetting is always safe.
 struct FormerRecords {
     private struct Key: Hashable {
         let shard: ShardID
@@ -17,7 +15,7 @@ struct FormerRecords {
         }
     }
 
-    /// A single record, or the pages on one side of it.
+    /// A fetch to make: of a single record, or of a collection's pages on one side of a missing page.
     private struct Task {
         let key: Key
         let source: GroupID
@@ -31,21 +29,23 @@ struct FormerRecords {
     private struct Fetch {
         var task: Task
         let from: Bytes
-        /// Nil unless it asks for pages.
+        /// The requested page numbers, or nil for a single record.
         let numbers: Range<Int>?
         let asked: Instant
     }
 
-    /// Above what one program may read and read ahead, so that any program completes.
+    /// The cache is cleared beyond this size. It exceeds what one program may read and read ahead, so any program
+    /// completes.
     private static let bytesMax = 3 * Limits.programReadBytesMax
     private static let overheadBytes = 160
     private static let fetchesMax = 256
     private static let taskBytesMax = 8 << 20
-    /// A smaller share is not worth a request of its own.
+    /// With a smaller read-ahead budget, the pages before a missing one are not worth a request.
     private static let backwardBytesMin = 4 << 10
 
     private var records: [Key: ShardRecords.Record?] = [:]
-    /// By collection. These only guide the read-ahead: whether a page is known depends on `records` alone.
+    /// The page numbers fetched for each collection. They only guide the read-ahead: `records` says which pages are
+    /// known.
     private var fetchedPages: [Key: RangeSet<Int>] = [:]
     private var byteCount = 0
     private var queue: ArraySlice<Task> = []
@@ -56,12 +56,12 @@ struct FormerRecords {
 
     var isEmpty: Bool { records.isEmpty && taskCounts.isEmpty }
 
-    /// Nil if it is unknown. An inner nil: the former owner has no such record.
+    /// The former owner's record: nil if it has not been fetched, and `.some(nil)` if it does not exist.
     func record(_ routedKey: Bytes, of owned: OwnedShard) -> ShardRecords.Record?? {
         records[Self.key(routedKey, of: owned)]
     }
 
-    /// True until the pages around it have arrived too.
+    /// Whether the key is being fetched, which for a page includes the read-ahead around it.
     func isFetching(_ routedKey: Bytes, of owned: OwnedShard) -> Bool {
         taskCounts[Self.key(routedKey, of: owned)] != nil
     }
@@ -120,7 +120,7 @@ struct FormerRecords {
     /// When the request with this token was sent; nil if it is not one of these.
     func asked(_ token: UInt64) -> Instant? { fetches[token]?.asked }
 
-    /// Precondition: the response is sound.
+    /// Caches the records of a response, which must be free of errors and match its digest.
     mutating func finish(with response: ShardRecords) {
         guard var fetch = fetches.removeValue(forKey: response.token) else { return }
         if byteCount > Self.bytesMax { (records, fetchedPages, byteCount) = ([:], [:], 0) }
@@ -147,7 +147,7 @@ struct FormerRecords {
         if nextPages(of: fetch.task) == nil { end(fetch.task) } else { queue.append(fetch.task) }
     }
 
-    /// Also gives up the queued requests, which would fail alike. Programs ask again for what they still need.
+    /// Abandons the request, and the queued ones, which would fail alike. Programs ask again for what they still need.
     mutating func fail(_ token: UInt64) {
         guard let fetch = fetches.removeValue(forKey: token) else { return }
         for task in [fetch.task] + exchange(&queue, with: []) { end(task) }

@@ -1,6 +1,4 @@
-// Which pages of a collection to fetch beside a missing one.
-
-/// Covers the nearest page numbers in one direction that were not fetched yet, one request at a time.
+/// Chooses the pages of a collection to fetch beside a missing one: the nearest unfetched numbers in one direction.
 struct PageReadAhead {
     enum Direction { case forward, backward }
 
@@ -14,7 +12,7 @@ struct PageReadAhead {
     let origin: Int
     let direction: Direction
     private var budget: Int
-    /// The engines scan only forwards, so a backward request has to guess how many numbers hold its bytes.
+    /// How many page numbers a backward request covers. It is a guess at what fits, since engines only scan forwards.
     private var span = requestBytesMin / typicalPageBytes
     /// The first backward request is small, because the size of the pages is unknown.
     private var isProbing: Bool
@@ -50,7 +48,7 @@ struct PageReadAhead {
         return start < end ? start..<end : nil
     }
 
-    /// `numbers`: those that the response covers.
+    /// Records that a response of `byteCount` bytes has covered these page numbers.
     mutating func didFetch(_ numbers: Range<Int>, byteCount: Int) {
         budget -= max(byteCount, Self.requestBytesMin)
         isProbing = false

@@ -1,5 +1,3 @@
-// Programs on their way through a leader: evaluated at the end of a turn, and logged as their effects.
-
 import EventLoop
 import KVBase
 import LeaderCommands
@@ -8,10 +6,11 @@ import ReplicationCore
 import ShardCore
 import ValueCore
 
-/// A program must see the state that its place in the log gives it. The effects of earlier programs are known
-/// (`unapplied`). The results of ordinary writes and of shard commands are not, so a program waits until those are applied.
+/// Evaluates a leader's programs at the end of a turn, and logs their effects. A program must see the state at its
+/// place in the log. The effects of earlier programs are known (`unapplied`), but the results of ordinary writes and
+/// shard commands are not, so it waits until those are applied.
 ///
-/// A router has at most one program of a connection in flight, and nothing else, so they may be evaluated in any order.
+/// A client with a program in flight has no other request, so programs may be evaluated in any order.
 final class ProgramQueue {
     private struct Job {
         let code: OperationCode
@@ -55,7 +54,8 @@ final class ProgramQueue {
     /// The encoded `result` operations that belong to the staged effects.
     private var results: [(operation: Bytes, waiter: Waiter)] = []
     private var resultBytes = 0
-    /// `unapplied` was discarded, so nothing is evaluated in this term until this entry is applied.
+    /// The last entry whose effects were discarded from `unapplied`. No program is logged in this term until it is
+    /// applied.
     private var unknownThrough = LogPosition()
     private var isPolling = false
 
@@ -106,7 +106,7 @@ final class ProgramQueue {
         raft.markDirty()
     }
 
-    /// `changedState`: shards may have left, so blocked clients look again.
+    /// Call after each applied batch. With `changedState`, shards may have left, so blocked clients are told to retry.
     func didApply(changedState: Bool) {
         if changedState {
             for waiter in blocked.removeAll() {
@@ -120,7 +120,7 @@ final class ProgramQueue {
         if hasWaiting { raft.markDirty() }
     }
 
-    /// False if the response is not for a program.
+    /// Handles a former owner's response to a program's fetch. Returns false if it is not one.
     func receive(_ response: ShardRecords) -> Bool {
         guard let asked = former.asked(response.token) else { return false }
         guard importer.isSound(response, asked: asked) else {
@@ -134,7 +134,8 @@ final class ProgramQueue {
         return true
     }
 
-    /// The leadership has ended, or what was proposed was refused. Nothing that waits here has taken effect.
+    /// Refuses all waiting programs, none of which has taken effect, because leadership ended or a proposal was
+    /// refused.
     func abandon() {
         let waiters =
             jobs.map(\.waiter) + results.map(\.waiter) + blocked.removeAll().map(restarted)
@@ -149,8 +150,8 @@ final class ProgramQueue {
 
     // MARK: Evaluating
 
-    /// Must be followed by the proposal, with the same `wallClock`: then no entry before the effects has a later time
-    /// than the programs saw, and nothing that a reader found expired comes back.
+    /// Evaluates the waiting programs. The proposal must follow with the same `wallClock`, so that no entry before the
+    /// effects has a later time than the programs saw, and nothing that a reader found expired comes back.
     func evaluate(wallClock: UInt64) {
         let isStateKnown = knowsUnapplied && !writes.requests.hasCommands
         let end = context.shares.programs.end(from: context.now)
@@ -178,7 +179,7 @@ final class ProgramQueue {
         if hasWaiting { pollSoon() }
     }
 
-    /// False if the job must wait.
+    /// Tries to run the job. Returns false if it must wait, and true if it is done, refused or its router is gone.
     private func attempt(_ job: inout Job, wallClock: UInt64, isStateKnown: Bool) -> Bool {
         guard let session = intake.sessions[job.waiter] else { return true }
         do throws(DatabaseError) {
@@ -232,7 +233,8 @@ final class ProgramQueue {
                     unstaged: writes.requests.unloggedBytes, at: context.now)
     }
 
-    /// Nil if the job must wait for what it ran into.
+    /// Evaluates the program once. Returns nil if it must wait for a pending write, a former owner's record or the
+    /// disk.
     private func run(_ job: inout Job, on view: ShardView, _ owned: OwnedShard)
         throws(DatabaseError) -> ProgramRunner.Output?
     {
@@ -315,7 +317,8 @@ final class ProgramQueue {
 
     // MARK: Logging
 
-    /// The result is logged even without effects: it may depend on unapplied ones, or on the time.
+    /// Stages the effects and the result for the log. Even a result without effects may depend on unapplied ones, or
+    /// the time.
     private func stage(_ output: ProgramRunner.Output, of job: Job, in owned: OwnedShard)
         throws(DatabaseError)
     {
@@ -339,7 +342,7 @@ final class ProgramQueue {
         count(output, of: job, in: owned)
     }
 
-    /// False if the job must wait.
+    /// Logs the transaction that encloses the program, with the program's output. Returns false if the job must wait.
     private func log(
         _ output: ProgramRunner.Output, of job: Job, on view: ShardView, in owned: OwnedShard,
         within transaction: EnclosingTransaction
@@ -377,7 +380,7 @@ final class ProgramQueue {
         }
     }
 
-    /// Effects and results share one entry, so a successor has both or neither.
+    /// Queues the staged effects and results as one log entry, so that a later leader has both or neither.
     private func logStaged() {
         guard !results.isEmpty else { return }
         let entry = writes.beginEntry()
@@ -396,7 +399,7 @@ final class ProgramQueue {
 
     // MARK: Blocking
 
-    /// The command was only tried. If it would still find nothing, the response waits for a write.
+    /// Handles a trial run of a blocking command. If it found nothing, the response waits for a write or a timeout.
     private func block(_ job: Job, _ output: ProgramRunner.Output, in owned: OwnedShard) {
         guard let wait = output.wait, let blocking = job.program.blocking else {
             return respond(to: job.waiter, with: ProgramResult())
@@ -410,7 +413,7 @@ final class ProgramQueue {
         }
     }
 
-    /// Time spent blocked is not latency.
+    /// The waiter with its arrival time reset to now, so that the time spent blocked does not count as latency.
     private func restarted(_ waiter: Waiter) -> Waiter {
         var waiter = waiter
         waiter.received = context.now.microseconds

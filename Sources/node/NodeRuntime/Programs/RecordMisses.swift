@@ -13,7 +13,7 @@ struct RecordMisses {
     private(set) var keys: [Bytes] = []
     /// The routed keys of the first pages of collections that the evaluation did not reach.
     private(set) var expectedPages: [Bytes] = []
-    /// The work that is lost if the evaluation is discarded.
+    /// The bytes that the evaluation has read, plus an overhead per lookup: the work lost if it is discarded.
     private(set) var readBytes = 0
     private var keyBytes = 0
 
@@ -34,12 +34,13 @@ struct RecordMisses {
     }
 }
 
-/// One per program. Each discarded evaluation reads ahead as much as it had read, so the discarded work is proportional
-/// to the transfer, and a program that reads little fetches little.
+/// Sizes one program's read-ahead during a shard move. Each discarded evaluation reads ahead as much as it had read, so
+/// the discarded work is proportional to the transfer, and a program that reads little fetches little.
 struct PageReadAheadBudget {
     private static let bytesRange = (64 << 10)...(8 << 20)
 
-    /// Enough for the largest range. Scattered reads of a huge collection gain nothing from more, and would fill the cache.
+    /// The read-ahead bytes left. They suffice for the largest range; for scattered reads, more would only fill the
+    /// cache.
     private var remaining = Limits.programReadBytesMax
     private var lastReadBytes = 0
 

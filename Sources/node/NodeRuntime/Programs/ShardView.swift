@@ -1,12 +1,10 @@
-// One shard of a database, as a program on the leader reads it.
-
 import KVBase
 import LeaderCommands
 import NodeCore
 import ShardCore
 import ValueCore
 
-/// Lives for one evaluation, during which the replica does not change.
+/// A shard as a program on the leader reads it. It lives for one evaluation, during which the replica does not change.
 final class ShardView: ProgramHost {
     enum Basis {
         /// The engine alone: for reads under the lease.
@@ -22,7 +20,7 @@ final class ShardView: ProgramHost {
     let now: Timestamp
     /// The hashes of the storage keys that were read. Pages are left out: only programs write them.
     private(set) var keyHashes: [UInt64] = []
-    /// An ordinary write to one of them is not applied yet, so its result is unknown.
+    /// Whether a key that was read has an ordinary write that is not applied yet, so that its value is unknown.
     private(set) var hasPendingWrite = false
     private(set) var misses = RecordMisses()
 
@@ -37,7 +35,7 @@ final class ShardView: ProgramHost {
     private var generator: SeededRandom
     private var diskWait = Nanoseconds.zero
 
-    /// `seed` must be the same for each attempt, or a repeat would miss other records.
+    /// `seed` must be the same for each attempt of a program, or a retry could need other records than were fetched.
     init(
         _ owned: OwnedShard, _ basis: Basis, of raft: RaftDriver, _ writes: WritePipeline,
         _ programs: ProgramQueue, wallClock: UInt64,
@@ -57,7 +55,8 @@ final class ShardView: ProgramHost {
     var allowsPages: Bool { owned.hasWholeSlots }
     var allowsLargeFields: Bool { raft.context.formatVersion >= .largeFields }
     var lackOfSpace: DatabaseError? { raft.disk.lackOfSpace }
-    /// The loop has waited long enough for the disk. The next attempt finds what this one has read in the caches.
+    /// Whether the evaluation was cut short by slow disk reads. The next attempt finds what this one read in the
+    /// caches.
     private(set) var isDelayed = false
     var isObstructed: Bool { hasPendingWrite || !misses.keys.isEmpty || isDelayed }
     var elapsed: Nanoseconds { raft.context.now - began }

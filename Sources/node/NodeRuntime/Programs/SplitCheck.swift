@@ -18,7 +18,8 @@ final class SplitCheck {
 
     func didStagePage(in shard: ShardID) { search.didStagePage(in: shard) }
 
-    /// `unapplied` holds the effects of programs that are logged but not applied, and is nil while they are unknown.
+    /// Throws if the shard has or may get pages. `unapplied` holds programs' unapplied effects, or is nil if they are
+    /// unknown.
     func check(_ shard: ShardID, of replica: RaftDriver, unapplied: UnappliedEffects?)
         throws(DatabaseError)
     {

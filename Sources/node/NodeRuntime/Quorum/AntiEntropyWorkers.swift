@@ -15,9 +15,10 @@ final class AntiEntropyWorkers {
         /// The scheduler of the replica's disk.
         let scheduler: DiskScheduler
         var request: IORequest?
-        /// Kept until the worker sends something that is charged.
+        /// Whether the scheduler has granted a step. The grant is kept until the worker sends something that is
+        /// charged.
         var hasGrant = false
-        /// The replacement of an owner is paused. The worker has no other job meanwhile.
+        /// Whether the controller has paused the copy to a new owner. The worker has no other job meanwhile.
         var isPaused = false
         /// The sequencer of the shard's newest delete, cached because not every tick looks it up.
         var newestDelete = Sequencer.zero
@@ -270,7 +271,7 @@ final class AntiEntropyWorkers {
         }
     }
 
-    /// Where a replica of the shard is. Those of another group may have it too while it moves.
+    /// The node that hosts a replica of the shard. It may belong to another group while the shard moves.
     private func node(of replica: ReplicaID, _ held: HeldRange) -> NodeID? {
         func host(in group: Group) -> NodeID? {
             group.placements.first { $0.replica == replica }?.node

@@ -1,5 +1,3 @@
-// Restored quorum shards whose records this node reads from the backup, for all of their owners.
-
 import KVBase
 import NodeCore
 import QuorumCore
@@ -30,7 +28,7 @@ final class QuorumRestores {
 
     /// Request numbers start here. Those of anti-entropy stay below it.
     private static let firstNumber: UInt64 = 1 << 63
-    /// With this limit, a page has no more records than one that anti-entropy sends to a new owner.
+    /// The most bytes of a page, so that it has no more records than one that anti-entropy sends to a new owner.
     private static let pageBytesMax: UInt32 = 96 << 10
     /// A request is forgotten after this long without a response.
     private static let responseTime = Nanoseconds.seconds(60)
@@ -51,7 +49,8 @@ final class QuorumRestores {
         (self.context, self.replicas, self.archiveReads) = (context, replicas, archiveReads)
     }
 
-    /// Carries out `NodeCommand.Action.refill`.
+    /// Starts or continues the restore of a shard on the controller's command. Each page waits for the `awaited`
+    /// owners.
     func advance(
         with shard: ShardID, _ replica: ReplicaID, from records: ArchivedRecords,
         awaited: [ReplicaID]

@@ -1,5 +1,3 @@
-// Taking requests to quorum shards, and answering them.
-
 import EventLoop
 import KVBase
 import Metrics
@@ -15,7 +13,7 @@ enum RangeRequester {
     /// A router, identified by the connection of the request.
     case router(Waiter)
     case node(NodeID)
-    /// This node's own (`AntiEntropyWorkers`).
+    /// This node's own anti-entropy workers or restores.
     case local
 }
 
@@ -54,8 +52,8 @@ final class QuorumService {
 
     // MARK: Requests
 
-    /// What may change something goes through the replica's log, and is answered from there. The rest shows what is
-    /// applied, and so durable.
+    /// Handles a request. One that may change something goes through the replica's log, and is answered when it is
+    /// applied. Others are answered from the applied state, which is durable.
     func receive(_ request: QuorumRequest, for requester: RangeRequester) {
         guard let replica = replicas[owner: request.replica], !replica.isFailed,
             replica.core.canPropose, !context.refusesRequests, !isBusy(requester)
@@ -172,7 +170,7 @@ final class QuorumService {
         }
     }
 
-    /// Counts records off the loop. Nil where one cannot be read.
+    /// Computes the checksums and record counts of a range's parts off the loop. Passes nil if a record cannot be read.
     private func count(
         _ compared: ComparedRange, of held: HeldRange, in replica: GroupReplica,
         then finish: @escaping ([KeyPart]?) -> Void
@@ -193,7 +191,8 @@ final class QuorumService {
         }
     }
 
-    /// `stored`: the range as it lies in the engine.
+    /// Computes the checksums and counts of the parts of `compared`, whose storage keys are `stored`; nil on a read
+    /// error.
     private static func parts(
         of compared: ComparedRange, in view: any EngineSnapshot, _ stored: KeyRange,
         _ conflicts: Conflicts
@@ -216,7 +215,7 @@ final class QuorumService {
         return isWhole ? parts.parts : nil
     }
 
-    /// Carries out `NodeCommand.Action.hold`.
+    /// Logs the controller's order to hold a quorum shard with this placement (`NodeCommand.Action.hold`).
     func hold(
         _ shard: Shard, _ partitioning: Partitioning, _ id: ReplicaID, _ placement: QuorumPlacement,
         _ policy: QuorumPolicy, isFirst: Bool, _ waiter: Waiter
@@ -236,7 +235,7 @@ final class QuorumService {
 
     // MARK: Responses
 
-    /// `payload`: a `QuorumReply` whose number is not filled in.
+    /// Responds to a quorum request that was applied. `payload` is an encoded `QuorumReply` without its request number.
     func respondToRangeRequest(_ waiter: Waiter, _ payload: UnsafeRawBufferPointer) {
         guard let (requester, number) = removeWaiting(waiter) else { return }
         var reader = ByteReader(payload)
@@ -287,7 +286,7 @@ final class QuorumService {
         if !restores.receive(response) { antiEntropy.receive(response) }
     }
 
-    /// Asks one of the replicas, here or elsewhere, for a worker.
+    /// Sends an anti-entropy or restore request to a replica on this node or on `node`.
     private func send(_ request: QuorumRequest, to node: NodeID?) {
         if replicas[owner: request.replica] != nil {
             receive(request, for: .local)

@@ -10,13 +10,13 @@ import StorageAPI
 /// The shard metadata of a quorum replica's store. In memory it reflects the open batch, and it is written with that batch. If
 /// the write fails, it is read again.
 final class RangeStore {
-    /// A part of a shard's sums.
+    /// Identifies a key range of a shard that has its own anti-entropy checksum.
     private struct PartID: Hashable {
         var shard: ShardID
         var start: Bytes
     }
 
-    /// A part has 2 to the power of this many records, on average.
+    /// On average, a key range with its own checksum has 2 to the power of this many records.
     private static let leafBits = 13
 
     private let store: StoreID
@@ -28,7 +28,7 @@ final class RangeStore {
     /// For each shard the oldest delete that is kept, unless it has to be looked up, and the newest that there ever was.
     private var oldestDeletes: [ShardID: Sequencer] = [:]
     private var newestDeletes: [ShardID: Sequencer] = [:]
-    /// Below these the list of deletes is empty: what was taken off it is slow to pass.
+    /// Each shard's lowest sequencer of a recorded delete. Scans start there, since skipping purged ones is slow.
     private var listStarts: [ShardID: Sequencer] = [:]
     /// The shards whose new parts are being counted.
     private var counting: [ShardID] = []
@@ -148,7 +148,7 @@ final class RangeStore {
         changedRanges.remove(shard)
     }
 
-    /// The replica holds `new` of the key instead of `old`.
+    /// Updates the checksums and the list of deletes, because the key's record changes from `old` to `new`.
     func replace(
         _ key: Bytes, in shard: ShardID, _ old: QuorumRecord?, by new: QuorumRecord?,
         in batch: inout EngineBatch
@@ -215,7 +215,7 @@ final class RangeStore {
         return oldest
     }
 
-    /// Up to `floor`, the oldest first, at most `count`: the sequencers, and the routed keys.
+    /// The shard's oldest recorded deletes, as sequencers and routed keys: at most `count`, and none above `floor`.
     func deletes(
         in shard: ShardID, through floor: Sequencer? = nil, count: Int
     ) throws(DatabaseError) -> [(sequencer: Sequencer, key: Bytes)] {
@@ -236,7 +236,7 @@ final class RangeStore {
 
     // MARK: New parts
 
-    /// A shard of which a new part is to be counted, as the engine has it now.
+    /// Begins counting a checksum range that is being split off, and returns its shard and keys; nil if there is none.
     func nextCount() -> (shard: ShardID, range: KeyRange)? {
         for range in ranges.elements {
             let id = range.shard.id

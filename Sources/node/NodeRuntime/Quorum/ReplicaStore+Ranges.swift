@@ -11,7 +11,8 @@ import StorageAPI
 extension ReplicaStore {
     // MARK: From the log
 
-    /// As `apply` of an operation. `sequencer` is the step's in the log, whose time never falls.
+    /// Applies a logged quorum operation to the open batch. `sequencer` is its sequencer in the log, whose time never
+    /// falls.
     func apply(
         _ step: RangeStep, _ sequencer: Sequencer, _ waiter: Waiter?
     ) throws(DatabaseError) {
@@ -187,7 +188,7 @@ extension ReplicaStore {
         try commit()
     }
 
-    /// The records of a new part were counted.
+    /// Stores the checksum and record count of a key range that was split off for anti-entropy.
     func finishCount(_ shard: ShardID, _ range: KeyRange, _ part: KeyPart) throws(DatabaseError) {
         guard let ranges else { return }
         begin()

@@ -13,7 +13,8 @@ import SystemdSupport
 struct RollbackGuard {
     private var check = RollbackCheck()
 
-    /// Such a replica starts to serve only by its election timeout, in case no controller is reachable.
+    /// Whether the replica awaits the controller's rollback check. It then starts serving only after its election
+    /// timeout.
     func awaitsController(_ replica: ReplicaID) -> Bool { check.isPending(replica) }
 
     mutating func didRecover(_ replica: GroupReplica) {

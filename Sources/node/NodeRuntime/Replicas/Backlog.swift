@@ -13,7 +13,7 @@ struct Backlog {
     private(set) var byteCount = 0
     /// The total size of the payloads of all entries that were applied.
     private(set) var appliedBytes = 0
-    /// When the first and the last of `entries` came.
+    /// When the backlog last became non-empty. `lastArrival` is when entries were last added.
     private(set) var firstArrival = Instant.origin
     private(set) var lastArrival = Instant.origin
     /// Whether the remaining entries wait for another turn.
@@ -24,7 +24,7 @@ struct Backlog {
     /// The records that were looked up in advance for the first of `entries`.
     var fetched: FetchedRecords?
 
-    /// There is something to apply in this turn.
+    /// Whether there are entries to apply in this turn.
     var isDue: Bool { !entries.isEmpty && !isPostponed }
 
     mutating func append(_ committed: [LogEntry], at now: Instant) {
@@ -46,7 +46,7 @@ struct Backlog {
         }
     }
 
-    /// A snapshot has everything up to `index`.
+    /// Drops the entries up to `index`, because an installed snapshot includes them.
     mutating func skip(through index: LogIndex) { didApply(entries.count { $0.index <= index }) }
 
     mutating func removeAll() { (entries, byteCount, fetched) = ([], 0, nil) }

@@ -10,7 +10,7 @@ import StorageAPI
 struct CountPage: Sendable {
     /// Leaves room in the 32 bits of `ListPage.count` for the records that are read.
     private static let knownRecordsMax: UInt64 = 1 << 31
-    /// No more than a page of a list reads on the event loop.
+    /// A count may read this many bytes on the event loop, which is no more than a scan page does.
     private static let smallBytes = 128 << 10
     private static let smallSteps = 32
 
@@ -26,7 +26,7 @@ struct CountPage: Sendable {
     private var expected = 0
     private var steps: [Step] = []
     private var known: UInt64 = 0
-    /// The routed key at which the plan ends; nil behind the last shard.
+    /// The routed key at which the next page begins, or nil if this one reaches the end of the last shard.
     private var end: Bytes?
 
     /// The shards that a count from the routed key has still to visit, in key order.
@@ -35,7 +35,7 @@ struct CountPage: Sendable {
             .sorted { compareBytes($0.shard.range.start, $1.shard.range.start) < 0 }
     }
 
-    /// `parts`: as `remaining` returns them. The page ends before the first one that is importing.
+    /// Plans a page over `parts`, which come from `remaining`. It ends before the first shard that is importing.
     init(
         _ parts: [OwnedShard], from: Bytes, in store: ReplicaStore, time: ReadTime,
         bytesMax: Int = 16 << 20
@@ -67,7 +67,7 @@ struct CountPage: Sendable {
 
     var readsRecords: Bool { !steps.isEmpty }
 
-    /// As `run`, for a count that is too small to wait behind others. Nil if it is not.
+    /// Runs the count and returns its result if it is small enough for the event loop, and otherwise returns nil.
     func runIfSmall(_ view: any EngineReader) throws(DatabaseError) -> (
         ListMerge.Outcome, [SegmentScan]
     )? {
@@ -79,7 +79,7 @@ struct CountPage: Sendable {
         return scans.count == steps.count && scans.last?.stop == nil ? (outcome, scans) : nil
     }
 
-    /// Also returns the scans, for `StoreSizes.record`.
+    /// Counts the page's records in `view`. Also returns the segment scans that it made, for `StoreSizes.record`.
     func run(_ view: any EngineReader) throws(DatabaseError) -> (ListMerge.Outcome, [SegmentScan]) {
         var scans: [SegmentScan] = []
         var found: UInt64 = 0
@@ -112,7 +112,7 @@ struct CountPage: Sendable {
         return (Self.page(known + found, end), scans)
     }
 
-    /// `next`: the routed key at which the next page begins.
+    /// Builds a page with `count` records. `next` is the routed key at which the next page begins, or nil at the end.
     static func page(_ count: UInt64, _ next: Bytes?) -> ListMerge.Outcome {
         .page(
             ListPage(count: UInt32(count), hasMore: next != nil, lastKey: next ?? [], records: []))

@@ -1,5 +1,3 @@
-// The batch under construction, and what it does to records and to the rest of a store.
-
 import BackupCore
 import KVBase
 import NodeCore
@@ -8,7 +6,8 @@ import ShardCore
 import StorageAPI
 import ValueCore
 
-/// One per event loop, lent to one store at a time: from `ReplicaStore.begin` to `commit`.
+/// The engine batch under construction, and its effects on a store. An event loop has one, which it lends to one store
+/// at a time, from `ReplicaStore.begin` to `commit`.
 final class EngineChanges {
     /// How one operation ended, for its response once the batch is in the engine.
     struct Outcome {
@@ -46,7 +45,7 @@ final class EngineChanges {
     /// What the store is once the batch is written.
     @exclusivity(unchecked) var contents = StoreContents(
         id: StoreID(0), state: GroupState(membership: .empty))
-    /// Something of the group's state besides the cursor of a copy changed, or its garbage.
+    /// Whether the batch changes the store's garbage, or the group's state other than an import cursor.
     var changedState = false
     var movedCursor = false
     var changedSweeps = false
@@ -58,18 +57,18 @@ final class EngineChanges {
     var allowsHandovers = false
     /// The handover marks to write, which stay out of the change journal. A nil value deletes one.
     var marks: [(key: Bytes, value: Bytes?)] = []
-    /// Takes effect after the batch, which must therefore end here.
+    /// A handover's swap of a key range between two stores. It takes effect after the batch, which must end here.
     @exclusivity(unchecked) var exchange: RemappedEngine.Exchange?
 
     /// When the entry at hand was proposed here, if it was.
     @exclusivity(unchecked) var proposed = Instant.origin
     @exclusivity(unchecked) var outcomes: [Outcome] = []
-    /// The bytes of the `previous` of `outcomes`.
+    /// The total bytes of the previous records kept in `outcomes`.
     var previousBytes = 0
     /// Numbered writes that took effect, or whose condition did not hold.
     @exclusivity(unchecked) var settled: [RequestNumber] = []
     var commands: [Applied] = []
-    /// A command wants a shard digested as the batch leaves it.
+    /// Whether a command asks for the digest of a shard as this batch leaves it.
     @exclusivity(unchecked) var asksForDigest = false
 
     /// Whether changes are recorded, for the data backup or an observer.
@@ -83,12 +82,13 @@ final class EngineChanges {
     var stepSequencer: Sequencer?
     /// What happened to key ranges, if `recordsChanges`.
     var events: [RangeEvent] = []
-    /// Some command, even a refused one, has `LogCommand.endsSpan`.
+    /// Whether the batch has a command, even a refused one, that adds, removes or flushes a shard
+    /// (`LogCommand.endsSpan`).
     var endsSpan = false
     /// The highest sequencer that the entries were logged with.
     var mark = Sequencer.zero
 
-    /// While a large transaction is applied, which is the first entry of its batch.
+    /// The records prefetched for a large transaction, while that is applied as the first entry of its batch.
     @exclusivity(unchecked) var fetched: FetchedRecords?
     /// The bytes of the values that were looked at.
     @exclusivity(unchecked) private var readBytes = 0
@@ -121,7 +121,7 @@ final class EngineChanges {
     /// The bytes that the batch has read and written. All replicas count the same for an entry if they read the same records.
     var workBytes: Int { readBytes + batch.byteCount }
 
-    /// Does all that `body` does to records, or nothing when it returns an error.
+    /// Runs `body` atomically: its changes to records are undone if it returns an error.
     func together(
         _ body: () throws(DatabaseError) -> DatabaseError?
     ) throws(DatabaseError) -> DatabaseError? {

@@ -1,5 +1,3 @@
-// One replica as the node runs it.
-
 import KVBase
 import NodeCore
 import ReplicationCore
@@ -66,7 +64,7 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
         records.didFindDamage = { [weak self] in self?.stop(because: "a record is damaged") }
     }
 
-    /// The core is borrowed, because a copy would retain each of its arrays.
+    /// The replica's Raft state machine. It is borrowed, because a copy would retain each of its arrays.
     var core: Replica { _read { yield raft.core } }
     var isLeader: Bool { raft.isLeader }
     var isFailed: Bool { raft.isFailed }
@@ -99,7 +97,7 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
 
     // MARK: Events
 
-    /// The node has added the replica to its registry.
+    /// Schedules the replica's first tick. Call it once the node has added the replica to its registry.
     func didRegister() { services.ticker.expectWork(at: restsUntil) }
 
     func wake() { restsUntil = .origin }
@@ -148,7 +146,7 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
         restsUntil = nextWork
     }
 
-    /// When `tick` is next needed. Imports begin when an entry is applied, so while the backlog keeps the replica awake.
+    /// When `tick` is next needed. It is at once while there is a backlog, since applying it may begin an import.
     private var nextWork: Instant {
         guard !isFailed else { return .distantFuture }
         let isBusy =
@@ -188,7 +186,8 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
         if let page = importer.receive(response) { lists.finish(page) }
     }
 
-    /// Call on the leader at every tick, and on every replica when a shard or a cursor has changed.
+    /// Continues the shard imports. Call it on the leader at every tick, and on any replica when a shard or cursor
+    /// changes.
     func continueCopies() {
         legacy.continueCopy(
             raft, writes: writes, importer: importer, archiveReads: services.archiveReads)

@@ -1,5 +1,3 @@
-// What background work may do with a replica.
-
 import KVBase
 import NodeCore
 import ReplicationCore
@@ -31,6 +29,6 @@ extension HostedReplica {
 
     var isRaftGroup: Bool { store.isRaftGroup }
 
-    /// The engine is being made durable with a new store: nothing may be applied or served.
+    /// Whether the replica is switching to a snapshot's store, during which nothing may be applied or served.
     var isInstallingSnapshot: Bool { store.isSwitching }
 }

@@ -8,8 +8,8 @@ import StorageAPI
 /// Merges the shards' records by key. Each shard (each virtual range of a HASH table) is read ahead
 /// in small chunks, so a page over many shards reads little more than it returns.
 struct ListMerge: Sendable {
-    /// About how many deleted records a page passes over before it ends, be it empty: a few milliseconds. One
-    /// that is over counts as deleted.
+    /// A page ends, even if it is empty, after skipping about this many deleted or expired records, which takes a few
+    /// milliseconds.
     static let deletedMax = 2_000
     /// A page ends after reading this many bytes of records, even if it returns fewer.
     private static let readBytesMax = 8 << 20
@@ -28,8 +28,8 @@ struct ListMerge: Sendable {
         var chunk: [ListedRecord] = []
         var position = 0
         var isAtEnd = false
-        /// What a former owner holds of the range, for a shard that is being copied: at each key
-        /// the higher sequencer counts, a tombstone's too.
+        /// The former owner's records in the range, for a shard that is being copied. For each key the higher sequencer
+        /// wins, even that of a tombstone.
         var overlay: ArraySlice<ShardRecords.Record> = []
         /// The last key up to which the range is fully known, or nil for all. Beyond it the former owner has not responded, or
         /// deleted records stopped the scan.
@@ -52,15 +52,15 @@ struct ListMerge: Sendable {
     private var cursors: [Cursor] = []
     /// The cursors that are not at their end, the one with the lowest key last.
     private var order: [(key: Bytes, position: Int)] = []
-    /// The engine has nothing between the end of the range that was begun last and this key.
+    /// The engine has no key between the end of the last range whose scan was begun and this key.
     private var emptyUpTo: Bytes = []
     private let chunkRecords: Int
-    /// Most bytes of a page, and of what is read ahead of one shard. One record may exceed them.
+    /// The most bytes of a page. `chunkBytes` limits the read-ahead of one range. One record may exceed either.
     private let pageBytes: Int
     private let chunkBytes: Int
 
-    /// `withoutValue`: records as `readRecord` answers them without. `overlays`: what former owners hold, by the start
-    /// of the range in `ranges`.
+    /// With `withoutValue`, records are returned as `readRecord` returns them without a value. `overlays` holds former
+    /// owners' records, keyed by the start of their range in `ranges`.
     init(
         engine: any EngineReader, store: StoreID, parts: [OwnedShard], request: ListRequest,
         withoutValue: Bool, time: ReadTime, overlays: [Bytes: ShardRecords] = [:]
@@ -151,8 +151,8 @@ struct ListMerge: Sendable {
         order.insert((key, position), at: low)
     }
 
-    /// Calls `body` as `EngineReader.scan` does for the range of a cursor. The first scan of each looks on to the next
-    /// record behind its range: finding a place is what costs, and most ranges of a small table are empty.
+    /// Scans a cursor's range like `EngineReader.scan`. The first scan also finds the next record after the range, so
+    /// that empty ranges need no seek: seeks are the main cost, and most ranges of a small table are empty.
     private mutating func scan(
         _ position: Int, isFirst: Bool, passing deletedMax: Int,
         _ body: (_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Bool
@@ -258,9 +258,7 @@ struct ListMerge: Sendable {
         }
     }
 
-    /// The routed ranges of a shard that hold the keys of the request, with the routed prefix's
-    /// length.
-    /// Empty ranges are left out.
+    /// The non-empty routed ranges of a shard that hold the request's keys, each with the length of its routing prefix.
     private static func keyRanges(
         of owned: OwnedShard, _ request: ListRequest
     ) -> [(KeyRange, Int)] {
