@@ -23,7 +23,7 @@ final class ClientConnection: ClientTransport, TCPConnectionDelegate {
         self.host = host
     }
 
-    /// The socket retains this object until it closes.
+    /// Configures the socket and opens the client's session. The socket retains this object until it closes.
     func start() {
         tcp.writeHighWaterBytes = FlowControl.unreadBytesHigh
         tcp.writeLowWaterBytes = FlowControl.unreadBytesLow

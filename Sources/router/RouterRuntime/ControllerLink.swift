@@ -1,5 +1,3 @@
-// The router's connections to the controllers: the map comes from them, tables are made by them.
-
 import Daemon
 import EventLoop
 import KVBase
@@ -22,7 +20,7 @@ final class ControllerLink {
     private var requests: [UInt32: PendingTableRequest] = [:]
     private var lastRequestID: UInt32 = 0
     private var lastRefresh = Instant.origin
-    /// An ID that no other process ever gets; nil until it has been requested.
+    /// The unique ID in this router's sequencers for quorum tables; nil until a controller has assigned it.
     private(set) var number: NodeID?
     /// When the first table request was made that timed out; nil once a controller has responded again.
     private(set) var silentSince: Instant?
@@ -98,7 +96,8 @@ final class ControllerLink {
         }
     }
 
-    /// A report that reaches no active controller is dropped, since the next transaction repeats it.
+    /// Tells the active controller which shards transactions use together. Without one the report is dropped, since the
+    /// next transaction repeats it.
     func report(_ report: LinkReport) {
         activeConnection?.send(.transactionLinks) { report.encode(into: &$0) }
     }
@@ -126,7 +125,7 @@ final class ControllerLink {
         host.learn(cluster: cluster)
         choice.didConnect(index)
         ends[index].watch(from: router.core.map.revision)
-        // A controller that begins waits for every node, unless it is told that one is gone.
+        // A controller that has just started waits for every node, unless it is told that one is gone.
         for node in host.lostNodes {
             ends[index].connection?.send(.unreachable) { $0.write(node) }
         }
@@ -157,7 +156,7 @@ final class ControllerLink {
                 choice.didStandBy(index)
                 return
             }
-            // Those of the first release tell the term with the map only.
+            // Controllers of the first release send their term only with the map.
             didClaimActive(index, in: role.formatVersions?.term)
             if !ends[index].isWatched { ends[index].watch(from: router.core.map.revision) }
             sendWaiting()
@@ -240,7 +239,7 @@ final class ControllerLink {
     private func finish(_ id: UInt32, _ error: DatabaseError?, from index: Int) {
         guard let request = requests[id], request.end == index else { return }
         if request.request == .confirmMap, error == nil, ends[index].isBehind {
-            // From before it knew: `advance` asks again, behind the request for the map.
+            // The router's map is still behind, so `advance` asks again, after the request for the whole map.
             requests[id]!.end = nil
             return
         }
@@ -346,7 +345,7 @@ private final class ControllerEnd: RPCConnectionDelegate {
 
     func connectionDidClose(_ connection: RPCConnection, reason: DatabaseError?) {
         (isWatched, takesClientHeat) = (false, false)
-        // What repeats with every attempt is said once.
+        // An error that repeats at every attempt is logged only once.
         if let reason, reason != lastError, !isClosed {
             link.host.log.warning(
                 "controller connection closed",

@@ -1,5 +1,3 @@
-// The router's connection to one node.
-
 import EventLoop
 import KVBase
 import PubSubCore

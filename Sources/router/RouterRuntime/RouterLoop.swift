@@ -1,5 +1,3 @@
-// The router's event loop: the sockets and timers around `Router`.
-
 import BuildInfo
 import Configuration
 import Cryptography
@@ -19,7 +17,7 @@ import WireProtocol
 
 /// Owns a `Router` with its sockets and timers, all of which are confined to the event loop's thread.
 final class RouterLoop: LoopService {
-    /// The longest shutdown, whatever the request deadline. It is below the stop timeout of the systemd unit.
+    /// The longest time that a shutdown may take, whatever the request deadline. It is below systemd's stop timeout.
     private static let stopMax = Nanoseconds.seconds(60)
     /// A load balancer is assumed to be present for this long after the last KV.READY.
     private static let checkMemory = Nanoseconds.seconds(30)
@@ -30,7 +28,7 @@ final class RouterLoop: LoopService {
     /// How often to look for clients that requiring authentication would lock out.
     private static let unauthenticatedCheckInterval = Nanoseconds.seconds(10)
     private static let quotaInterval = Nanoseconds.milliseconds(500)
-    /// This matches `kvrouter.socket`. Clients that connect while the router restarts wait in this queue.
+    /// The listen backlog, as in `kvrouter.socket`. Clients that connect while the router restarts wait in this queue.
     private static let backlog = 4_096
 
     let loop: EventLoop
@@ -61,7 +59,6 @@ final class RouterLoop: LoopService {
     /// The longest request deadline since the start, for which requests may still be retried after a reload.
     private var longestDeadline: Nanoseconds
 
-    /// The progress of a shutdown.
     private enum Phase {
         case serving
         /// Serves until load balancers have noticed, then goes through `Router.shutdown`.
@@ -102,7 +99,7 @@ final class RouterLoop: LoopService {
                 try TCPListener(
                     loop: loop, address: options.listen, backlog: Self.backlog, accept: accept))
         }
-        // Behind the listener: controllers are told where it listens.
+        // This must follow the listeners, since controllers are told their address.
         controllers = ControllerLink(host: self, addresses: options.controllers)
         keyring.onChange { [unowned self] in followKeyring() }
         keyring.start { options.controllers }
@@ -162,7 +159,7 @@ final class RouterLoop: LoopService {
 
     // MARK: Clients
 
-    /// `clients.max`, or fewer if descriptors run out first.
+    /// The most client connections: the `clients.max` setting, or fewer if the open file limit is reached first.
     var sessionsMax: Int {
         let descriptors = descriptorsMax - Self.descriptorsKept - 2 * nodes.count
         return min(options.core.clientsMax, max(1, descriptors))
@@ -229,7 +226,7 @@ final class RouterLoop: LoopService {
 
     private func armTimer() {
         let wake = router.nextWake
-        // One that is late slept with the machine.
+        // An overdue timer is replaced, since it did not run while the machine was suspended.
         guard wake < .distantFuture, wake < timerAt || timerAt <= router.now else { return }
         timer?.cancel()
         timerAt = wake
@@ -285,7 +282,7 @@ final class RouterLoop: LoopService {
     private func leave(within time: Nanoseconds) {
         for listener in listeners { listener.close() }
         controllers.send(router.meter.takeReport())
-        // What clients had sent by now is in their sockets: one more turn takes it in.
+        // One more turn reads the commands that are already in the sockets.
         loop.schedule(after: .milliseconds(1)) { [unowned self] in router.shutdown = .closingIdle }
         loop.schedule(after: Router.idleCloseDelay) { [unowned self] in
             if router.shutdown == .closingIdle { router.shutdown = .draining }

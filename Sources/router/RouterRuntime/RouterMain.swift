@@ -139,7 +139,8 @@ public enum RouterMain {
 }
 
 extension KeyringSettings {
-    /// `listening`: the addresses of the sockets from systemd; if empty, `listen.resp` applies.
+    /// Reads a router's certificate settings. `listening` has the addresses of the sockets from systemd, which its
+    /// certificate must name; if it is empty, `listen.resp` applies.
     init(ofRouter settings: Settings, listening: [SocketAddress]) throws(DatabaseError) {
         let state = getenv("STATE_DIRECTORY").map { String(cString: $0) } ?? ""
         try self.init(

@@ -1,5 +1,3 @@
-// How one router is started.
-
 import EventLoop
 import KVBase
 import Metrics
@@ -24,6 +22,6 @@ struct RouterOptions: Sendable {
     var requestDurations: [DurationHistogram] = []
     /// How long the router continues to serve after a stop signal, so that load balancers can notice.
     var stopDelay = Nanoseconds.zero
-    /// The setting `metrics.names`.
+    /// Whether metrics may have table and user names as labels: the setting `metrics.names`.
     var exportsNames = true
 }

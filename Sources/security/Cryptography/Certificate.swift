@@ -1,5 +1,3 @@
-// Certificates (RFC 5280): what is read of them.
-
 import COpenSSL
 import Glibc
 import KVBase
@@ -16,7 +14,7 @@ public final class Certificate: @unchecked Sendable {
     public let identity: Identity?
     /// Names and addresses at which clients may reach its holder, as `Signer` writes them.
     public let hosts: [String]
-    /// The serial number, or 0 if it is longer than those of `CertificateSerial`.
+    /// The serial number, or 0 if it does not fit into 64 bits, which those of the cluster's own CA always do.
     public let serial: UInt64
     /// The validity period, in seconds since 1970.
     public let validity: ClosedRange<Int64>
@@ -60,7 +58,7 @@ public final class Certificate: @unchecked Sendable {
                 guard let certificate = Certificate(taking: read) else { return nil }
                 all.append(certificate)
             }
-            // The only end that is none of damage: no further beginning.
+            // The file is intact only if reading ended because no further certificate begins.
             return ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE ? all : nil
         }
     }
@@ -93,7 +91,6 @@ public final class Certificate: @unchecked Sendable {
             && EVP_DigestVerify(context, signature, signature.count, message, message.count) == 1
     }
 
-    /// The OU attributes of its subject.
     public var organizationalUnits: [String] { Self.organizationalUnits(in: certificate) }
 
     static func organizationalUnits(in certificate: OpaquePointer) -> [String] {

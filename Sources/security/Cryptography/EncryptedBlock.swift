@@ -38,7 +38,8 @@ public enum EncryptedBlock {
         return sealed
     }
 
-    /// Nil unless it is what `seal` made with the same key, number and bound bytes.
+    /// Decrypts a block. Returns nil unless `seal` made it with the same `key`, `number` and `bound`, and it is
+    /// unchanged.
     public static func open(_ sealed: Bytes, key: Bytes, number: UInt32, bound: Bytes) -> Bytes? {
         guard sealed.count > tagByteCount, key.count == keyByteCount else { return nil }
         let context = checked(EVP_CIPHER_CTX_new())

@@ -1,5 +1,3 @@
-// What OpenSSL says when it refuses.
-
 import COpenSSL
 import KVBase
 

@@ -19,12 +19,11 @@ public enum Password {
         return [costBits] + salt + hash(password, salt, costBits)
     }
 
-    /// Whether `bytes` is a well-formed verifier.
     public static func isVerifier(_ bytes: Bytes) -> Bool {
         bytes.count == 1 + saltByteCount + hashByteCount && (1...costBitsMax).contains(bytes[0])
     }
 
-    /// Checks a password. It takes as long as `verifier`, whatever the result is.
+    /// Whether the password matches a verifier. For a well-formed one it takes as long as hashing, whatever the result.
     public static func matches(_ password: Bytes, _ verifier: Bytes) -> Bool {
         guard isVerifier(verifier) else { return false }
         let (bits, salt) = (verifier[0], Bytes(verifier[1...saltByteCount]))
@@ -35,7 +34,7 @@ public enum Password {
     private static func hash(_ password: Bytes, _ salt: Bytes, _ bits: UInt8) -> Bytes {
         Bytes(unsafeUninitializedCapacity: hashByteCount) { buffer, written in
             let status = password.withUnsafeBytes { raw in
-                // OpenSSL takes a missing address for a question about memory only.
+                // Pass a non-null pointer even for an empty password, since OpenSSL treats null as a parameter check.
                 let start = raw.bindMemory(to: CChar.self).baseAddress
                 return withUnsafePointer(to: CChar(0)) { nothing in
                     EVP_PBE_scrypt(

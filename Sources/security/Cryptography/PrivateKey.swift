@@ -13,7 +13,6 @@ public final class PrivateKey: @unchecked Sendable {
 
     fileprivate static let curve = "prime256v1"
 
-    /// Generates a new random key.
     public convenience init() {
         let context = checked(EVP_PKEY_CTX_new_from_name(nil, "EC", nil))
         defer { EVP_PKEY_CTX_free(context) }

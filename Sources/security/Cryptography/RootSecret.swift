@@ -10,7 +10,7 @@ public enum RootSecret {
 
     public static func generate() -> Bytes { SecureRandom.bytes(secretByteCount) }
 
-    /// The CA and its key, or nil if no secret derives it.
+    /// Returns `authority` with its private key; nil if it is external, or not derived from any secret in `rootSecret`.
     public static func signer(for authority: CertificateAuthority, rootSecret: Bytes) -> Signer? {
         guard authority.number > 0, let known = Certificate(der: authority.certificate) else {
             return nil
@@ -20,8 +20,8 @@ public enum RootSecret {
             .first { $0.certificate.publicKey == known.publicKey }
     }
 
-    /// The signing CA and its key, or nil if no secret derives it. While the previous CA is
-    /// trusted, it is cross-signed by that one, for peers that know only the previous CA.
+    /// Returns the CA that currently issues certificates, with its key; nil if it is not derived from `rootSecret`.
+    /// During a rotation it is cross-signed by the previous CA, for peers that know only that one.
     public static func signing(in state: SecurityState, rootSecret: Bytes) -> Signer? {
         guard let signing = state.signing, let signer = signer(for: signing, rootSecret: rootSecret)
         else {
@@ -47,8 +47,8 @@ public enum RootSecret {
         }.flatMap(\.element)
     }
 
-    /// Merges into `own` the secrets of `offered` from which a CA is derived. The newest CA's
-    /// secret comes last, followed only by a generated but unused one.
+    /// Returns the root secret `own` plus those secrets of `offered` from which one of `authorities` is derived. If any
+    /// is added, they are ordered by CA number, and an unused secret is kept only if it was the newest of `own`.
     public static func joined(
         _ own: Bytes, with offered: Bytes, for authorities: [CertificateAuthority]
     ) -> Bytes {
@@ -63,7 +63,6 @@ public enum RootSecret {
         return ranked.sorted { $0.rank < $1.rank }.flatMap(\.secret)
     }
 
-    /// Whether these bytes are a well-formed root secret.
     public static func isValid(_ rootSecret: Bytes) -> Bool {
         !rootSecret.isEmpty && rootSecret.count % secretByteCount == 0
     }

@@ -3,7 +3,6 @@ import KVBase
 
 /// SHA-1 (FIPS 180-4), by OpenSSL: for the names of scripts and `redis.sha1hex`, not for security.
 public enum SHA1 {
-    /// The size of a digest.
     public static let byteCount = 20
 
     public static func digest(_ bytes: UnsafeRawBufferPointer) -> Bytes {

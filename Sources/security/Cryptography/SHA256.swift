@@ -3,7 +3,6 @@ import KVBase
 
 /// SHA-256 (FIPS 180-4), by OpenSSL.
 public enum SHA256 {
-    /// The size of a digest.
     public static let byteCount = 32
 
     public static func digest(_ bytes: Bytes) -> Bytes {

@@ -1,7 +1,6 @@
 import COpenSSL
 import KVBase
 
-/// Cryptographically secure random bytes.
 public enum SecureRandom {
     public static func bytes(_ count: Int) -> Bytes {
         Bytes(unsafeUninitializedCapacity: count) { buffer, written in

@@ -1,5 +1,3 @@
-// What the cluster's security says of a certificate.
-
 import SecurityCore
 
 extension SecurityState {

@@ -1,5 +1,5 @@
-// What daemons and kvctl keep of the cluster's security between two runs: a magic 8, the state, and the
-// SHA-256 32 of both. The magic ends in the version of the form.
+// The file in which daemons and kvctl keep the security state: a magic number (8 bytes) that ends in the format's
+// version, the state, and the SHA-256 of both (32 bytes).
 
 import KVBase
 import SecurityCore

@@ -1,5 +1,3 @@
-// Certificates (RFC 5280): how the cluster's own are made.
-
 import COpenSSL
 import Glibc
 import KVBase
@@ -11,7 +9,7 @@ public struct Signer: Sendable {
     private let key: PrivateKey
     private let name: String
 
-    // From 2020 to 2120: an authority ends when it is exchanged, and a clock that is wrong does not end it.
+    // From 2020 to 2120, so that a CA ends only by rotation, and never because a clock is wrong.
     private static let validity: ClosedRange<Int64> = 1_577_836_800...4_733_510_400
 
     /// Derives the cluster's CA of this number from the root secret. Every holder of the secret

@@ -1,5 +1,3 @@
-// What all TLS sessions of one side have in common.
-
 import COpenSSL
 import KVBase
 
@@ -27,10 +25,9 @@ public final class TLSContext: @unchecked Sendable {
     let fingerprint: Bytes?
     let host: String?
 
-    /// `chain` starts with this side's certificate; a client may omit it and `key`. The peer's
-    /// certificate must be signed by one of `authorities` or, for a client that has none, by the CA
-    /// in the peer's chain whose public key has the SHA-256 `fingerprint`. It must also name
-    /// `host`; if that is nil, the owner checks its identity instead.
+    /// `chain` starts with this side's certificate; a client may omit it and `key`. The peer's certificate must be
+    /// signed by one of `authorities` or, if `fingerprint` is set, by the CA in the peer's chain whose public key has
+    /// that SHA-256. It must also name `host`; if that is nil, the caller checks its identity instead.
     ///
     /// Throws `.invalidRequest` when key and certificate do not go together.
     public init(

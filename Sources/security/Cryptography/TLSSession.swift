@@ -1,10 +1,8 @@
-// One TLS connection by OpenSSL, as bytes in and bytes out. It knows no socket.
-
 import COpenSSL
 import KVBase
 
-/// One TLS session, for one thread at a time. After any call, even one that receives, `output` may
-/// have bytes to send.
+/// One OpenSSL TLS session that takes and returns bytes instead of using a socket, for one thread at a time. After any
+/// call, even one that receives, `output` may have bytes to send.
 public final class TLSSession {
     private let session: OpaquePointer
     private let context: TLSContext
@@ -23,7 +21,7 @@ public final class TLSSession {
     /// Whether the peer has sent close_notify. A connection that ends without it was truncated.
     @exclusivity(unchecked) public private(set) var hasPeerEnded = false
 
-    /// AES-GCM allows 2^24.5 full records per key (RFC 8446, section 5.5). OpenSSL does not count them.
+    /// The records sent before keys are updated. AES-GCM allows 2^24.5 per key (RFC 8446, 5.5); OpenSSL does not count.
     static let recordsPerKey = 1 << 23
     private static let recordBytesMax = 16 << 10
     /// The most bytes that encryption adds to a record: the header, nonce and tag of TLS 1.2.
@@ -57,8 +55,8 @@ public final class TLSSession {
         wire.deallocate()
     }
 
-    /// Whether a client begins TLS with these bytes, or nil if they are too few to tell. No frame
-    /// and no Redis command begins that way.
+    /// Whether a connection's first bytes start a TLS handshake; nil if they are too few to tell. No RPC frame and no
+    /// Redis command begins that way.
     public static func isBegun(by bytes: Bytes) -> Bool? {
         guard bytes.first == UInt8(SSL3_RT_HANDSHAKE) else { return bytes.isEmpty ? nil : false }
         guard bytes.count >= 3 else { return nil }
@@ -193,7 +191,8 @@ public final class TLSSession {
     /// Removes and returns the bytes to send to the peer, which may be empty.
     public func output() -> Bytes { wire.pointee.take() }
 
-    /// `SSL_get_error` needs an empty error queue before each call. Checking is cheaper than clearing.
+    /// Empties OpenSSL's error queue, as `SSL_get_error` needs before each call. Checking first is cheaper than
+    /// clearing.
     private func clearErrors() {
         if ERR_peek_error() != 0 { ERR_clear_error() }
     }

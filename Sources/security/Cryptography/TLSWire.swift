@@ -1,5 +1,3 @@
-// What a TLS session reads from and writes to, in the place of a socket.
-
 import COpenSSL
 import KVBase
 
@@ -10,7 +8,7 @@ struct TLSWire {
     var incoming = UnsafeRawBufferPointer(start: nil, count: 0)
     /// The encrypted bytes to send.
     private var outgoing: Bytes = []
-    /// Key updates in `incoming` so far.
+    /// The number of TLS KeyUpdate messages found in the current read.
     private var keyUpdates = 0
     /// Why the connection must end although OpenSSL would continue it.
     private(set) var violation: String?
@@ -30,7 +28,7 @@ struct TLSWire {
         return outgoing
     }
 
-    /// Makes the sessions of a context detect each `violation`.
+    /// Makes the context's sessions set `violation` if the peer sends too many key updates, or tries to renegotiate.
     static func observeMessages(of context: OpaquePointer) {
         SSL_CTX_set_msg_callback(context) { isSent, _, type, start, count, session, _ in
             guard type == SSL3_RT_HANDSHAKE || type == SSL3_RT_ALERT, count >= 2 else { return }

@@ -48,11 +48,11 @@ public final class TrustStore: @unchecked Sendable {
         case ignored
     }
 
-    /// `X509_STORE`. It points back at this object, which must outlive every use of it.
+    /// OpenSSL's `X509_STORE`. It points back at this object, which must outlive every use of it.
     let store: OpaquePointer
     private let cluster: ClusterBinding?
 
-    /// The slot that OpenSSL reserves for application data.
+    /// The `ex_data` index at which `store` keeps its pointer to this object. OpenSSL reserves it for applications.
     private static let ownerIndex: Int32 = 0
 
     /// The minimum strength of keys and signatures that this system requires in handshakes.

@@ -1,5 +1,3 @@
-// Certificate enrollment requests and responses.
-
 import KVBase
 
 /// A certificate request, sent only to a controller whose certificate has been verified.
@@ -10,8 +8,8 @@ public struct AdmissionRequest: Hashable, Sendable {
         case token(number: UInt64, secret: Bytes)
         /// A user presents a password.
         case password(Bytes)
-        /// A possibly expired certificate for the same key, in DER. Replaying the request is
-        /// useless without the private key.
+        /// A renewal presents the current, possibly expired certificate for the same key, in DER. Replaying the request
+        /// is useless without the private key.
         case renewal(certificate: Bytes)
         /// A daemon that was a member before certificates existed asks on its open connection,
         /// while the cluster goes from `open` to `accept`.

@@ -25,7 +25,7 @@ public struct CompiledPermissions: Sendable {
         case pattern(GlobPattern)
     }
 
-    /// Permissions on all keys. If they cover a command, its keys need no check.
+    /// The permissions that the user has on every key. If they cover a command, its keys need no check.
     public let everywhere: TablePermissions
     private let rules: [Rule]
 

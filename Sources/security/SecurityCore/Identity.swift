@@ -1,5 +1,3 @@
-// The identity of a connection's peer, as its certificate names it.
-
 import KVBase
 
 /// The holder of a certificate, which one URI names, such as `rangekeeper://node/node-7`. It has no address, because

@@ -1,5 +1,3 @@
-// The text with which a new daemon finds its cluster, and its cluster the daemon.
-
 import KVBase
 
 /// The credential with which a new daemon gets its certificate. Its text is `RKJ1.` and the base64url of the CA's

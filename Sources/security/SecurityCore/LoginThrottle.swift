@@ -1,8 +1,6 @@
-// Increasing delays after repeated failed logins.
-
 import KVBase
 
-/// Counts failed logins by user and address. There is no lockout: a client is delayed only by
+/// Imposes increasing delays after failed logins, by user and address. There is no lockout: a client is delayed only by
 /// failures from its own address.
 public struct LoginThrottle: Sendable {
     private static let delayMin = Nanoseconds.milliseconds(100)

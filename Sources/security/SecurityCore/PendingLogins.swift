@@ -1,8 +1,6 @@
-// Chooses which unauthenticated connection gives way when a listener is full.
-
 import KVBase
 
-/// The connections of one listener that have yet to authenticate.
+/// The connections of one listener that have yet to authenticate. It chooses which to close when the listener is full.
 public struct PendingLogins<Connection: AnyObject> {
     /// How many of the oldest connections are considered for an eviction.
     private static var candidatesMax: Int { 64 }
@@ -65,9 +63,9 @@ public struct PendingLogins<Connection: AnyObject> {
         evict(among: Array(ids.prefix(Self.candidatesMax)))
     }
 
-    /// Like `evict()`, but for a new connection from `host` that can be refused instead. A protected connection is
-    /// evicted only if its address has more connections than `host` would have. Otherwise a crowd could displace every
-    /// login before it completes.
+    /// Removes a connection to make room for a new one from `host`; nil if that must be refused instead. Before its
+    /// `protectedUntil`, a connection is evicted only if its address has more connections than `host` would have.
+    /// Otherwise many new clients could displace every login before it completes.
     public mutating func evict(for host: String, now: Instant) -> Connection? {
         let share = countByNetwork[LoginThrottle.network(of: host), default: 0] + 1
         let candidates = ids.prefix(Self.candidatesMax).filter { id in

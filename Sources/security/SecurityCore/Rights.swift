@@ -71,7 +71,7 @@ public struct AccessRule: Hashable, Sendable {
 
 /// The account of a person or a program.
 public struct User: Hashable, Sendable {
-    /// Two can be valid at once, so that a password can be rotated while clients use the old one.
+    /// The most passwords per user. Two allow a rotation while clients still use the old one.
     public static let passwordsMax = 2
     public static let rulesMax = 128
     /// The user whose permissions apply to clients that do not log in.

@@ -1,5 +1,3 @@
-// Maps identities to operator roles.
-
 extension SecurityState {
     /// Returns the operator role of an authenticated identity, or nil if it has none.
     public func role(of identity: Identity) -> OperatorRole? {

@@ -5,8 +5,8 @@ import KVBase
 
 /// Compares the owners in a data directory with the user of this process. Changes nothing.
 public struct DirectoryOwnership: Sendable {
-    /// Entries that only this product creates; the first that exists tells whose data it is. The
-    /// directory itself does not: a mount point or container volume often has another owner.
+    /// Names of entries that only Rangekeeper creates. The owner of the first that exists counts as the data's owner,
+    /// because the directory itself, as a mount point or container volume, often has another.
     private static let markers = [
         "log", "quorum", "metadata", "security", "key.pem", "playground.lock",
     ]
@@ -62,13 +62,14 @@ public struct DirectoryOwnership: Sendable {
         return nil
     }
 
-    /// The slash makes chown follow a data directory that is a symbolic link.
+    /// The command that gives the directory to this process's user. Its trailing slash makes chown follow a symbolic
+    /// link.
     private var chownCommand: String {
         "chown -R \(Shell.quote(Self.name(of: geteuid()))) \(Shell.quote(path + "/"))"
     }
 
-    /// False where the file system may map owners, as NFS and shared folders do: there, root's own
-    /// files appear as another user's. The probe has no name, so it leaves no trace.
+    /// Whether a file that this process creates in the directory belongs to root. That is false where the file system
+    /// may map owners, as NFS and shared folders do. The test file has no name, so it leaves no trace.
     private var createsFilesAsRoot: Bool {
         // O_TMPFILE, which Glibc does not export to Swift.
         let unnamed: Int32 = 0o20000000 | O_DIRECTORY

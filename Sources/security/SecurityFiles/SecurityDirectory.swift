@@ -65,7 +65,7 @@ public struct SecurityDirectory: Sendable {
                 errors.append(error)
             }
         }
-        // A fresh disk beside a damaged one knows nothing of what was there.
+        // An empty directory cannot replace a damaged one that may have had the key.
         if let first = errors.first, found.allSatisfy({ $0.key == nil }) { throw first }
         var content = Content()
         if let newest = found.filter({ $0.key != nil }).max(by: { $0.issuedAt < $1.issuedAt }) {

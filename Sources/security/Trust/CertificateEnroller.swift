@@ -1,5 +1,3 @@
-// Asks controllers for a certificate.
-
 import Cryptography
 import EventLoop
 import KVBase
@@ -29,8 +27,8 @@ final class CertificateEnroller {
 
     /// The time allowed for trying all controllers.
     private static let timeout = Nanoseconds.seconds(15)
-    /// Validity starts an hour before issue, so a slower clock would reject a new certificate.
-    /// Limiting the offset to half of that, in seconds, leaves a safe margin.
+    /// The most seconds by which this machine's clock may differ from the controller's. A certificate is valid from an
+    /// hour before its issue, so a clock slower than that would reject it; half of that leaves a safe margin.
     private static let clockOffsetMax: Int64 = 1_800
 
     private let loop: EventLoop
@@ -44,7 +42,7 @@ final class CertificateEnroller {
     /// The number of consecutive controllers that refused this daemon, or that it refused.
     private var refusals = 0
 
-    /// `clock`: milliseconds since 1970.
+    /// `clock` returns the wall-clock time in milliseconds since 1970.
     init(loop: EventLoop, clock: @escaping () -> UInt64) {
         self.loop = loop
         self.clock = clock
@@ -121,7 +119,7 @@ extension CertificateEnroller: RPCConnectionDelegate {
             return end(.admitted(try Admission(from: &reader)))
         }
         guard [.notLeader, .unavailable].contains(error.code) else { return end(.refused(error)) }
-        // The next one.
+        // Closing makes the client try the next controller.
         lastError = error
         connection.close()
     }

@@ -21,18 +21,18 @@ public struct Credentials: Sendable {
     public private(set) var issuers = Issuers()
     /// The join token, or nil if there is none.
     var token: Result<JoinToken, DatabaseError>?
-    /// Warnings for the operator.
     public internal(set) var warnings: [String]
     /// The files that must be written.
     var unsaved: Set<SecurityDirectory.File> = []
     /// Whether this daemon and a controller rejected each other's certificates, because one was
     /// revoked or the CA was rotated while the daemon was down.
     var isRejected = false
-    /// Why a controller refused the renewal that `isRejected` triggered. Only a join token helps then.
+    /// Why a controller refused to renew the certificate after `isRejected` was set. Only a join token helps then.
     private var renewalRefusal: String?
     /// The number of a join token that failed while this daemon still had a certificate, and is not tried again.
     private var spentToken: UInt64?
-    /// Whether host names were requested since the start. The signer may have omitted some.
+    /// Whether a certificate for `settings.hosts` was obtained since the start. It is not requested again, even if the
+    /// signer omitted some names.
     var hasAskedForHosts = false
 
     public var identity: Identity { settings.identity }
@@ -59,7 +59,8 @@ public struct Credentials: Sendable {
         recordIssuers()
     }
 
-    /// A renamed daemon is a new identity, so it joins again with a new key.
+    /// Drops the stored key and certificates if they name another identity, so that a renamed daemon joins with a new
+    /// key.
     private mutating func forgetFormerName() {
         guard let former = certificate?.identity, former != identity else { return }
         warnings.append(
@@ -68,7 +69,8 @@ public struct Credentials: Sendable {
         (content.key, content.chain, content.hostChain) = (nil, [], [])
     }
 
-    /// The state until a controller sends one. A certificate or token implies mandatory mTLS.
+    /// The security state to assume until a controller sends one: mandatory mTLS with a certificate or token, else
+    /// open.
     private var strictest: SecurityState {
         guard certificate != nil || token != nil else { return SecurityState() }
         let known = roots.isEmpty ? content.chain.dropFirst().suffix(1) : roots[...]
@@ -177,8 +179,8 @@ public struct Credentials: Sendable {
 
     // MARK: Founding
 
-    /// A controller adopts the root secret that it is given, and founds a secure cluster if so
-    /// configured. Both are durable before anything is signed with them.
+    /// For a controller: adopts the configured root secret, and creates the security state of a new cluster if that
+    /// must require authentication. Both are durable before anything is signed with them.
     private mutating func found() throws(DatabaseError) {
         try loadRootSecret()
         guard !unsaved.isEmpty else { return }
@@ -335,7 +337,8 @@ extension Credentials {
             && (settings.namesOwnAddress || !known.isSuperset(of: settings.hosts))
     }
 
-    /// Whether the daemon needs a new certificate, rather than merely wanting one.
+    /// Whether the certificate is missing, revoked, rejected or due for renewal. Merely lacking host names does not
+    /// count.
     func isInNeed(at now: UInt64) -> Bool {
         isMissingOrRevoked || isRejected || isDue(Int64(now / 1_000))
     }
@@ -352,12 +355,12 @@ extension Credentials {
 // MARK: - What changes them
 
 extension Credentials {
-    /// The lifetime of controllers' self-issued certificates, in seconds. It starts an hour early.
+    /// How long a locally signed certificate is valid after its issue, in seconds. It is also valid `tolerance` before.
     static let lifetime: Int64 = 30 * 86_400
     static let tolerance: Int64 = 3_600
 
-    /// Keeps the key unless its certificate was revoked, since it may then be compromised. Returns
-    /// whether there is a new key, which must be durable before any request.
+    /// Generates a private key if there is none, or its certificate was revoked, since it may then be compromised.
+    /// Returns whether there is a new key, which must be durable before any request.
     mutating func prepareKey() -> Bool {
         let isRevoked = certificate != nil && isMissingOrRevoked
         guard content.key == nil || isRevoked else { return false }
@@ -366,13 +369,13 @@ extension Credentials {
         return true
     }
 
-    /// Handles a `claim` that was refused or, unless `isAnswered`, reached no controller. Returns
-    /// whether there is another way to try.
+    /// Records that a certificate request with `claim` was refused or, unless `isAnswered`, reached no controller.
+    /// Returns whether the next step has changed, and so should be taken at once.
     mutating func failed(_ claim: Claim, _ error: DatabaseError, isAnswered: Bool) -> Bool {
         guard isRejected, !isMissingOrRevoked else { return false }
         switch claim {
         case .token(let token): spentToken = token.number
-        // Anything else may be over soon.
+        // Other errors may be temporary.
         case .renewal where isAnswered && [.refused, .unauthenticated].contains(error.code):
             renewalRefusal = error.message
         case .renewal, .membership: return false
@@ -432,7 +435,7 @@ extension Credentials {
         ]
     }
 
-    /// Adopts a controller's state. Returns false if this daemon already has a newer one.
+    /// Adopts a controller's security state. Returns false if this daemon's is at least as new.
     mutating func learn(_ new: SecurityState) -> Bool {
         guard new.number > state.number else { return false }
         (state, content.state) = (new, new)
@@ -520,7 +523,7 @@ extension Credentials {
             hosts: settings.hosts)
     }
 
-    /// Returns the context for the request. With a token, the server must be of the CA that it
+    /// Returns the TLS context for a certificate request. With a join token, it trusts only the CA that the token
     /// names.
     func context(_ claim: Claim) throws(DatabaseError) -> TLSContext {
         var fingerprint: Bytes?

@@ -1,5 +1,3 @@
-// The certificates and security policy that a daemon's connections use.
-
 import Cryptography
 import EventLoop
 import KVBase
@@ -18,8 +16,8 @@ public final class Keyring {
     public private(set) var credentials: Credentials
     /// Why this daemon lacks a valid certificate that it wants, or nil.
     public private(set) var problem: String?
-    /// Whether the node with this id has this name, since a certificate names no id. Controllers
-    /// check that at registration.
+    /// Returns whether the node with this ID has this name. It is needed because a certificate has only the name.
+    /// Controllers check that at registration.
     public var knowsNode: (_ id: NodeID, _ name: String) -> Bool = { _, _ in true }
     /// Returns the addresses of controllers that may admit this daemon.
     private var controllers: () -> [SocketAddress] = { [] }
@@ -44,10 +42,10 @@ public final class Keyring {
     private var saving: Set<SecurityDirectory.File> = []
     private var savers: [(DatabaseError?) -> Void] = []
     private var isApplying = false
-    /// Limits renewals after refusals, since one controller, as with a wrong clock, may keep
-    /// refusing.
+    /// The earliest time at which a controller's refusal triggers another renewal. One controller, such as one with a
+    /// wrong clock, may keep refusing.
     private var nextForcedRenewal = Instant.origin
-    /// No step is taken before this time, unless something changes.
+    /// When `step` next checks the certificate, unless an event brings that forward.
     private var nextStep = Instant.origin
     private var isClosed = false
 
@@ -255,8 +253,8 @@ public final class Keyring {
         for body in waiting { body() }
     }
 
-    /// Reviews connections after pending output, so that a client whose own request cuts it off
-    /// still gets the response.
+    /// Schedules checking all open connections against the current credentials. It runs after pending output, so that a
+    /// client whose own request ends its access still gets the response.
     private func reviewSoon() {
         guard !isReviewDue else { return }
         isReviewDue = true
@@ -317,7 +315,7 @@ public final class Keyring {
             var error: DatabaseError?
             if case .failure(let failure) = result {
                 error = failure
-                // With the next step.
+                // The next `step` writes them again.
                 credentials.unsaved.formUnion(files)
                 log.warning("cannot save certificates", [LogField("reason", failure.message)])
             }
@@ -350,9 +348,9 @@ public final class Keyring {
             checkLocalController()
         case .ask(let claim): ask(claim)
         }
-        // The clock may be right again, and the certificate count.
+        // A corrected clock may have made the certificate valid.
         beginIfReady()
-        // Certificates of others may have ended.
+        // Peers' certificates may have expired.
         reviewSoon()
     }
 
@@ -533,7 +531,7 @@ extension Keyring: ConnectionSecurity {
         guard certificate.validity.contains(Int64(clock() / 1_000)) else {
             return refuse("has expired or is not valid yet, by the clock of \(self.identity)")
         }
-        // Also of connections that were half made when it was dropped.
+        // This also covers handshakes that were under way when the CA was dropped.
         guard !credentials.issuers.former.contains(where: certificate.isSigned) else {
             return refuse("was issued by a CA that is no longer trusted")
         }
@@ -548,7 +546,6 @@ extension Keyring: ConnectionSecurity {
 }
 
 extension Hello {
-    /// The identity of the daemon that the hello claims to be.
     fileprivate var claimed: Identity? {
         switch role {
         case .node: Identity(.node, name)

@@ -127,8 +127,7 @@ public struct KeyringSettings: Sendable {
 
     // MARK: Reading
 
-    /// Reads the settings. Each of the data directories in `data` gets a subdirectory; routers use systemd's state
-    /// directory instead.
+    /// Reads the settings. Unless `security.dir` is set, the files go into `security` under each directory in `data`.
     public init(
         _ settings: Settings, _ identity: Identity, data: [String]
     ) throws(DatabaseError) {

@@ -1,5 +1,3 @@
-// Tracks hosts that keep connecting with credentials that are not accepted.
-
 import KVBase
 
 /// Detects hosts that keep being refused. Such a daemon retries every second or two, for days.

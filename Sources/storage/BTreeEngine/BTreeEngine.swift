@@ -17,7 +17,7 @@ public final class BTreeEngine: OverlaidEngine, @unchecked Sendable {
         throws(DatabaseError)
     {
         var options = options
-        // Each reads a state of its own.
+        // Each read-ahead thread needs its own read transaction.
         options.snapshotsMax += readers?.countMax ?? 0
         let store = try TreeStore(path: path, options: options)
         super.init(above: store, OverlayBounds(bytesMax: options.overlayBytesMax), readers: readers)
@@ -29,7 +29,7 @@ final class TreeStore: BaseStore, @unchecked Sendable {
     let tree: Tree
     var path: String { tree.path }
     private let options: BTreeOptions
-    /// The owner's read transaction. It is reset between reads, so that pages can be reused.
+    /// The read transaction of the engine's owner thread. It is reset between reads, so that pages can be reused.
     private let transaction: OpaquePointer
     private var readDepth = 0
 
@@ -131,9 +131,9 @@ final class TreeStore: BaseStore, @unchecked Sendable {
         tree.changedBytes(by: writes, behind: earlier) >= transactionBytes(behind: earlier.count)
     }
 
-    /// The size limit of a transaction. LMDB writes and syncs one in one go, so it must be small
-    /// while writes are rate-limited. The size doubles with each memtable that waits, because every
-    /// read has to search them all.
+    /// The byte limit of a transaction that follows `waiting` unflushed memtables. LMDB writes and syncs it in one go,
+    /// so it is small while writes are rate-limited. It doubles with each such memtable, since reads must search them
+    /// all.
     private func transactionBytes(behind waiting: Int) -> Int {
         guard let step = options.rateLimiter?.stepBytes else { return options.transactionBytesMax }
         return min((4 * step) << min(waiting, 8), options.transactionBytesMax)

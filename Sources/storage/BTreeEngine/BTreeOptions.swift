@@ -1,5 +1,3 @@
-// The options of the B+ tree engine.
-
 import StorageAPI
 
 public struct BTreeOptions: Sendable {

@@ -58,7 +58,7 @@ enum Bucket {
         }
     }
 
-    /// Whether `content` is well-formed. Only a bucket can fail, if its lengths do not fit.
+    /// Whether the value under the LMDB key `name` is well-formed. Only a bucket can fail, if its lengths do not fit.
     static func isWhole(
         _ content: UnsafeRawBufferPointer, of name: UnsafeRawBufferPointer
     ) -> Bool {

@@ -1,9 +1,7 @@
-// Values of the tree with their checksums: LMDB's pages have none.
-
 import Checksum
 
-/// A stored B-tree value: the content, then the CRC32C of the key and content (4 bytes,
-/// little-endian). A value stored under the wrong key fails verification.
+/// A stored B-tree value: the content, then the CRC32C of the key and content (4 bytes, little-endian), since LMDB's
+/// pages have no checksums. A value stored under the wrong key fails verification.
 enum ChecksummedValue {
     static let checksumBytes = 4
 

@@ -92,7 +92,8 @@ struct FreePages {
         }
     }
 
-    /// LMDB's list of free pages: by the number of a transaction, how many pages it freed and their numbers.
+    /// LMDB's internal database of free pages. It maps a transaction's ID to the count and numbers of the pages it
+    /// freed.
     static let database: MDB_dbi = 0
 
     static func pages(in record: MDB_val) -> [Int] {

@@ -1,5 +1,3 @@
-// The tree on disk: one LMDB environment with one unnamed database.
-
 import CLMDB
 import Glibc
 import KVBase
@@ -7,8 +5,8 @@ import StorageAPI
 import StorageOverlay
 import Synchronization
 
-/// Opens, reads and writes the tree. Reading needs a transaction of the caller; writing happens on
-/// one thread at a time.
+/// The B+ tree on disk: one LMDB environment with one unnamed database. Reading needs a transaction of the caller;
+/// writing happens on one thread at a time.
 final class Tree: @unchecked Sendable {
     let path: String
     let environment: OpaquePointer
@@ -150,9 +148,8 @@ final class Tree: @unchecked Sendable {
                     + " \(Product.version) uses: install the version that wrote it. The disk is not"
                     + " at fault.")
         }
-        // What LMDB says of a write that a full disk cut short is what a broken one says too. To
-        // write everything again is sound after either: the root is changed last, and once that
-        // failed LMDB takes no more.
+        // LMDB reports a write that a full disk cut short as EIO, like a broken disk. Writing everything again is safe
+        // after either: the root is changed last, and once that has failed LMDB accepts no more writes.
         let code = code == EIO && FileSystemSize.lacks(nearlyFullBytes, at: path) ? ENOSPC : code
         let text = "\(what) \(path): \(String(cString: mdb_strerror(code)))"
         guard code != MDB_MAP_FULL else { return DatabaseError(StorageFault.full, text) }
@@ -165,8 +162,8 @@ final class Tree: @unchecked Sendable {
         return error
     }
 
-    /// The free space below which an I/O error counts as a full disk. It exceeds what a node frees
-    /// on a full disk, which it may have done since the failed write.
+    /// The free space below which an I/O error counts as a full disk. It exceeds the reserve that a node frees when its
+    /// disk fills, which may have happened since the failed write.
     private static let nearlyFullBytes: UInt64 = 128 << 20
 
     private static func open(

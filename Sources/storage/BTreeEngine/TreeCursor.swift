@@ -1,5 +1,3 @@
-// Records of the tree in order, those of buckets among them.
-
 import CLMDB
 import KVBase
 import StorageOverlay
@@ -45,7 +43,7 @@ final class TreeCursor: BaseCursor {
         let name = Bucket.name(of: from)
         try move(from.isEmpty ? MDB_FIRST : MDB_SET_RANGE, name)
         guard Bucket.isLong(from) else { return }
-        // In the bucket of this name: on to the rest.
+        // Skip the bucket's records that are below `from`.
         while isValid, compareBytes(key, from) < 0 { try next() }
     }
 

@@ -19,7 +19,8 @@ struct TreeFile {
         else { return false }
         let (there, wanted) = (file.st_size / Int(tree.ms_psize), info.me_last_pgno + 1)
         guard there < wanted else { return false }
-        // The list of free pages may lie in what is missing. Zeros there are an error of LMDB, and no signal.
+        // The list of free pages may be in the missing part. Extend the file with zeros, so LMDB fails instead of
+        // crashing.
         guard ftruncate(descriptor, wanted * Int(tree.ms_psize)) == 0 else { return true }
         defer { _ = ftruncate(descriptor, file.st_size) }
         return freePages(from: there) < wanted - there
@@ -43,7 +44,7 @@ struct TreeFile {
             return 0
         }
         var count = 0
-        // Each from the root: a step to a neighbour that is zeros fails an assertion of LMDB.
+        // Look each one up from the root, since stepping to a zeroed neighbor page fails an assertion in LMDB.
         for number in stride(from: oldest, through: newest, by: 1) {
             let isFound = withUnsafeBytes(of: number) { bytes in
                 key = MDB_val(bytes)

@@ -66,7 +66,7 @@ extension Tree {
         pacer?.rest(afterSyncing: bytes, in: began.duration(to: .now))
     }
 
-    /// Writes the current change, or all changes of its bucket, and moves on.
+    /// Writes the cursor's current change and advances. For a long key, it writes all changes in that key's `Bucket`.
     private func writeNext(
         of records: some ChangeCursor, _ transaction: OpaquePointer
     ) throws(DatabaseError) {

@@ -1,5 +1,3 @@
-// The database in order, as it is or as a snapshot of RocksDB keeps it.
-
 import CRocksDB
 import CRocksDBExtras
 import KVBase
@@ -17,7 +15,8 @@ final class LSMCursor: BaseCursor {
     @exclusivity(unchecked) private(set) var value = UnsafeRawBufferPointer(start: nil, count: 0)
     @exclusivity(unchecked) private(set) var stop: Bytes?
 
-    /// Takes ownership of `options`. `to` must outlive the cursor.
+    /// Creates a cursor that ends before `to`, and may give up after about `deletedMax` tombstones. It takes ownership
+    /// of the RocksDB read `options`. `to` must outlive the cursor.
     init(
         _ store: LSMStore, _ options: OpaquePointer, to: UnsafeRawBufferPointer?,
         passing deletedMax: Int

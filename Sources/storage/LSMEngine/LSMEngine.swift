@@ -19,11 +19,11 @@ public final class LSMEngine: OverlaidEngine, @unchecked Sendable {
             readers: readers)
     }
 
-    /// The block reads of the threads that read ahead.
+    /// The block cache hits and misses of the helper threads that read ahead.
     public var countsOfReaders: LSMReadCounts { store.countsOfOthers.withLock { $0 } }
 
-    /// The size of the unflushed writes, in percent of what is enough for a table file. It is
-    /// cheap, unlike `statistics`.
+    /// The unflushed bytes in percent of `LSMOptions.tableBytesDue`, at which a checkpoint is due. It is cheap, unlike
+    /// `statistics`.
     public var tableFillPercent: Int { 100 * unflushedBytes / store.options.tableBytesDue }
 
     /// Defers compactions for a while, because slices are about to be ingested. A slice in the key
@@ -34,6 +34,7 @@ public final class LSMEngine: OverlaidEngine, @unchecked Sendable {
         store.slicesExpectedUntil.withLock { $0 = until }
     }
 
-    /// Whether compactions are deferred. Only a checkpoint with little to write ends that.
+    /// Whether compactions are deferred. That is decided again at each checkpoint, so an idle engine needs one to end
+    /// it.
     public var defersCompactions: Bool { store.defersCompactions.load(ordering: .relaxed) }
 }

@@ -1,5 +1,3 @@
-// The options of the LSM engine.
-
 import CRocksDB
 import CRocksDBExtras
 import KVBase
@@ -31,11 +29,11 @@ public final class LSMCache: @unchecked Sendable {
 /// overlap, so waiting for more files writes less. They take space and slow down reads meanwhile,
 /// so it waits only while all these conditions hold.
 struct CompactionDeferral: Sendable {
-    /// The least that the last checkpoint must have written, so that there is much to gain.
+    /// The fewest bytes that the last checkpoint must have written for compactions to be deferred; less gains little.
     var checkpointBytesMin = 16 << 20
-    /// The least size of the store. A smaller one is cheap to rewrite.
+    /// The smallest total size of table files for which compactions are deferred. A smaller store is cheap to rewrite.
     var storeBytesMin: UInt64 = 512 << 20
-    /// The least free space, for the waiting files and for the larger compaction.
+    /// The least free disk space for deferring compactions, which the waiting files and the larger compaction need.
     var freeBytesMin: UInt64 = 4 << 30
     /// How long after `expectSlices` the conditions on checkpoint and store size do not apply.
     var sliceInterval = Nanoseconds.seconds(15)
@@ -60,7 +58,7 @@ public struct LSMOptions: Sendable {
     public var expectExisting = false
     /// The memory limit for unflushed writes, beyond which `apply` writes a table file and waits.
     public var overlayBytesMax = 96 << 20
-    /// The most memory of writes that go into one table file.
+    /// The memory size of a memtable at which it is closed, to be written as one table file.
     public var tableBytesMax = 48 << 20
     /// The size of unflushed writes at which a checkpoint is requested, early enough for it to make
     /// one file.
@@ -83,8 +81,8 @@ public struct LSMOptions: Sendable {
     public var levelZeroStopFiles = 60
     /// The rate limiters of background writes. Nil writes at full speed.
     public var rateLimiters: LSMRateLimiters?
-    /// Whether a thread samples RocksDB's figures, so that `statistics` and `isHeldUp` never wait
-    /// for RocksDB. Those figures are then as old as the previous call.
+    /// Whether a thread samples RocksDB's statistics, so that `statistics` and `isStalled` never wait for RocksDB. The
+    /// values are then as old as the previous call.
     public var samplesStatistics = false
 
     public init() {}

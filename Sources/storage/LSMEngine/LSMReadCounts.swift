@@ -1,5 +1,3 @@
-// The block reads of one thread, from RocksDB's own counters.
-
 import CRocksDB
 
 /// Blocks (of data, indexes and filters) that the reads of one thread asked for.

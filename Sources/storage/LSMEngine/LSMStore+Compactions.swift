@@ -8,7 +8,7 @@ import Synchronization
 import Threads
 
 extension LSMStore {
-    /// Called before a file is added, which could otherwise start a compaction.
+    /// Starts to defer compactions if slices are expected. Call before adding a file, which could otherwise start one.
     func deferCompactionsIfSlicesAreExpected() throws(DatabaseError) {
         guard expectsSlices, !defersForSlices.load(ordering: .relaxed) else { return }
         try didCheckpoint(bytes: 0)

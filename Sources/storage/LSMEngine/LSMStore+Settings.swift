@@ -61,9 +61,9 @@ extension LSMStore {
         rocksdb_block_based_options_set_index_type(
             table, Int32(rocksdb_block_based_table_index_type_two_level_index_search))
         rocksdb_block_based_options_set_partition_filters(table, 1)
-        // What leads to those blocks grows with the keys, and would be beyond the cache's bound.
+        // The top-level index grows with key length, and pinning it would exceed the cache's limit.
         rocksdb_block_based_options_set_pin_top_level_index_and_filter(table, 0)
-        // Otherwise it has each key whole, and long ones may differ at their ends only.
+        // Prefix-compress the index, since long keys may differ only at their ends.
         rocksdb_block_based_options_set_index_block_restart_interval(table, 16)
         rocksdb_block_based_options_set_format_version(table, 5)
         rocksdb_block_based_options_set_cache_index_and_filter_blocks(table, 1)

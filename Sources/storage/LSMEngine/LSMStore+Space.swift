@@ -55,7 +55,7 @@ extension LSMStore {
     }
 
     func reclaim(_ ranges: [KeyRange]) throws(DatabaseError) {
-        // Long enough for a survey. What the copy of a shard holds is left to RocksDB's own compactions.
+        // Wait for short-lived snapshots. What a shard copy's snapshot holds is left to RocksDB's own compactions.
         let deletion = lastRangeDeletion.load(ordering: .relaxed)
         wait(.seconds(5)) { !hasSnapshot(before: deletion) }
         let failed = rangekeeper_patience_failed_compactions(patience)
@@ -74,7 +74,7 @@ extension LSMStore {
     func compact(_ ranges: [KeyRange]) {
         let options: OpaquePointer = rocksdb_compactoptions_create()
         defer { rocksdb_compactoptions_destroy(options) }
-        // One of RocksDB's own may have brought records there with their deletion, beside a snapshot.
+        // While a snapshot was open, a compaction may have moved records to the last level along with their deletion.
         rocksdb_compactoptions_set_bottommost_level_compaction(options, Self.lastLevelOnce)
         for span in Self.join(ranges, across: { diskBytes(of: $0) < Self.compactedFileBytes }) {
             span.withBounds { from, to in

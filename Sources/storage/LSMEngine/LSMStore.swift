@@ -23,7 +23,8 @@ final class LSMStore: BaseStore, @unchecked Sendable {
     private let cache: LSMCache
     /// RocksDB's options, with which table files are also written.
     private let settings: OpaquePointer
-    /// The handle on which writers of table files wait while the disk is full.
+    /// The C shim's handle that makes RocksDB's file writes wait, instead of fail, while space or descriptors are
+    /// lacking.
     let patience: OpaquePointer
     private let pacedFiles: PacedFiles?
     private let sampler: StatisticsSampler?
@@ -44,7 +45,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
             path, marker: "CURRENT", expectExisting: options.expectExisting)
         self.path = path
         self.options = options
-        // RocksDB may have taken it before the process ended: then this is one of two names.
+        // Remove a leftover file. If RocksDB had ingested it, this only removes a second hard link.
         unlink(path + "/" + Self.unfinishedName)
         cache = options.cache ?? LSMCache(bytes: options.cacheBytes)
         patience = rangekeeper_patience_create()
@@ -148,8 +149,8 @@ final class LSMStore: BaseStore, @unchecked Sendable {
     /// The smallest slice for which a table file is split. For less, the split is not worth its
     /// syncs.
     private static let splitSliceBytesMin = 256 << 10
-    /// A table file is split only for a slice of at least its size divided by this, which is about
-    /// what a compaction rewrites for each byte that it moves.
+    /// A table file is split only if it is at most this many times as large as the slice. A compaction rewrites about
+    /// as many bytes for each byte that it moves.
     private static let splitCostFactor = 10
     private static let splitFreeBytesMin = 512 << 20
 
@@ -236,8 +237,8 @@ final class LSMStore: BaseStore, @unchecked Sendable {
     /// Ingests a finished table file into RocksDB. One that overlaps stored keys is always hidden
     /// from open snapshots.
     private func ingestFile(_ file: String, hidesFromSnapshots: Bool) throws(DatabaseError) {
-        // The first file gets place 1 in RocksDB's order, as any beside a snapshot. Else it would get place 0, and
-        // compactions drop records of that place beside a snapshot of it, which they take for none.
+        // A snapshot makes the first file get sequence number 1 instead of 0. Compactions would drop records of number
+        // 0 despite a snapshot at 0, which they take for no snapshot.
         let isFirst = rocksdb_get_latest_sequence_number(database) == 0
         let snapshot = isFirst ? rocksdb_create_snapshot(database) : nil
         defer { if let snapshot { rocksdb_release_snapshot(database, snapshot) } }
@@ -290,8 +291,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
     // MARK: Waiting
 
     static let pauseMicroseconds: useconds_t = 10_000
-    /// The bytes written per pause of a write that waits for compactions, which makes 16 MiB a
-    /// second.
+    /// While compactions lag, a write pauses once for each this many bytes, which limits it to 16 MiB a second.
     private static let bytesPerPause = 160 << 10
 
     /// Makes the writes of `body` wait for disk space and descriptors. Any change to the manifest
@@ -304,9 +304,9 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         try body()
     }
 
-    /// Waits for lagging compactions, since each further file slows reads. It does not if they lack
-    /// space, which this file's deletions may free. `filesMax` limits level 0 for slices, which
-    /// wait early so that they rarely delay checkpoints.
+    /// Delays a write of `bytes` while compactions lag, since each further file slows reads, unless they lack space,
+    /// which the write's deletions may free. Slices also wait from `filesMax` files in level 0, so that they slow down
+    /// early and rarely delay checkpoints.
     private func awaitCompaction(before bytes: Int, filesMax: Int = .max) {
         var left = bytes / Self.bytesPerPause
         while !isEnding.load(ordering: .relaxed),

@@ -1,5 +1,3 @@
-// Paces the writes and deletions of RocksDB's table files.
-
 import CRocksDBExtras
 import KVBase
 import StorageAPI

@@ -1,5 +1,3 @@
-// Where an engine holds nothing, so that scans need not look there again.
-
 import KVBase
 
 /// Key ranges that scans found to have no records. Tombstones cost a scan almost as much as records

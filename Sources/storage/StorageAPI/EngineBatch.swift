@@ -91,8 +91,8 @@ public struct EngineBatch: Sendable {
 
     // MARK: Keeping
 
-    /// Empties the batch and leaves its operations in the buffer, for another thread to read without a copy. Returns where
-    /// they begin there.
+    /// Empties the batch, but leaves its operations in the buffer, so that another thread can read them without a copy
+    /// after `removeRetained`. Returns their offset in the buffer.
     public mutating func retainOperations() -> Int {
         defer { (start, count) = (bytes.count, 0) }
         return start
@@ -107,7 +107,7 @@ public struct EngineBatch: Sendable {
         removeAll()
         let kept = RetainedBatches(bytes: bytes)
         bytes = []
-        // About as much comes until the next call, and one that grows is copied.
+        // Reserve twice the last size, since growing the buffer would copy it.
         bytes.reserveCapacity(2 * kept.byteCount)
         start = 0
         return kept

@@ -1,9 +1,7 @@
-// Cancels an ingestion without waiting for its thread.
-
 import Synchronization
 
-/// Lets the owner cancel an ingestion. Whatever was written of the slice lies below everything that
-/// the owner applies after `revoke`.
+/// Lets the engine's owner cancel the ingestion of a slice without waiting for its thread. Whatever was written of the
+/// slice counts as older than every batch that the owner applies after `revoke`.
 public final class IngestPermit: Sendable {
     private let revoked = Atomic<Bool>(false)
 

@@ -1,6 +1,4 @@
-// Reading on other threads while the engine's owner waits.
-
-/// Reads the records that an engine can find quickly, on one thread. While it exists, the owner
+/// Lets another thread read the records that an engine can find quickly. While it exists, the engine's owner thread
 /// uses the engine only through such readers; checkpoints continue.
 public protocol QuickReader: AnyObject {
     /// Like `EngineReader.get`, but returns the result of `body`. Returns false without calling it

@@ -1,12 +1,10 @@
-// Deletes large files without stalling the syncs of the log.
-
 import Glibc
 import KVBase
 import Synchronization
 import Threads
 
-/// Freeing 64 MiB at once can occupy a device for 50 ms or more, above all if the file system discards the blocks. This
-/// type removes a file's name at once, and frees its blocks in steps on a thread of its own.
+/// Deletes large files without stalling the log's syncs: it removes the name at once, and frees the blocks in steps on
+/// its own thread. Freeing 64 MiB at once can occupy a device for 50 ms or more, above all with discards.
 public final class RateLimitedDeleter: Sendable {
     /// How much larger a deletion step is than a write step, since freeing blocks costs the device
     /// less than writing them.

@@ -1,5 +1,3 @@
-// Sorted records in one buffer: the unit in which bulk data is checksummed and sent.
-
 import Checksum
 import KVBase
 

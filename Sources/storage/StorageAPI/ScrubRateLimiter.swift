@@ -1,8 +1,6 @@
-// Rate limiting of scrub I/O.
-
 import KVBase
 
-/// Called before and after each scrub read, on the scrubbing thread.
+/// Limits the I/O rate of a scrub. It is called before and after each read, on the scrubbing thread.
 public protocol ScrubRateLimiter: AnyObject, Sendable {
     /// Blocks until the read is allowed. Returns false if the scrub must end.
     func willRead(_ bytes: Int) -> Bool

@@ -59,8 +59,8 @@ public struct Slice: Sendable {
         }
     }
 
-    /// Returns the slice without the values that lose to those in `store`. Deletions and cleared
-    /// ranges always win.
+    /// Returns the slice without the values for which `replaces` prefers the one in `store`. Deletions, and values in
+    /// cleared ranges, are always kept.
     public func merged(
         with store: any EngineReader, replaces: Replaces
     ) throws(DatabaseError) -> Slice {

@@ -1,5 +1,3 @@
-// The records of a slice under their storage keys.
-
 /// Changes in key order, as a store writes them. The bytes are valid until the next move.
 public protocol ChangeCursor: AnyObject {
     /// Whether the cursor is at a change, which all other members require.

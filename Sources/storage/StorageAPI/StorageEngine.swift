@@ -53,9 +53,8 @@ public protocol StorageEngine: EngineReader {
     /// owner thread may ask.
     var readAheadCount: Int { get }
 
-    /// Lets other threads look the keys up in parallel, which changes no result, and returns how
-    /// many they got. The owner calls it even with no keys, so the engine learns that gathering is
-    /// futile.
+    /// Has helper threads look the keys up in parallel, which changes no result, and returns how many keys they got.
+    /// The owner calls it even with no keys, so that the engine learns when collecting keys does not pay.
     func readAhead(_ wanted: WantedKeys) -> Int
 
     /// Returns a reader for another thread, or nil if nothing can be read quickly. Any thread may
@@ -102,8 +101,8 @@ public protocol StorageEngine: EngineReader {
     /// transient error, some of it may be left to do.
     func reclaim(_ ranges: [KeyRange]) throws(DatabaseError)
 
-    /// The part of `reclaim` that needs no disk space, for deleted keys that are never used again.
-    /// Call it on the same thread. An open view either keeps the range, or its reads there throw a
+    /// Frees the space of a deleted range whose keys are never used again, as far as that needs no free disk space.
+    /// Call it on the thread of `reclaim`. An open snapshot either keeps the range, or its reads there throw a
     /// transient error, which invalidates what they passed to their closure.
     func discard(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer) throws(DatabaseError)
 
@@ -183,7 +182,6 @@ public struct EngineStatistics: Hashable, Sendable {
     public var isCheckpointDue = false
     /// The bytes that wait for compaction; 0 for an engine that does not compact.
     public var compactionPendingBytes: UInt64 = 0
-    /// The number of table files in level 0.
     public var levelZeroFiles = 0
     /// How often a table file was opened for reading since the engine was opened.
     public var fileOpens: UInt64 = 0
@@ -193,7 +191,6 @@ public struct EngineStatistics: Hashable, Sendable {
     public var isStopped = false
     /// How long writes have been stalled since the engine was opened.
     public var stallTimes = WriteStallTimes()
-    /// The number of running compactions.
     public var compactionsRunning: UInt64 = 0
     /// The number of reads that the record cache has answered since the engine was opened.
     public var cachedReads: UInt64 = 0
@@ -205,7 +202,6 @@ public struct EngineStatistics: Hashable, Sendable {
         min(diskBytes, liveBytes - min(liveBytes, unflushedBytes))
     }
 
-    /// Adds another engine's statistics to these.
     public mutating func add(_ other: EngineStatistics) {
         liveBytes += other.liveBytes
         diskBytes += other.diskBytes

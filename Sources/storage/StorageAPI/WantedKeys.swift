@@ -1,5 +1,3 @@
-// What an engine is about to be asked for.
-
 import KVBase
 
 /// The keys that the engine's owner is about to read, in order, for read-ahead. They are grouped in

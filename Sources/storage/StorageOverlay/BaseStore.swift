@@ -49,11 +49,11 @@ public protocol BaseStore: BaseReader {
     /// owner's.
     func withOtherReader(_ body: (any BaseReader) -> Void) throws(DatabaseError)
 
-    /// Makes the changes durable atomically. They may be written again after a transient fault. The
-    /// owner's thread does not wait for disk space.
+    /// Makes the changes durable atomically. They may be written again after a transient fault. `waitsForSpace` is
+    /// false on the engine's owner thread, where a full disk must fail the write instead of blocking it.
     func write(_ writes: FrozenWrites, waitsForSpace: Bool) throws(DatabaseError)
 
-    /// Does the slow work before `write` that need not keep checkpoints waiting.
+    /// Does the slow preparation for writing a slice, before the lock is taken that blocks checkpoints.
     func prepare(for slice: Slice)
 
     /// The first part of `ranges`, if deleting them all at once would keep checkpoints waiting; otherwise nil.
@@ -67,7 +67,7 @@ public protocol BaseStore: BaseReader {
     /// 0.
     func didCheckpoint(bytes: Int) throws(DatabaseError)
 
-    /// Whether `writes`, following `earlier` ones, have reached the size to write at once.
+    /// Whether a memtable of size `writes` is large enough to be closed, given the unflushed `earlier` ones.
     func isFull(_ writes: RecentSize, behind earlier: [RecentSize]) -> Bool
 
     /// Whether a write is waiting for disk space or descriptors.
@@ -76,7 +76,7 @@ public protocol BaseStore: BaseReader {
     /// Why the store currently accepts writes slowly or not at all; nil if it accepts them.
     var obstacle: WriteStallReason? { get }
 
-    /// This and the following methods behave like those of `StorageEngine`.
+    /// Estimates each range's size on disk. This and the following methods behave like those of `StorageEngine`.
     func estimatedBytes(in ranges: [KeyRange]) -> [UInt64]?
     func reclaim(_ ranges: [KeyRange]) throws(DatabaseError)
     func discard(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer) throws(DatabaseError)

@@ -1,5 +1,3 @@
-// Ranges of keys that were deleted, with their place in the order of changes.
-
 import KVBase
 
 /// Deleted key ranges. The parts are in order, not empty, and do not overlap; their ends are not

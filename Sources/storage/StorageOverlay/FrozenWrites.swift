@@ -1,5 +1,3 @@
-// Recent writes as they were at one moment, in the order of their keys.
-
 import KVBase
 import StorageAPI
 

@@ -1,5 +1,3 @@
-// Recent writes and the store below them, read as one in the order of their keys.
-
 import KVBase
 
 /// Scans recent writes above a store. The store may already contain them, which changes no result.
@@ -64,7 +62,7 @@ struct LayeredScan {
                 }
                 guard emit(key, base.value) else { return }
             } else {
-                // What lies between is not known.
+                // The store gave up before this key, so the records in between are unknown.
                 if let stop = base.stop, compareBytes(stop, key) < 0 { break }
                 if let value = recent.value {
                     guard emit(key, value) else { return }

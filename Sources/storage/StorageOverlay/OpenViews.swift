@@ -1,5 +1,3 @@
-// The ranges that were discarded under each open view of an engine.
-
 import KVBase
 import Synchronization
 

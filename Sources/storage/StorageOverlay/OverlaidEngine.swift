@@ -15,8 +15,8 @@ import Threads
 public struct OverlayBounds: Sendable {
     /// The limit on unflushed writes. Beyond it, `apply` flushes some to the store and waits.
     public var bytesMax: Int
-    /// The size of unflushed writes at which callers that can wait must do so. The rest is for
-    /// those that cannot.
+    /// The unflushed bytes above which the engine reports a stall, so that callers that can wait do so. The memory up
+    /// to `bytesMax` is for those that cannot.
     var heldUpBytes: Int { bytesMax - bytesMax / 6 }
     /// The additional memory for records that were read from the store.
     public var cacheBytes: Int
@@ -256,9 +256,8 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
 
     // MARK: Reading
 
-    // Every read takes the writes before it begins to see a state of the store: a checkpoint in between only moves
-    // changes from where they were seen to where they are seen again. Reads inside of it see the same writes, for the
-    // store may lend them its state of then.
+    // Every read captures the recent writes before it reads the store, so a checkpoint in between only makes a change
+    // visible in both. Nested reads use the same writes, since the store may reuse the outer read's snapshot.
 
     private func read<R>(_ body: (RecentLayers) throws(DatabaseError) -> R) throws(DatabaseError)
         -> R
@@ -289,7 +288,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
         case .unknown: break
         }
         if let value = cache?.value(of: key) { return body(value) }
-        // A read inside of another keeps nothing: that one may be looking at the oldest record of the cache.
+        // A nested read caches nothing, since that could overwrite the record that the outer read is using.
         let cache = isOuter ? cache : nil
         func response(_ value: UnsafeRawBufferPointer?) -> R {
             if let value { cache?.keep(key, value) }
@@ -311,7 +310,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     public final var readAheadCount: Int { ahead?.policy.keyCount ?? 0 }
 
     public final func readAhead(_ wanted: WantedKeys) -> Int {
-        // Inside of a read the store may lend the owner a state from before the keys left the recent writes.
+        // Within a read, the store may reuse a snapshot from before the keys were flushed.
         guard case nil = view else { return 0 }
         return ahead?.begin(wanted, below: layers.withLock { $0.recent }, cache) ?? 0
     }

@@ -6,8 +6,8 @@ import StorageAPI
 import Threads
 
 final class OverlaidQuickReader: QuickReader {
-    /// The on-disk store is read while its lookups average at most this, plus `slack`. Slower ones
-    /// go to the owner, which thereby learns to read ahead.
+    /// The on-disk store is read only while its lookups take at most this long on average, with `slack` added to their
+    /// total. Slower ones go to the engine's owner thread, which thereby learns to read ahead.
     static let lookUpMax = Nanoseconds.microseconds(5)
     static let slack = Nanoseconds.microseconds(50)
 

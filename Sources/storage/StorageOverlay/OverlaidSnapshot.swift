@@ -1,10 +1,8 @@
-// A consistent view of an overlaid engine.
-
 import KVBase
 import StorageAPI
 import Synchronization
 
-/// Keeps the recent writes as of its creation, and a state of the store below.
+/// A consistent view of an `OverlaidEngine`: its unflushed writes at one moment, and a snapshot of the store below.
 final class OverlaidSnapshot: EngineSnapshot {
     private let writes: [FrozenWrites]
     private let base: any BaseState
@@ -70,7 +68,7 @@ final class OverlaidSnapshot: EngineSnapshot {
         }
         try checkScan(from: from, to: to)
         guard let stop = scan.stop, stop != given else { return scan.stop }
-        // RocksDB also passes over what was written since, and may give up between that and the record as it was.
+        // RocksDB also skips versions newer than the snapshot, and may give up before it reaches the key's visible one.
         let continues = try stop.withRawBytes { (key) throws(DatabaseError) in
             try get(key) { value in value.map { body(key, $0) } ?? true }
         }

@@ -1,5 +1,3 @@
-// Keys that other threads look up in a store, just ahead of the owner who reads them.
-
 import KVBase
 import StorageAPI
 import Threads
@@ -23,7 +21,8 @@ final class ReadAhead {
         policy = ReadAheadPolicy(processors: helpers.processors)
     }
 
-    /// Ends the last round, and begins another one if that pays. Returns how many keys it has.
+    /// Ends the last batch of parallel lookups, and starts one for the `wanted` keys that are neither in `recent` nor
+    /// cached, if that pays. Returns the number of lookups that it has queued.
     func begin(_ wanted: WantedKeys, below recent: RecentLayers, _ cache: RecordCache?) -> Int {
         let former = last?.round
         endRound()
@@ -35,7 +34,7 @@ final class ReadAhead {
         (last, longest) = ((round, threads), .zero)
         helpers.offer(to: threads - 1) { [base, weak round] in
             guard let round, round.hasMore else { return }
-            // Others do the work of one that cannot begin.
+            // If this helper cannot open a reader, the other threads do its lookups.
             try? base.withOtherReader { while round.lookUpNext(in: $0) {} }
         }
         return round.count
@@ -85,7 +84,7 @@ final class ReadAhead {
     /// Drops the results for keys that an applied batch has changed.
     func follow(_ batch: EngineBatch) {
         guard let round = last?.round else { return }
-        // No next round would give its memory back.
+        // Without a next round, nothing else would free this one's memory.
         guard policy.isWanted else { return endRound() }
         batch.forEachOperation { operation in
             switch operation {

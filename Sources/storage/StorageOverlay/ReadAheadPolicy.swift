@@ -1,20 +1,19 @@
-// Decides whether to batch key lookups, and on how many threads.
-
 import KVBase
 
-/// Decides when to read ahead, from recent look-up latency rather than knowledge of the disk.
+/// Decides when to read ahead and on how many threads, from recent lookup latency rather than knowledge of the disk.
 struct ReadAheadPolicy {
-    /// A lookup that takes longer than this has waited behind too many others.
+    /// A lookup that takes longer than this has queued behind too many others, so the number of threads is halved.
     static let lookUpMax = Nanoseconds.milliseconds(20)
     /// Lookups that are quicker than this cost less than handing them to another thread.
     static let lookUpMin = Nanoseconds.microseconds(3)
     /// The approximate CPU time of a look-up that reads a file. Any further time is waiting.
     static let lookUpWork = Nanoseconds.microseconds(20)
-    /// The least work for which a thread is woken.
+    /// The least expected lookup time for which a helper thread is woken.
     static let shareMin = Nanoseconds.microseconds(200)
     /// The total lookup time that a round should contain: a share for each of 20 threads.
     static let roundWork = shareMin * 20
-    /// The look-up time that justifies gathering keys, so that a few slow ones do not tax the rest.
+    /// The lookup time that must accumulate for each attempt to collect keys, so that a few slow lookups cause only
+    /// few.
     static let gatheringPrice = Nanoseconds.microseconds(200)
     static let creditMax = Nanoseconds.milliseconds(10)
     /// The approximate number of look-ups that make up `average`.

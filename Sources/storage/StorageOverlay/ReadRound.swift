@@ -1,5 +1,3 @@
-// Look-ups that threads share: each takes the next one, until none is left.
-
 import KVBase
 import StorageAPI
 import Synchronization

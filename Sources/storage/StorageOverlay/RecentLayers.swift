@@ -1,6 +1,4 @@
-// The layers of writes that have not been flushed to the store.
-
-/// The layers of recent writes that a read sees. It is immutable, so a read needs one reference.
+/// The memtables that are not flushed yet, as one read sees them. The list is immutable, so a read needs one reference.
 ///
 /// `@unchecked`: see `RecentWrites`.
 final class RecentLayers: @unchecked Sendable {

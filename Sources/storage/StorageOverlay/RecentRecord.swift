@@ -1,5 +1,3 @@
-// Changes of single keys, as they lie in memory.
-
 /// One change: a value, or that the key was deleted. Its memory belongs to a `RecordMemory`.
 ///
 /// Layout: sequence number, length of the key, length of the value (4 bytes each), key, value.

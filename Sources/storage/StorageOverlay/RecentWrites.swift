@@ -1,5 +1,3 @@
-// What was written lately, in memory above a store that holds the rest.
-
 import CPrefetch
 import KVBase
 import StorageAPI

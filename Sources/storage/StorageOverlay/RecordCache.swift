@@ -1,5 +1,3 @@
-// Caches recently read records, for stores in which a look-up is expensive.
-
 import CPrefetch
 import Glibc
 import KVBase
@@ -37,8 +35,8 @@ final class RecordCache {
     private let memory: UnsafeMutableRawBufferPointer
     private let slots: UnsafeMutableBufferPointer<Slot>
     private let ring: UnsafeMutableRawBufferPointer
-    /// The position at which the next record is written. It starts after one lap, so that a zeroed
-    /// slot is invalid.
+    /// The position of the next record, as a byte offset that never wraps. It starts at the ring's size, so that a
+    /// zeroed slot is invalid.
     @exclusivity(unchecked) private var head: Int
     /// The position of the oldest valid record; earlier ones are overwritten or invalidated.
     @exclusivity(unchecked) private var tail: Int
@@ -151,7 +149,8 @@ final class RecordCache {
             memory.count - ring.count + min(ring.count, head - ring.count), ordering: .relaxed)
     }
 
-    /// Applies a batch. `isLent` means that a caller still reads a value, which must not change.
+    /// Updates or evicts the cached keys that a batch changes. If `isLent`, a caller still reads a cached value, so
+    /// keys are only evicted.
     func follow(_ batch: EngineBatch, isLent: Bool) {
         guard head > tail else { return }
         batch.forEachOperation { if case .put(let key, _) = $0 { prefetch(key) } }

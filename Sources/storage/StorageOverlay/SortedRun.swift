@@ -1,10 +1,8 @@
-// Records in the order of their keys, the newest of each key alone.
-
 import KVBase
 
-/// An immutable sorted array of records, whose memory belongs to the run's creator.
+/// An immutable array of the newest record of each key, in key order. The records' memory belongs to the run's creator.
 final class SortedRun: @unchecked Sendable {
-    /// Sorting this many records takes at most a millisecond or two.
+    /// The most records in a run. Sorting this many takes at most a millisecond or two.
     static let recordsMax = 8_192
 
     private let records: UnsafeMutableBufferPointer<RecentRecord>
@@ -69,8 +67,7 @@ private struct RecordSorter {
     private struct Entry {
         /// The key's bytes at the current depth, padded with zeros.
         var word: UInt64 = 0
-        /// The number of key bytes from the current depth on, or 9 if there are more than `word`
-        /// holds.
+        /// The number of key bytes from the offset that is being sorted on, or 9 if there are more than `word` holds.
         var left: UInt64 = 0
         var record: RecentRecord
 

@@ -20,7 +20,7 @@ final class MultiKeyExecutor {
     private let collector: ReplyCollector
 
     @exclusivity(unchecked) private var queue = MultiKeyQueue()
-    /// The size of the responses that wait for those of earlier commands.
+    /// The total bytes of the buffered responses, which wait until those of earlier commands are handled.
     @exclusivity(unchecked) private var byteCount = 0 {
         didSet { pipeline.collectedBytes += byteCount - oldValue }
     }
@@ -92,7 +92,8 @@ final class MultiKeyExecutor {
             positions.map { stableHash(command[$0]) }, isSnapshotRead: false)
     }
 
-    /// Returns the operations on all keys of the command; nil if they cannot be atomic.
+    /// Plans one operation per key of the command; nil if they cannot run as one atomic operation. Writes ignore the
+    /// claim that `droppedTable` may still have on a key.
     private func plan(
         _ command: ParsedCommand, _ id: CommandID, ignoring droppedTable: TableID = .none
     ) -> TransactionPlan? {

@@ -1,9 +1,8 @@
-// The atomic multi-key commands (MGET, MSET, DEL, EXISTS) that one connection has in flight.
-
 import KVBase
 
-/// Keeps the per-key order of a pipeline. Nodes and `RequestRouter` do not order a multi-key operation against other
-/// operations, except `readRecords` against `readRecords`. So only such reads may share a key while in flight.
+/// The atomic multi-key commands (MGET, MSET, DEL, EXISTS) that one connection has in flight. It keeps their per-key
+/// order, because nodes and `RequestRouter` order a multi-key operation only if it and the other one are both snapshot
+/// reads (`readRecords`). So only such reads may share a key while in flight.
 ///
 /// Responses are handled oldest first. A command that is sent again may see newer data than the reads behind it, so
 /// those that share a key with it are sent again too.
@@ -20,7 +19,7 @@ struct MultiKeyQueue: Sendable {
         let slot: UInt32
         let encoded: Bytes
         var method: Method
-        /// A dropped table whose claim on one of the keys is to be ignored.
+        /// A dropped table whose name is one of the keys. The write ignores the record that still reserves the name.
         var droppedTable = TableID.none
         fileprivate(set) var isRetried = false
         fileprivate let keys: [UInt64]
@@ -40,11 +39,11 @@ struct MultiKeyQueue: Sendable {
 
     private var commands: ArraySlice<Command> = []
     private var responses: [UInt32: Response] = [:]
-    /// The newest command that names each key.
+    /// For the hash of each key, the newest queued command that names it.
     private var users: [UInt64: (slot: UInt32, isWrite: Bool)] = [:]
     /// Keys of the commands that were sent again since the queue was last empty.
     private var retriedKeys: Set<UInt64> = []
-    /// The owner is handling responses. Handling one can produce another, which must not recurse.
+    /// Whether `MultiKeyExecutor.drain` is running. Handling one response can produce another, and must not recurse.
     var isDraining = false
 
     var isEmpty: Bool { commands.isEmpty }
@@ -73,7 +72,8 @@ struct MultiKeyQueue: Sendable {
         first.flatMap { responses.removeValue(forKey: $0.slot) }
     }
 
-    /// Whether the first command may have read older data than a command before it.
+    /// Whether the first command is a read that must be sent again, because an earlier command on one of its keys was
+    /// resent and may have seen newer data.
     var isFirstOutdated: Bool {
         guard let first, !first.isWrite, !first.isRetried else { return false }
         return first.keys.contains(where: retriedKeys.contains)

@@ -5,13 +5,15 @@ import RedisCommands
 import ShardCore
 import ValueCore
 
-/// What the reply to a command on one record includes. Stored in the slot's `tally`.
+/// The extra information that the reply to a `KV.` command on one record includes. Its raw value is stored in the
+/// `tally` of the command's reply slot.
 enum RecordDetail: UInt32 {
     /// The acknowledgement level of a write, or the staleness of a read.
     case level = 1
-    /// All conflicting values, and a context.
+    /// All conflicting values of a quorum table's key, and the context token with which a write replaces them.
     case conflicts
-    /// The reply includes nothing extra. The command is a barrier, so it can start over as a program.
+    /// Nothing extra. It marks a read that runs alone on its connection, so that it can start over as a program if the
+    /// hash turns out to be paged.
     case runsAlone
 }
 

@@ -54,7 +54,8 @@ struct CommandDefinition: Sendable {
         canonicalName = spec.name
     }
 
-    /// See `CommandSpec` for the parameters. `traits` matter only if `run` opens a slot under the command's ID.
+    /// Defines a command that the router handles itself, by calling `run`. See `CommandSpec` for the parameters.
+    /// `traits` matter only if `run` opens a reply slot under the command's ID.
     init(
         name: String, arity: Int, group: CommandGroup, access: CommandAccess, keyPosition: Int = 0,
         lastKeyPosition: Int? = nil, needsLoggedUpdates: Bool = false, isBarrier: Bool = false,

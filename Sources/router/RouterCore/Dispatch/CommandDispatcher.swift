@@ -95,8 +95,8 @@ final class CommandDispatcher {
         }
     }
 
-    /// Whether the command runs as a program. For a hash of database 0 that joins no queued program this is false, and
-    /// `HashExecutor` decides, so that the table is looked up only once.
+    /// Whether the command runs as a program on the leader. For a hash command in database 0 that follows no queued
+    /// program this is false, and `HashExecutor` decides later, so that the table is looked up only once.
     @inline(__always)
     private func isEvaluated(_ command: ParsedCommand, _ id: CommandID) -> Bool {
         if evaluation.isRequired(id) { return true }
@@ -130,7 +130,8 @@ final class CommandDispatcher {
         return id.isAdaptable && id.hasOneKey(command)
     }
 
-    /// Whether a key is reserved for pages or scripts. False for programs, whose keys the leader checks.
+    /// Whether the command names a key that is reserved for collection pages or stored scripts. False for programs,
+    /// whose keys the leader checks.
     private func namesReservedKey(_ command: ParsedCommand, _ id: CommandID) -> Bool {
         guard id.traits.handler != .program,
             let positions = id.definition.spec.keyPositions(in: command.count)
@@ -178,7 +179,8 @@ final class CommandDispatcher {
         }
     }
 
-    /// The command itself, unless the arguments select a variant. Nil after an error reply.
+    /// Returns the ID of the variant that the command's options select, or `id` if they select none. Replies with an
+    /// error and returns nil if the user lacks a permission that the variant needs.
     private func variant(of id: CommandID, _ command: ParsedCommand) -> CommandID? {
         for (index, rawValue) in id.definition.variantIDs.enumerated()
         where id.definition.variants[index].applies(command) {
@@ -194,7 +196,8 @@ final class CommandDispatcher {
 
     // MARK: Errors
 
-    /// As in earlier releases, a usage text is shown only outside MULTI, to users who may read and write the table.
+    /// Returns the error for a wrong number of arguments. For compatibility, the command's usage text is shown only
+    /// outside MULTI, to users who may read and write the table.
     private func arityError(_ command: ParsedCommand, _ id: CommandID) -> DatabaseError {
         guard let error = id.definition.usageError, !transaction.isQueueing,
             connection.isFree

@@ -1,14 +1,12 @@
-// All commands of the router, by name and by ID.
-
 import KVBase
 import RESP
 import RedisCommands
 
 /// An index into the command table. Reply slots store it as their `kind`.
 struct CommandID: Equatable {
-    /// The ID of a reply slot that no node responds to.
+    /// The ID of a reply slot whose reply the router writes itself, without a response from a node.
     static let other = CommandID(rawValue: 0)
-    /// Reads the record of a name that is not in the cluster map.
+    /// The internal command that reads a key's record, to learn the type of a name that is not a table in the map.
     static let nameLookup = CommandID(rawValue: 1)
     static let keyMemoryUsage = CommandID(rawValue: 2)
     /// Reads a stored script that the router's cache lacks.
@@ -61,7 +59,6 @@ enum CommandTable {
     /// The number of command IDs, including those of internal commands.
     static var idCount: Int { definitions.count }
     static let specs = listed.map(\.spec)
-    /// The top-level commands, without subcommands.
     static let commands = specs.filter { !$0.isSubcommand }
 
     private static let commandIndex = CommandIndex(ids.filter { !$0.spec.isSubcommand })
@@ -89,7 +86,7 @@ enum CommandTable {
         return find("\(id.spec.name)|\(command.text(start + 1))") ?? id
     }
 
-    /// The IDs under which a command can run.
+    /// Returns all IDs under which a command can run: its own, its variants', and the internal form of MEMORY USAGE.
     static func forms(of id: CommandID) -> [CommandID] {
         let isMemoryUsage = id.definition.spec.name == keyMemoryUsage.spec.name
         return [id] + id.definition.variantIDs.map(CommandID.init)
@@ -98,7 +95,7 @@ enum CommandTable {
 
     static func subcommands(of spec: CommandSpec) -> [CommandSpec] { subcommands[spec.name] ?? [] }
 
-    /// A command that consists of subcommands, and its HELP.
+    /// Returns the definitions of a command that has only subcommands, such as CLIENT, and of its HELP subcommand.
     static func container(_ name: String, _ group: CommandGroup, _ summary: String)
         -> [CommandDefinition]
     {

@@ -29,17 +29,17 @@ struct CommandTraits: Sendable {
     var projection: Projection?
     /// The command's responses count against the limits on buffered replies.
     var returnsValues = false
-    /// The command's reply needs more state than a slot holds, so `ReplyCollector` stores it.
+    /// Whether `ReplyCollector` must store state for the reply, such as array elements, that a reply slot cannot hold.
     var needsCollection = false
     var createsHash = false
-    /// The command scans a hash, which is a barrier on a table but a single operation on an inline hash.
+    /// Whether the command scans a hash. On a table it runs alone on its connection; on an inline hash it need not.
     var scansHash = false
     /// Takes any number of keys, which `MultiKeyExecutor` may send as one operation.
     var isMultiKey = false
     var isDelete = false
 
     var readsManyKeys: Bool { isMultiKey && operationClass == .get }
-    /// Drops the tables that it names.
+    /// Whether the command deletes whole keys, as DEL does, and so drops any table that it names.
     var deletesKeys: Bool { isDelete && target == .keys }
 }
 

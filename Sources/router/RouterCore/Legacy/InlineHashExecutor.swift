@@ -122,7 +122,8 @@ final class InlineHashExecutor {
             RecordUpdate(.fields(fields, condition)), route, name, replay.open(command, id))
     }
 
-    /// Writes a record without converting the hash. Each field has the sequencer of the whole hash.
+    /// Sets or removes one field of an inline hash for a `KV.` command, without converting the hash to a table.
+    /// `expected` is compared with the sequencer of the whole hash, and `.zero` requires the field to be absent.
     func changeRecord(
         _ change: ValueUpdate.Change, if expected: Sequencer?, acks: WriteAcks? = nil,
         _ command: ParsedCommand, _ id: CommandID
@@ -210,7 +211,8 @@ final class InlineHashExecutor {
         }
     }
 
-    /// A reply that can repeat fields may be much larger than the hash, so it is measured before it is built.
+    /// Throws if the reply to a read would exceed the limits on replies. A reply that repeats fields may be much larger
+    /// than the hash, so it is measured before it is built.
     private func admitReply(
         to read: Read, _ command: ParsedCommand, _ id: CommandID, _ fields: InlineFields
     ) throws(DatabaseError) {
@@ -261,7 +263,7 @@ final class InlineHashExecutor {
         }
     }
 
-    /// Draws from the fields of an inline hash.
+    /// Picks `count` random fields for HRANDFIELD. A negative count allows repeats.
     private func sample(_ count: Int, of fields: [ListedRecord]) throws(DatabaseError)
         -> [ListedRecord]
     {

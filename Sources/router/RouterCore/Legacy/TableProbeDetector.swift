@@ -1,12 +1,12 @@
-// Recognizes how kvctl 0.4 tells a table from a hash with pages.
-
-/// To export or import keys, kvctl 0.4 selects database 0, sends OBJECT ENCODING for its hashes, and then KV.DESCRIBE
-/// for the large ones. It takes every reply but an error for a table, whereas programs written for release 0.3 need a
-/// description of such a hash. No single reply suits both, and kvctl does not identify itself.
+/// Detects the commands by which kvctl 0.4 tells a table from a paged hash: SELECT 0, OBJECT ENCODING for its hashes,
+/// and then KV.DESCRIBE for the large ones. It needs an error for a paged hash, whereas programs written for release
+/// 0.3 need a description. No single reply suits both, and kvctl does not identify itself.
 struct TableProbeDetector {
-    /// The IDs of both commands, set by SELECT 0. Caching them saves each later command the lookup of two globals.
+    /// The IDs of OBJECT ENCODING and KV.DESCRIBE; nil before SELECT 0. Caching them saves two global reads per
+    /// command.
     private var ids: (encoding: CommandID, describe: CommandID)?
-    /// Only KV.DESCRIBE has followed the last OBJECT ENCODING.
+    /// Whether the client behaves like kvctl 0.4: after SELECT 0 it sent OBJECT ENCODING, and since then only
+    /// KV.DESCRIBE.
     private(set) var isProbing = false
 
     mutating func didSelectDatabaseZero() { ids = (.objectEncoding, .kvDescribe) }

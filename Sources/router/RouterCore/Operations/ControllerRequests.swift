@@ -4,8 +4,8 @@ import ShardCore
 
 /// Sends the requests of commands that a controller carries out: creating and dropping tables, and flushing.
 ///
-/// Such a request waits while no controller is active. It is withdrawn then if its user loses the permission, and one that
-/// deletes data also if the client's input ends: it would delete what was written after the client gave up.
+/// Such a request waits while no controller is active. A waiting request is withdrawn if its user loses the permission.
+/// One that deletes data is also withdrawn if the client's input ends, since it could delete later writes.
 final class ControllerRequests {
     private let router: Router
     private let connection: Connection

@@ -7,7 +7,8 @@ import ShardCore
 /// The router may learn of the drop long after the name was reused. So a record is reported missing only if the name is
 /// still free. One lookup serves all operations on the table, since they began before it.
 final class DroppedTables {
-    /// The error is retryable: a write then recreates the table, and a read finds whatever has the name now.
+    /// The retryable error for an operation on a dropped table. A retried write recreates the table, and a retried read
+    /// finds whatever has the name now.
     static let tryAgain = DatabaseError(
         .overloaded, "the table was dropped; nothing applied")
 
@@ -16,9 +17,10 @@ final class DroppedTables {
     private let pipeline: Pipeline
     private let sender: OperationSender
 
-    /// Operations that wait to learn whether the table's name is free. The first receives the lookup.
+    /// For each dropped table, the operations that wait to learn whether its name is unused. The response to the lookup
+    /// of the name is addressed to the first of them.
     @exclusivity(unchecked) private var waiting: [TableID: [Destination]] = [:]
-    /// Takes the place of an empty response if the operation belongs to the running scan.
+    /// Called instead of responding "missing" if the waiting operation belongs to the running scan.
     @exclusivity(unchecked) private var continueScan: (() -> Void)?
 
     init(_ keyspace: Keyspace, _ pipeline: Pipeline, _ sender: OperationSender) {

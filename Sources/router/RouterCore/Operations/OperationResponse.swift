@@ -1,5 +1,3 @@
-// One operation's answer on its way to the client.
-
 import KVBase
 import RedisCommands
 import ShardCore
@@ -28,13 +26,13 @@ extension OperationResponse {
             payload: UnsafeRawBufferPointer(start: nil, count: 0))
     }
 
-    /// A record exists, and only `payload` is known of it.
+    /// Returns a successful response for an existing record, with `payload` and no sequencer.
     static func found(_ payload: UnsafeRawBufferPointer) -> OperationResponse {
         OperationResponse(error: nil, flags: .found, sequencer: .zero, payload: payload)
     }
 
     var isFound: Bool { flags.contains(.found) }
-    /// The replicas that have a successful write.
+    /// Which replicas are known to have a successful write: only the leader, a majority, or all.
     var holders: WriteAcks { flags.holders }
 
     /// The value of a stale read, and how outdated it may be. A leader's response has no age, and counts as current.
@@ -46,17 +44,17 @@ extension OperationResponse {
         )
     }
 
-    /// `look` read a record that is not a string: a hash, a collection, or the claim of a table.
+    /// Whether the record that `OperationSender.look` read is not a string, but a hash, a collection or a table's name.
     var isOfOtherType: Bool {
         isFound && payload.first.map { $0 & StoredValue.kindBits != 0 } ?? false
     }
 
-    /// The table whose claim on the key was read by a `look`, or made an update fail.
+    /// The table whose name is the key, if the response is the record that reserves the name or an `isTable` error.
     var claimant: TableID? {
         error == .isTable ? databaseError?.table : isOfOtherType ? try? storedValue()?.table() : nil
     }
 
-    /// Decodes the record that a `look` has read; nil if there is none.
+    /// Decodes the response to a `readRecord` operation; nil if the key has no record.
     func storedValue() throws(DatabaseError) -> StoredValue? {
         guard isFound else { return nil }
         var reader = ByteReader(payload)
@@ -64,7 +62,7 @@ extension OperationResponse {
             flags: try reader.readUInt8(), try reader.readRaw(reader.remaining))
     }
 
-    /// Decodes the inline hash that a `look` has read. Throws `.wrongKind` for a string.
+    /// Decodes the response to a `readRecord` operation as an inline hash. Throws `.wrongKind` for a string.
     func hashFields() throws(DatabaseError) -> InlineFields {
         // The node has left out the fields that have expired by its clock.
         try InlineFields(of: storedValue(), at: Timestamp(milliseconds: 0))

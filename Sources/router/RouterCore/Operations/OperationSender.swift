@@ -81,7 +81,8 @@ final class OperationSender {
         }
     }
 
-    /// Reads the record of a key. If the database has no table yet, the cluster map supplies the response.
+    /// Reads the record of the Redis key `name`. If the database has no system table yet, the router responds itself:
+    /// with a table's claim if the map has a table of that name, and otherwise with "missing".
     func look(
         at name: UnsafeRawBufferPointer, _ projection: Projection, _ destination: Destination,
         flags: OperationFlags = []

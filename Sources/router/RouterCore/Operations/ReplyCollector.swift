@@ -3,7 +3,7 @@ import RESP
 import RedisCommands
 import ValueCore
 
-/// The results so far, where the slot's `tally` is not enough.
+/// The results so far of a command whose reply needs more than the counter (`tally`) in its reply slot.
 private struct PartialReply {
     let format: ReplyFormat
     /// For `ReplyFormat.each`: the encoded elements, and their total size.
@@ -11,7 +11,7 @@ private struct PartialReply {
     private(set) var byteCount = 0
     /// The first error, unless a later one leaves the outcome unknown.
     private(set) var error: DatabaseError?
-    /// For the first part that names a key: the later ones that name it again.
+    /// Maps the index of a repeated key's first occurrence in the command to the indexes of its later occurrences.
     var repeats: [Int: [Int]] = [:]
 
     init(_ format: ReplyFormat, parts: Int = 0) {

@@ -18,7 +18,7 @@ final class ResponseHandler: PipelineDelegate {
     private let multiKey: MultiKeyExecutor
     private let executors: LazyExecutors
 
-    /// A write was acknowledged while only the leader had it, so it may be lost.
+    /// Whether any write of this connection was acknowledged while only the leader had it, and so may be lost.
     private(set) var hasUnconfirmedWrite = false
 
     init(
@@ -283,7 +283,7 @@ extension Router {
 }
 
 extension QuorumEffects.Result {
-    /// The histogram that records its latency; nil for an error.
+    /// The kind of operation under which the result's latency is recorded; nil for an error.
     fileprivate var code: OperationCode? {
         switch self {
         case .found: .get

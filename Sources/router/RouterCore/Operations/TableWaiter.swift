@@ -31,13 +31,12 @@ final class TableWaiter {
         awaitTable(command, keyspace.database.encodedTableName)
     }
 
-    /// Whether the command's name, which is no table, is known to be an inline hash.
+    /// Whether the key in argument 1, which is not a table, was found to be a hash before the command was run again.
     func isKnownHash(_ command: ParsedCommand) -> Bool {
         transaction.isPlanning ? transaction.tables.isHash(command.bytes(1)) : pipeline.isHashFound
     }
 
-    /// Waits until the command's name is a table, which is created or converted from an inline
-    /// hash.
+    /// Defers the command until the key in argument 1 is a table, which is created or converted from an inline hash.
     func awaitOwnTable(_ command: ParsedCommand) {
         let name = command.bytes(1)
         guard !transaction.isPlanning || transaction.tables.beginRequest(for: name) else {
@@ -49,8 +48,8 @@ final class TableWaiter {
         if transaction.isPlanning { transaction.tables.cancelRequest() }
     }
 
-    /// Waits for a table to be created, then executes the command again. `isHash`: it is converted from an
-    /// inline hash.
+    /// Has the table `name` created, and then runs the command again. `isHash` means that the table is converted from
+    /// the inline hash of that name.
     func awaitTable(_ command: ParsedCommand, _ name: Bytes, isHash: Bool = false) {
         // Converting a hash creates no new key, and a database's table has no owner.
         let wanted: TablePermissions =
@@ -192,8 +191,8 @@ final class TableWaiter {
         router.host.request(.confirmMap, for: nil, unless: nil, confirmed)
     }
 
-    /// Executes the command again when the table has been created. The fields of the inline hash are in it
-    /// already, and must not seem missing.
+    /// Runs the deferred command again once `table` is no longer being created. The fields of the former inline hash
+    /// are in that table already, and must not be reported missing meanwhile.
     private func awaitAppearance(of table: TableID) {
         guard keyspace.isAppearing(table) else { return pipeline.proceed() }
         guard pipeline.timeoutError(since: connection.openedAt) == nil else {
@@ -228,7 +227,8 @@ final class TableWaiter {
         pipeline.proceed()
     }
 
-    /// Within EXEC the whole transaction fails, since an outage must not commit only a part of it.
+    /// Fails the running command, or within EXEC the whole transaction, since an outage must not commit only a part of
+    /// it.
     private func failWithoutWaiting(_ error: DatabaseError) {
         if transaction.isPlanning {
             pipeline.abortTransaction(error)

@@ -1,16 +1,15 @@
-// A command such as BLPOP, from its first attempt to its reply.
-
 import KVBase
 import LeaderCommands
 
-/// The state of a blocking command, whose attempts alternate with waits at the leader. A wait removes no element, so
-/// none is lost if the client leaves. A timeout is reported only while no attempt is in flight.
+/// The state of a blocking command such as BLPOP, which alternates between attempts to run and waits at the leader for
+/// a write. A wait removes no element, so none is lost if the client leaves. A timeout is reported only while no
+/// attempt is in flight.
 struct BlockedCommand {
     let slot: UInt32
     let deadline: Instant
     /// The reply for a timeout; nil until an attempt has found nothing.
     private(set) var timeoutReply: Bytes?
-    /// The next or current program is a wait.
+    /// Whether the current or next request to the leader only waits for a write, instead of attempting the command.
     private(set) var isWaiting = false
     private let since: UInt64
 
@@ -29,7 +28,8 @@ struct BlockedCommand {
 
     mutating func wake() { isWaiting = false }
 
-    /// Returns the next wait, or nil if an attempt is due. Precondition: the deadline has not passed.
+    /// Returns the parameters of the next wait at the leader, which lasts at most half of `requestDeadline`; nil if the
+    /// command must be attempted instead. Precondition: `deadline` has not passed.
     func wait(now: Instant, requestDeadline: Nanoseconds) -> Program.Blocking? {
         guard isWaiting else { return nil }
         return Program.Blocking(

@@ -1,12 +1,11 @@
-// COPY with DB of a collection that has pages: the source's leader dumps it, and the destination's leader restores it.
-
 import KVBase
 import LeaderCommands
 import RESP
 import RedisCommands
 import ShardCore
 
-/// Copies a collection to another database. It continues the deferred COPY, which starts over if a shard changes.
+/// Runs COPY of a paged collection to another database: the source's leader dumps it, and the destination's leader
+/// restores it. The COPY remains the connection's deferred command, and starts over if a shard changes.
 struct CollectionCopy {
     private let source: Bytes
     private let destination: Bytes

@@ -1,12 +1,11 @@
-// A command on a hash of database 0 that is too large for one evaluation, and runs in parts as it would on a table.
-
 import KVBase
 import LeaderCommands
 import RESP
 import RedisCommands
 import ShardCore
 
-/// A hash command in parts. Call `next`, run its commands atomically, and pass their RESP2 replies to `receive`.
+/// A hash command in database 0 that is too large for one program, and so runs in parts, as it would on a table. Call
+/// `next`, run its commands atomically, and pass their RESP2 replies to `receive`.
 struct DividedCommand {
     enum Step {
         case send([[Bytes]])
@@ -28,7 +27,7 @@ struct DividedCommand {
     private static let notApplied = DatabaseError(.overloaded, "not applied to this field")
 
     private var kind: Kind
-    /// HGETDEL or HGETEX, whose reply may have the only copy of the values that it has deleted or expired.
+    /// Whether the command is HGETDEL or HGETEX, whose reply may have the only copy of the values that it has removed.
     private var takesValues = false
     private let key: Bytes
     /// Where KV.LIST continues, and how many records it is asked for.

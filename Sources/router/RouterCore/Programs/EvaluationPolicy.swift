@@ -7,12 +7,14 @@ import ValueCore
 
 /// Decides which commands and transactions the leader evaluates.
 final class EvaluationPolicy {
-    /// Why a transaction is evaluated. Unless that is `required`, its commands on table records are planned and sent with the
-    /// program, and all of it can be planned instead, but not on paged hashes.
+    /// Why a transaction runs as a program on the leader. Unless the reason is `required`, its commands on tables are
+    /// sent with the program as plain operations, and the whole transaction can fall back to a `TransactionPlan` of
+    /// such operations if it uses no paged hash.
     enum Need {
         case required
         case hashes
-        /// The transaction has `KV.` commands. Unless it uses a paged hash it is planned, so that they can create tables.
+        /// The transaction has `KV.` commands on names that are not tables. If none of its keys is a paged hash, it
+        /// falls back to a `TransactionPlan`, in which those commands can create tables.
         case records
     }
 
@@ -28,7 +30,7 @@ final class EvaluationPolicy {
 
     // MARK: Hashes
 
-    /// Whether `hashes.convert` applies to the selected database.
+    /// Whether the `hashes.convert` setting, which turns large hashes into tables, applies to the selected database.
     var convertsHashes: Bool { keyspace.database.hasTables && isConversionEnabled }
 
     private var isConversionEnabled: Bool {
@@ -63,7 +65,8 @@ final class EvaluationPolicy {
             && router.core.map.table(of: .zero) != nil && router.core.map.isUndivided(.zero)
     }
 
-    /// Whether the running command can have the leader evaluate a paged hash, which no command in a plan can.
+    /// Whether the running command can have the leader read a paged hash. That is never so while EXEC plans its
+    /// commands.
     var canReadPages: Bool { !transaction.isPlanning && hasPages }
 
     /// Whether large hashes of the selected database get pages.
@@ -76,15 +79,17 @@ final class EvaluationPolicy {
     /// Whether a large hash becomes a table. Otherwise it gets pages with the next write that the leader evaluates.
     var convertsByGrowth: Bool { hasImplicitTables && !hasPages }
 
-    /// Whether a write that may not fit into the record converts the hash. Where pages exist, that is only for a
-    /// transaction above their limits, which earlier releases accepted in this way.
+    /// Whether a write that may overflow an inline hash's record converts the hash to a table. Where hashes can be
+    /// paged, only a transaction above the limits of a program does so, because earlier releases accepted it in this
+    /// way.
     var convertsToFit: Bool {
         convertsByGrowth
             || hasImplicitTables
                 && transaction.evaluationFailure?.error.code == .tooLarge
     }
 
-    /// False if the transaction would have too many operations with that hash as a table. Options count as fields.
+    /// Whether the transaction's writes to the hash `name` would stay within the limit on operations if it were a
+    /// table, where each field is one operation. This may overestimate, since options are counted as fields.
     func mayFitAsTable(_ name: UnsafeRawBufferPointer) -> Bool {
         var fieldCount = 0
         CommandReader.read(transaction.commands) { command in
@@ -132,8 +137,9 @@ final class EvaluationPolicy {
         return convertsHashes ? .isPagedHash : .mapLacksPages
     }
 
-    /// Only a plan can use the records of a table. Commands on keys need just its claim, so the program takes them all
-    /// and keeps their order, even if the map is stale. Planning refuses the deletion of a table.
+    /// Whether a command of a transaction must be sent as plain operations rather than in the program: it uses a
+    /// table's records, or deletes a table, which planning refuses. Other commands on keys need only the record that
+    /// reserves the table's name, so the program takes them all and keeps their order, even if the map is stale.
     func isPlanned(_ command: ParsedCommand, _ id: CommandID) -> Bool {
         (id.traits.target != .keys || id.traits.deletesKeys)
             && !keyspace.tableNames(in: command, id).isEmpty

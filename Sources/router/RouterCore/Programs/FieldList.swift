@@ -7,17 +7,19 @@ import RESP
 struct FieldList {
     private static let partBytesMax = 256 << 10
 
-    /// The arguments before the fields, without their count.
+    /// The arguments that precede the fields, except the number of fields, which differs for each part.
     private let head: [Bytes]
     /// The fields follow their count, as in `FIELDS 2 a b`.
     private let isCounted: Bool
     /// The number of arguments per field: 2 if each has a value, and otherwise 1.
     private let stride: Int
     private var unsent: ArraySlice<Bytes>
-    /// The most fields in one part. Each field may change a page in both trees, and its branch.
+    /// The most fields in one part. It is low because each field may change a page and its parent in both of a hash's
+    /// trees.
     private var partFieldsMax = 500
 
-    /// `positions`: the last arguments of the command. They follow either the key or a count.
+    /// `positions` are the indexes of the fields and any values. They end the command, and follow its key or a field
+    /// count.
     init(_ positions: Range<Int>, of command: ParsedCommand, hasValues: Bool = false) {
         isCounted = positions.lowerBound > 2
         head = (0..<positions.lowerBound - (isCounted ? 1 : 0)).map(command.bytes)
@@ -40,7 +42,7 @@ struct FieldList {
     /// Call when `nextPart` has been applied.
     mutating func removePart() { unsent.removeFirst(partCount) }
 
-    /// False if the parts cannot be smaller.
+    /// Makes further parts an eighth as large. Returns false if no field is left or the limit is already one field.
     mutating func shrinkParts() -> Bool {
         guard !isEmpty, partFieldsMax > 1 else { return false }
         partFieldsMax = max(1, partFieldsMax / 8)

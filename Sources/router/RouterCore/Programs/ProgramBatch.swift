@@ -3,7 +3,7 @@
 import KVBase
 
 struct ProgramBatch {
-    /// Further commands of a pipeline wait for the next program.
+    /// The most bytes of pipelined commands in one program, unless the first alone is larger. Others wait for the next.
     static let pipelineBytesMax = 256 << 10
 
     /// The commands, encoded in RESP.
@@ -14,13 +14,13 @@ struct ProgramBatch {
     private(set) var hasScript = false
     private(set) var needsAllReplicas = false
 
-    /// Has fewer commands than the queue if they exceed the limit of a program.
+    /// Takes all commands of a transaction, but stops early once they exceed the size limit of a program.
     init(transaction queue: ArraySlice<QueuedCommand>) {
         for command in queue where commands.count <= Limits.programBytesMax { append(command) }
     }
 
-    /// `mayJoin`: whether a command may go with the first. One that needs all replicas goes alone, since a
-    /// missing replica fails its whole program.
+    /// Takes the first command of the queue, and those after it as long as they fit and `mayJoin` accepts them. One
+    /// that needs all replicas (`ACKS ALL`) goes alone, since a missing replica fails its whole program.
     init(pipeline queue: ArraySlice<QueuedCommand>, mayJoin: (QueuedCommand) -> Bool) {
         for command in queue {
             guard

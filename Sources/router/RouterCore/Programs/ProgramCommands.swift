@@ -24,7 +24,7 @@ extension CommandTable {
         ]
 }
 
-/// What the router does with a command before it sends it to the leader.
+/// The kind of a command that the leader evaluates, which determines how the router prepares it for sending.
 enum ProgramCommand: Sendable {
     case command(timeout: LeaderCommand.Timeout?)
     case script, scriptByDigest
@@ -36,7 +36,7 @@ extension CommandID {
         if case .program(let kind) = definition.body { kind } else { nil }
     }
 
-    /// A data command that the leader can evaluate as well.
+    /// Whether this is a command on keys or hash fields that can also run within a program. Scans of keys cannot.
     var isAdaptable: Bool {
         guard case .store = definition.body else { return false }
         return traits.target == .fields || traits.target == .keys && traits.handler != .scan

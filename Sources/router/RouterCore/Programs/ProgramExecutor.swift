@@ -29,11 +29,11 @@ final class ProgramExecutor {
     private let programSender: ProgramSender
     private let evaluator: TransactionEvaluator
 
-    /// The commands are in the order of their slots.
+    /// The unanswered commands that run as programs, in the order of their reply slots.
     @exclusivity(unchecked) private var queue: ArraySlice<QueuedCommand> = [] {
         didSet { pipeline.hasPendingPrograms = isPending }
     }
-    /// The commands at the front of the queue that are in flight; nil if no program is.
+    /// The number of commands at the front of the queue that the program in flight carries; nil if none is in flight.
     @exclusivity(unchecked) private var sentCount: Int? {
         didSet { pipeline.hasPendingPrograms = isPending }
     }
@@ -66,7 +66,7 @@ final class ProgramExecutor {
     }
 
     var isEmpty: Bool { queue.isEmpty }
-    /// Commands wait to be sent.
+    /// Whether commands are queued while no program is in flight.
     private var isPending: Bool { !isEmpty && sentCount == nil }
 
     func isWaiting(for destination: Destination) -> Bool {
@@ -161,7 +161,8 @@ final class ProgramExecutor {
         return false
     }
 
-    /// A read must not create the database, since that would keep an operator from declaring it sharded.
+    /// Handles a command while the selected database has no table. A non-blocking read is answered as if the database
+    /// were empty, since creating it would keep an operator from declaring it sharded. Other commands create it.
     private func respondWithoutDatabase(_ command: ParsedCommand, _ id: CommandID)
         throws(DatabaseError)
     {
@@ -277,7 +278,8 @@ final class ProgramExecutor {
 
     // MARK: Commands in parts
 
-    /// A write that is too large for an inline hash fails as a whole, since its later parts would not fit either.
+    /// Whether the command may run in parts: a hash command in database 0, outside a transaction. A write may not if
+    /// hashes stay inline until they are converted to tables, since its later parts would not fit either.
     private func mayDivide(_ id: CommandID) -> Bool {
         id.traits.target == .fields && keyspace.database.hasTables && !evaluator.isPlanning
             && !(id.spec.isWrite && programSender.convertsHashes)
@@ -305,7 +307,8 @@ final class ProgramExecutor {
         if divided == nil { programSender.finish(removeFirst(), error) }
     }
 
-    /// Ends the first command if it is an HGETDEL or HGETEX that has taken values, since an error alone would lose them.
+    /// If the first command is an HGETDEL or HGETEX in parts that has already taken values, replies with them, followed
+    /// by errors from `writeError`, and returns true. An error alone would lose those values.
     private func returnsDeletedValues(before writeError: (inout RESPWriter) -> Void) -> Bool {
         guard let divided = self.divided else { return false }
         var error = RESPWriter(version: pipeline.version)
@@ -429,7 +432,8 @@ final class ProgramExecutor {
         pipeline.markResumable()
     }
 
-    /// Finds out whether `table`, whose claim has stopped the first command, still exists.
+    /// Handles a program that stopped because the first command's key is the name of `table`. The command is retried on
+    /// the table if that exists, or on the plain key if it was dropped.
     private func resolveClaim(of table: TableID) {
         guard let slot = nextSlot else {
             sentCount = nil
@@ -489,7 +493,8 @@ final class ProgramExecutor {
         pipeline.markResumable()
     }
 
-    /// A blocking command whose client may be gone. It gets one attempt, for a client that has only closed its own side.
+    /// Whether the slot belongs to a blocking command whose client may be gone. Such a command still gets one attempt,
+    /// because the client may have closed only its sending side.
     private func isAbandoned(_ slot: UInt32) -> Bool { !mayBlock && isBlocked(slot) }
 
     /// Makes the program fail instead of being retried, if it is waiting for a leader or for a move.

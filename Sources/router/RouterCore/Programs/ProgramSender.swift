@@ -2,9 +2,10 @@ import KVBase
 import LeaderCommands
 import ShardCore
 
-/// Does what pipelines and transactions share when they run as programs: routing, claims of tables, and replies.
+/// Routes and sends programs, handles keys that turn out to be tables, and writes replies, for pipelines and EXEC
+/// alike.
 final class ProgramSender {
-    /// What became of a claim that ended a program.
+    /// The state of a table whose name a program used as a key, which stopped the program.
     enum Claim {
         case table
         /// The table is dropped. The program can be sent again.
@@ -12,7 +13,7 @@ final class ProgramSender {
         case unknown(DatabaseError)
     }
 
-    /// The part of every program's `Destination`.
+    /// The value of `Destination.part` that marks an operation as a program.
     static let part = UInt32.max - 2
     private static let retryDelay = Nanoseconds.milliseconds(20)
 
@@ -36,7 +37,8 @@ final class ProgramSender {
     private let sender: OperationSender
     private let scripts: ScriptResolver
 
-    /// The next program ignores this table's claim.
+    /// A dropped table whose name the next program may use as a key, although a record still reserves it; `.none` for
+    /// none.
     @exclusivity(unchecked) private var droppedTable = TableID.none
 
     init(
@@ -136,8 +138,8 @@ final class ProgramSender {
         }
     }
 
-    /// A node times a program as a whole, so the slow log shows that time for each of its commands. Otherwise the first
-    /// would be blamed for a script that follows it.
+    /// Copies the execution time of the program at `destination` to the other `slots` that it carried. A node times a
+    /// program as a whole, and the slow log would otherwise blame the first command for a script that follows it.
     func shareExecutionTime(of destination: Destination, with slots: some Sequence<UInt32>) {
         let time = pipeline.replies[destination.slot].executedMicros
         guard time > 0 else { return }

@@ -26,7 +26,7 @@ struct QueuedCommand {
     /// Set if its user has lost a permission for it since it was queued.
     var denial: Denial?
     private(set) var encoded: Bytes = []
-    /// For EVALSHA: the start of the EVAL that replaces it, and the source, which is shared with the cache.
+    /// For EVALSHA, which is sent as EVAL: the encoded array header and command name, and the script's source.
     private var script: (head: Bytes, source: Bytes)?
 
     init(_ command: ParsedCommand, _ id: CommandID) {

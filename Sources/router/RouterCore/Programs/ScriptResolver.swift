@@ -8,7 +8,7 @@ struct ScriptCache {
     private static let bytesMax = 32 << 20
     private static let overheadBytes = 256
 
-    /// Two generations. The older one is dropped when the recent one is full.
+    /// The sources that were used recently. When `recent` is full it replaces `older`, whose entries are dropped.
     private var recent: [HashedBytes: Bytes] = [:]
     private var older: [HashedBytes: Bytes] = [:]
     private var recentBytes = 0

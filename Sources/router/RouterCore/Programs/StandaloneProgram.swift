@@ -4,7 +4,7 @@ import RESP
 import RedisCommands
 import ShardCore
 
-/// Has a leader evaluate one command on behalf of a barrier, which continues with the reply.
+/// Has a leader evaluate one internal command for a barrier (a client command that runs alone), and returns the reply.
 ///
 /// The barrier must be the session's deferred command: it starts over if the key's shard has changed.
 final class StandaloneProgram {

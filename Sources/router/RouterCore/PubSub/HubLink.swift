@@ -1,10 +1,9 @@
-// A router's exchange with the pub/sub hub: finds it, sends requests, and notices its loss.
-
 import KVBase
 import PubSubCore
 import ShardCore
 
-/// Sends requests to the pub/sub hub. Only one batch is in flight, so a refused request can be resent in order.
+/// A router's link to the pub/sub hub, which is the leader of the first shard of `_keys`. Only one batch of requests is
+/// in flight, so a refused request can be resent in order.
 final class HubLink {
     /// The pause after the hub has refused a batch, and between attempts to create `_keys`.
     static let retryDelay = Nanoseconds.milliseconds(20)
@@ -39,10 +38,11 @@ final class HubLink {
     private var registered: Set<UInt32> = []
     private var departures: [UInt32] = []
     private var retryAt = Instant.origin
-    /// Publications wait until then. Nil from the loss of a hub until the next is connected.
+    /// The earliest time to send publications, so that subscribers can first reconnect to a new hub. Nil from the loss
+    /// of a hub until the next is connected.
     private var publishAt: Instant? = .origin
     private var isCreatingTable = false
-    /// The submission and the end of the last call that timed out; nil once the hub has responded.
+    /// When the last call that timed out was submitted, and when it timed out; nil once the hub has responded again.
     private var timeout: (since: Instant, at: Instant)?
 
     init(router: Router) { self.router = router }
@@ -67,7 +67,8 @@ final class HubLink {
 
     // MARK: Requests
 
-    /// `completion` never runs during this call. It may not run at all if `pipeline` closes, except for a publication.
+    /// Queues a request for the hub. `completion` never runs during this call. If `pipeline` closes it may not run at
+    /// all, unless the request is a publication.
     func submit(
         _ request: HubRequest, of pipeline: Pipeline?,
         completion: @escaping (HubResult) -> Void
@@ -89,7 +90,7 @@ final class HubLink {
 
     // MARK: The end of the turn
 
-    /// Follows the map, and fails the calls that cannot succeed any more.
+    /// Switches to the hub that the cluster map names, and fails the calls that were rejected or have timed out.
     func settle() {
         guard address != nil || !isIdle else { return }
         if let flight, flight.deadline <= now {
@@ -204,7 +205,8 @@ final class HubLink {
         }
     }
 
-    /// Call after the node's connection is marked as closed. `hasFinished`: it has responded to all that it executed.
+    /// Handles the loss of a node's connection, which must already be marked as closed. `hasFinished` means that the
+    /// node has responded to all that it executed, so an unanswered batch can be resent.
     func nodeDidClose(_ node: NodeID, hasFinished: Bool = false) {
         if node == address?.node { loseHub() }
         guard node == flight?.node else { return }

@@ -1,5 +1,3 @@
-// The requests that wait in a router to be sent to the hub.
-
 import KVBase
 import PubSubCore
 
@@ -40,10 +38,12 @@ final class HubCall {
     var isObsolete: Bool { !isPublication && (pipeline?.isClosed ?? true) }
 }
 
-/// The unsent requests to the hub. Publications keep their order. Other requests may overtake them, since those run alone.
+/// The unsent requests to the pub/sub hub. Publications keep their order. Other requests may overtake them, since each
+/// of those runs alone on its connection.
 struct HubQueue {
     static let weightMax = 64 << 20
-    /// The weight of each kind in a batch, which may exceed it by one request. It also bounds their number.
+    /// The approximate bytes of publications, and separately of other requests, after which a batch takes no more of
+    /// them. Each request has a fixed overhead, so this also bounds their number.
     private static let batchWeight = 512 << 10
 
     private var publications: [HubCall] = []
@@ -73,7 +73,8 @@ struct HubQueue {
         others.insert(contentsOf: calls.filter { !$0.isPublication }, at: 0)
     }
 
-    /// Ordered by deadline, so that neither kind starves if the hub executes only the start of each batch.
+    /// Removes and returns the next batch, and drops obsolete calls. The batch is ordered by deadline, so that neither
+    /// publications nor other requests starve if the hub executes only the start of each batch.
     mutating func takeBatch(withPublications: Bool) -> [HubCall] {
         func count(_ calls: [HubCall]) -> Int {
             var (count, weight) = (0, 0)

@@ -10,7 +10,7 @@ extension CommandID {
 }
 
 extension CommandTable {
-    /// All but PUBLISH and SPUBLISH are barriers, which MULTI refuses.
+    /// The pub/sub commands. All but PUBLISH, SPUBLISH and help run alone on their connection, and MULTI refuses them.
     static let pubSubCommands: [CommandDefinition] =
         [
             publish("publish", isSharded: false, "channel"),
@@ -73,7 +73,8 @@ extension CommandTable {
         ) { $0.executors.pubSub.listChannels($1, kind) }
     }
 
-    /// Its handler checks the permissions, since the list of channels may be empty.
+    /// Defines PUBSUB NUMSUB or SHARDNUMSUB. The handler checks the permissions, since the list of channels may be
+    /// empty.
     private static func countSubscribers(_ name: String, _ kind: SubscriptionKind, _ noun: String)
         -> CommandDefinition
     {

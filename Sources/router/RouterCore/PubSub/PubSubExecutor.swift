@@ -31,7 +31,8 @@ final class PubSubExecutor {
 
     // MARK: Subscribed mode
 
-    /// RESP2 cannot tell messages from replies, so it allows only commands whose replies look like messages.
+    /// Whether the client is subscribed in RESP2, and so may run only commands whose replies look like messages. That
+    /// protocol cannot tell the two apart.
     var isRestricted: Bool { isSubscribed && pipeline.version == .two }
 
     /// Whether a subscribed RESP2 client may run the command. If not, this replies with an error.
@@ -55,7 +56,7 @@ final class PubSubExecutor {
         }
     }
 
-    /// Ends all subscriptions without confirming that.
+    /// Ends all of the client's subscriptions, without sending it unsubscribe confirmations.
     func reset() {
         router.subscribers.removeAll(of: pipeline.client)
         isSubscribed = false
@@ -119,7 +120,8 @@ final class PubSubExecutor {
         }
     }
 
-    /// Applies a change that the hub has made. The command runs alone, and its only replies are pushes.
+    /// Records that the hub has added or removed the subscriptions to `names`, pushes a confirmation for each to the
+    /// client, and finishes `slot`. The command has no other reply.
     private func confirm(
         _ names: [Bytes], _ kind: SubscriptionKind, isSubscribing: Bool, _ slot: UInt32
     ) {
@@ -191,7 +193,8 @@ final class PubSubExecutor {
 
     // MARK: Replies
 
-    /// Runs a barrier that has one request. `then` must finish the slot, and is not called after a failure.
+    /// Sends a request to the hub, and runs no other command until it is answered. `then` must finish the reply slot
+    /// that it gets. After a failure the client gets the error, and `then` is not called.
     private func ask(
         _ request: HubRequest, then: @escaping (PubSubExecutor, UInt32, HubResult) -> Void
     ) {

@@ -30,7 +30,7 @@ final class PushWriter {
         (self.connection, self.pipeline) = (connection, pipeline)
     }
 
-    /// Messages and replies that the network has not accepted yet.
+    /// The bytes of messages and replies that the network has not accepted yet.
     var unreadBytes: Int {
         connection.transport.pendingWriteBytes + pipeline.replies.readyBytes + heldWeight
     }
@@ -50,7 +50,7 @@ final class PushWriter {
         heldWeight += message.weight
     }
 
-    /// Call when a wait of the session has ended.
+    /// Writes the held messages, unless a reply is still partly written. Call when a wait of the session has ended.
     func resume() { if !held.isEmpty, !mayBeInsideReply { release() } }
 
     /// Writes the held messages. Call only between replies.

@@ -1,5 +1,3 @@
-// The confirmed subscriptions of a router's clients, and the limits on their unread messages.
-
 import KVBase
 import PubSubCore
 
@@ -7,13 +5,14 @@ import PubSubCore
 final class Subscribers {
     /// Unread bytes above which a subscriber is disconnected.
     static let unreadBytesMax = 32 << 20
-    /// The limit for all subscribers together. Above it, those with the most are disconnected until a quarter is free.
+    /// The limit on the unread bytes of all subscribers together. Above it, those with the most are disconnected until
+    /// a quarter of it is free.
     static let totalUnreadBytesMax = 512 << 20
 
     private unowned let router: Router
     /// The subscriptions by client number. Every subscriber has a session.
     private var index = SubscriptionIndex()
-    /// The total of unread bytes when it was last measured, plus all messages since.
+    /// An estimate of all subscribers' unread bytes: the last measured total, plus the size of all messages since.
     private var unreadBound = 0
 
     init(router: Router) { self.router = router }
@@ -42,7 +41,7 @@ final class Subscribers {
         index.remove(name, kind, for: UInt64(client))
     }
 
-    /// Also ends subscriptions that the hub has not confirmed yet.
+    /// Ends all subscriptions of a client, here and at the hub, including those that the hub has not confirmed yet.
     func removeAll(of client: UInt32) {
         index.removeAll(of: UInt64(client))
         router.hub.depart(client)

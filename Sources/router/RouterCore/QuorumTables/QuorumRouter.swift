@@ -13,7 +13,7 @@ struct QuorumEffects: Sendable {
     var endings: [Ending] = []
     /// The map is too old: ask the controller for what changed.
     var wantsMapRefresh = false
-    /// Writes need this router's number: ask a controller for one, then call `setNumber`.
+    /// Writes need the unique ID for this router's sequencers: ask a controller for one, then call `setNumber`.
     var wantsNumber = false
 
     /// The result of an operation, for its client.
@@ -90,7 +90,7 @@ public struct QuorumRouter {
         var joined: [JoinedOperation] = []
         /// The operation is coalesced into an earlier one.
         var isJoined = false
-        /// The operation has waited for an owner after the client got its response.
+        /// Whether the operation has timed out once after its client was answered. It is abandoned at the next timeout.
         var isLate = false
 
         var key: Bytes { queueKey?.key ?? [] }
@@ -128,7 +128,7 @@ public struct QuorumRouter {
         var isOpen = false
         /// The node is in the router's zone.
         var isNear = false
-        /// The node has kept an operation waiting, and has not responded since.
+        /// Whether a request to the node has timed out, and the node has not responded since.
         var isSilent = false
         /// The size of the requests that have no response yet.
         var pendingBytes = 0
@@ -136,7 +136,7 @@ public struct QuorumRouter {
 
     public internal(set) var tuning: RouterTuning
     public private(set) var counters = QuorumCounters()
-    /// The size of all running operations, and the number of those that clients wait for.
+    /// The total bytes of all running operations. `pendingOperations` counts those that a client still waits for.
     public private(set) var pendingBytes = 0
     public private(set) var pendingOperations = 0
 
@@ -175,7 +175,7 @@ public struct QuorumRouter {
         guard !hasNumber else { return }
         clock = QuorumOperation.Clock(number: number)
         hasNumber = true
-        // The others wait for the first of their turn.
+        // Only the first operation of each queue starts.
         var seen: Set<QueueKey> = []
         for serial in running.keys.sorted() {
             guard let one = running[serial], one.destination != nil, let queueKey = one.queueKey,
@@ -315,8 +315,8 @@ public struct QuorumRouter {
         links[node]!.isSilent = false
     }
 
-    /// Requests that were sent to the node get no response now. The outcome of its writes is unknown, and its reads
-    /// need not be waited for.
+    /// Handles the loss of a node's connection. Outstanding reads count as refused, so other replicas are asked at
+    /// once. The outcome of outstanding writes stays unknown.
     mutating func nodeDidClose(
         _ node: NodeID, now: Instant, _ map: ClusterMap, into effects: inout QuorumEffects
     ) {
@@ -356,14 +356,15 @@ public struct QuorumRouter {
         beginReady(now: now, map, into: &effects)
     }
 
-    /// After a swap, unanswered operations start again on the table that has their name now, in their order.
+    /// After tables have swapped names, resubmits unanswered operations, in order, to the table that has their name
+    /// now.
     private mutating func followNames(
         _ map: ClusterMap, now: Instant, into effects: inout QuorumEffects
     ) {
         let renamed = running.filter { _, one in
             one.destination != nil && map.tables[one.table]?.name ?? one.tableName != one.tableName
         }.sorted { $0.key < $1.key }
-        // All turns first: those of one table may be reused for the other.
+        // Remove all queues first, since a resubmitted operation may need the queue that the other table used.
         for case let queueKey? in renamed.map(\.value.queueKey) { queues[queueKey] = nil }
         for (serial, one) in renamed {
             if let error = resubmit(one, now: now, map, into: &effects) {
@@ -425,7 +426,7 @@ public struct QuorumRouter {
                 one.deadline <= now,
                 queues[queueKey]?.contains(serial) == false
             {
-                // Nothing is before it, so it waits for the number.
+                // It is first in its queue, so it waits for the sequencer ID.
                 finish(serial, .failed(Self.hasNoNumber), into: &effects)
                 remove(serial)
             }
@@ -510,7 +511,7 @@ public struct QuorumRouter {
             case .send(let content, let replica):
                 guard !send(content, to: replica, of: serial, now: now, map, into: &effects)
                 else { break }
-                // The router says it in the replica's place; others are asked at once.
+                // Treat it as the replica's refusal, so that others are asked at once.
                 counters.unsent += 1
                 let epoch = running[serial]!.work.epoch!
                 running[serial]!.work.receive(
@@ -599,7 +600,7 @@ public struct QuorumRouter {
     }
 
     private mutating func remove(_ serial: UInt64) {
-        // Its requests are answered or lost some time.
+        // Its outstanding requests stay in `messages` until they are answered or expire.
         if let one = running.removeValue(forKey: serial) { pendingBytes -= one.byteCount }
     }
 
@@ -625,7 +626,8 @@ public struct QuorumRouter {
         wakeUps.append((max(time, wakeUps.last?.at ?? .origin), serial))
     }
 
-    /// Orders owners by preference: reachable and responsive first, then the nearest. Equal ones take turns.
+    /// Orders the replicas to read from: connected and responsive ones first, then those in the router's zone. Ties
+    /// rotate with the operation's `serial`, which spreads the load.
     private func arrange(
         _ placement: QuorumPlacement, of group: GroupID, _ serial: UInt64, _ map: ClusterMap
     ) -> QuorumPlacement {
@@ -668,7 +670,6 @@ extension QuorumOperation.Goal {
 }
 
 extension ClusterMap {
-    /// Returns the node that hosts a replica.
     fileprivate func node(of replica: ReplicaID, in group: GroupID) -> NodeID? {
         groups[group]?.placements.first { $0.replica == replica }?.node
     }

@@ -25,7 +25,7 @@ enum QuorumWork {
 
     var isWaiting: Bool { if case .waiting = self { true } else { false } }
 
-    /// No further owner needs a request.
+    /// Whether the operation is complete, so that no replica needs another request.
     var isOver: Bool {
         switch self {
         case .waiting: false

@@ -1,13 +1,11 @@
-// A token bucket that can go into debt.
-
 import KVBase
 import ShardCore
 
-/// Holds one second of a router's share of one limit. Costs are charged in full after admission, so a command of any
-/// size can run, and the debt delays those that follow.
+/// A token bucket that holds up to one second of a router's share of one quota limit. Costs are charged in full after
+/// admission, so a command of any size can run, and the resulting debt delays those that follow.
 struct QuotaBucket: Sendable {
     private static var second: Int128 { 1_000_000_000 }
-    /// Balances count in these fractions of a token, which makes a refill exact for any share and interval.
+    /// The number of balance units in one token. Such small units make a refill exact for any share and interval.
     private static var token: Int128 { Int128(QuotaShare.whole) * second }
 
     /// The limit per second, over all routers; 0 means unlimited.
@@ -29,8 +27,8 @@ struct QuotaBucket: Sendable {
     /// The increase of the balance per nanosecond.
     private var rate: Int128 { Int128(limit * parts) }
     private var capacity: Int128 { rate * Self.second }
-    /// An exhausted bucket reopens with 100 ms of tokens. With a single token, a sequence such as WATCH, GET, EXEC
-    /// would be refused halfway at every attempt.
+    /// The balance at which an exhausted bucket admits commands again: 100 ms of tokens. With a single token, a
+    /// sequence such as WATCH, GET, EXEC would be refused halfway at every attempt.
     private var reopeningBalance: Int128 { rate * 100_000_000 }
 
     /// The time from the last refill until it admits commands again.

@@ -1,5 +1,3 @@
-// Presents the commands of one connection to the router's quotas.
-
 import RESP
 import RedisCommands
 import SecurityCore
@@ -9,7 +7,8 @@ import ShardCore
 struct QuotaGate {
     private var isDelaying = false
 
-    /// A transaction is admitted or refused as a whole, at EXEC. After `.delay` the caller defers the command.
+    /// Decides whether quotas let the command run. A transaction is admitted or refused as a whole, at EXEC. After
+    /// `.delay` the caller must defer the command.
     mutating func admit(
         _ command: ParsedCommand, in transaction: ClientTransaction, of account: Account?,
         database: DatabaseID,

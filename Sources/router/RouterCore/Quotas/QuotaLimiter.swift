@@ -15,7 +15,7 @@ enum QuotaCharge: Hashable, Sendable {
 public struct QuotaLimiter: Sendable {
     enum Admission: Equatable, Sendable {
         case run
-        /// Ask again once the connection has all its earlier replies.
+        /// The command must wait, and ask for admission again once all earlier commands of its connection are answered.
         case delay
         case refuse(DatabaseError)
     }
@@ -75,7 +75,7 @@ public struct QuotaLimiter: Sendable {
     private var tables: [String: Int] = [:]
     private var reportedAt = Instant.origin
     public private(set) var hasQuotas = false
-    /// While false, no subject is refused or fully reserved, and callers need not inspect commands.
+    /// False if no quota is exhausted or fully reserved for expected responses, so that callers can skip `admit`.
     private(set) var mayRestrict = false
 
     /// Replaces all quotas. A changed limit starts with a full bucket, which lets an operator cancel a debt.
@@ -116,8 +116,9 @@ public struct QuotaLimiter: Sendable {
         subject.kind == .user ? users[subject.name] : tables[subject.name]
     }
 
-    /// Reservations are estimates, so they delay a command but never refuse it. A connection waits only for its own
-    /// replies, so a stalled shard cannot block other clients.
+    /// Refuses a command if one of its quotas is exhausted. Delays it if a byte quota is fully reserved for expected
+    /// responses, since those are only estimates. It is delayed only if its own connection `hasPendingReplies`, so a
+    /// stalled shard cannot block other clients.
     mutating func admit(_ scope: QuotaScope, hasPendingReplies: Bool, now: Instant)
         -> Admission
     {
@@ -157,7 +158,8 @@ public struct QuotaLimiter: Sendable {
         if entries[index].mayRestrict { mayRestrict = true }
     }
 
-    /// The rates since the previous call, without idle quotas. Reservations older than that call expire.
+    /// Returns each quota's usage per second since the previous call, omitting idle quotas. Also frees the bytes that
+    /// are reserved for responses to requests from before that call.
     public mutating func takeReport(now: Instant) -> [QuotaUsage] {
         let milliseconds = max(1, (now - reportedAt).millisecondsRoundedUp)
         reportedAt = now

@@ -1,5 +1,3 @@
-// Which quotas apply to a command.
-
 import KVBase
 import ShardCore
 
@@ -8,7 +6,7 @@ struct QuotaScope: Sendable {
     private let user: String
     private let database: DatabaseID
     private var usesPlainKeys = false
-    /// Empty until a command is added.
+    /// The user and the tables whose quotas apply; empty until a command is added.
     private(set) var subjects: [QuotaSubject] = []
 
     init(user: String, database: DatabaseID = .zero) {

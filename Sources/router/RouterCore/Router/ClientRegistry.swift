@@ -18,7 +18,7 @@ public final class ClientRegistry {
     /// Whether the unread replies of all clients exceeded their limit at the last `measureUnreadReplies`.
     private(set) var isFullOfReplies = false
 
-    /// Nil if the client has left, or is the router itself.
+    /// The session with this client number; nil if the client has left, or the number is used by the router itself.
     subscript(client: UInt32) -> ClientSession? {
         Int(client) < sessions.count ? sessions[Int(client)] : nil
     }

@@ -1,9 +1,7 @@
-// Which controller a router sends its requests to.
-
 import KVBase
 
-/// Prefers the controller that is active in the highest term. Controllers are identified by their
-/// position in the `controllers` setting.
+/// Chooses the controller for a router's requests, preferring the one that is active in the highest term. Controllers
+/// are identified by their position in the `controllers` setting.
 public struct ControllerChoice {
     /// The controller that last announced that it is active, or sent a map.
     public private(set) var active: Int?
@@ -30,7 +28,8 @@ public struct ControllerChoice {
         if active == index { active = nil }
     }
 
-    /// Returns whether `active` changed. `term` is nil if the controller is too old to send it.
+    /// Records that controller `index` claims to be active, unless a higher term is known. Returns whether `active`
+    /// changed. `term` is nil if the controller's release is too old to send it.
     public mutating func didClaimActive(_ index: Int, term: Term?) -> Bool {
         let term = term ?? highestTerm
         claims[index] = term

@@ -10,13 +10,13 @@ final class KeyCounter {
     static let waitMax = Nanoseconds.milliseconds(250)
     /// After a count, a database is not counted again for this multiple of the count's duration.
     private static let pauseFactor: UInt64 = 20
-    /// Idle time that can be saved up, so that quick counts need no pause.
+    /// The most idle time that is credited against later pauses, so that quick counts need no pause between them.
     private static let idleCreditMax = Nanoseconds.seconds(2)
     private static let pauseAfterFailure = Nanoseconds.seconds(1)
 
     private struct Count {
         var walk: ListWalk
-        /// The `Destination.slot` of its requests.
+        /// The number of this count. Its requests carry it as `Destination.slot`, which matches responses to the count.
         let serial: UInt32
         let began: Instant
         var lastPageAt: Instant
@@ -32,7 +32,7 @@ final class KeyCounter {
         var running: Count?
         /// The last count took longer than `waitMax`.
         var isSlow = false
-        /// The next count may start `idleCreditMax` before this time.
+        /// The end of the pause after the last count. The next count may start up to `idleCreditMax` earlier.
         var pausedUntil = Instant.origin
     }
 
@@ -129,7 +129,7 @@ final class KeyCounter {
         }
     }
 
-    /// Ignores responses that are not for a running count.
+    /// Adds a page to its running count, and requests the next ones. Ignores responses that belong to no running count.
     func receive(_ destination: Destination, _ response: OperationResponse) {
         if let error = response.databaseError { return receive(destination, error) }
         guard let (index, source) = sender(of: destination) else { return }

@@ -1,12 +1,11 @@
-// A router without its I/O: sessions on one side, nodes and controllers on the other.
-
 import KVBase
 import SecurityCore
 import ShardCore
 import WireProtocol
 
-/// The state that sessions share. The host delivers a batch of events to it and to its sessions, then calls `endTurn`,
-/// which sends the requests and replies. The same seed and events give the same output.
+/// A router without its I/O: the state that all client sessions share. The host delivers a batch of events to it and to
+/// its sessions, then calls `endTurn`, which sends the requests and replies. The same seed and events give the same
+/// output.
 public final class Router {
     public enum Shutdown {
         case none
@@ -16,7 +15,8 @@ public final class Router {
         case draining
     }
 
-    /// How long a busy client may take to send another command, whose reply then closes its connection.
+    /// During a shutdown, how long a connection must be idle before it is closed. A client that sends another command
+    /// within this time is closed after the reply instead.
     public static let idleCloseDelay = Nanoseconds.milliseconds(100)
     /// A client that disconnects after waiting this long for a response is taken to have timed out.
     private static let clientTimeoutMin = Nanoseconds.milliseconds(100)
@@ -41,11 +41,11 @@ public final class Router {
     public internal(set) var quorum: QuorumRouter
     var quorumEffects = QuorumEffects()
     var isRequestingNumber = false
-    /// Identifies this run of the router in the numbers of its writes.
+    /// A random ID of this run of the router, which is part of the `RequestNumber` of each write.
     private let name: UInt64
     /// Groups whose leader was unknown or unreachable at the last `updateStatus`, and since when.
     @exclusivity(unchecked) private(set) var unreachedSince: [GroupID: Instant] = [:]
-    /// Callers that wait to learn whether a table is gone, or for one to be created.
+    /// For each table that the map lacks, the callers that wait for a controller to tell whether it was dropped.
     private var waiters: [TableID: [(DatabaseError?) -> Void]] = [:]
     private var creations:
         [Bytes: [(objection: () -> DatabaseError?, completion: (DatabaseError?) -> Void)]] = [:]
@@ -74,7 +74,8 @@ public final class Router {
     @exclusivity(unchecked) private var latencies = LatencySamples()
     private var usage: [UsageKey: Usage] = [:]
     private var statusUpdatedAt = Instant.origin
-    /// The node whose response is being handled, or the routed key of a quorum operation. The slow log records them.
+    /// While a node's response is handled: that node, and when the operation was submitted. `answeredKey` is likewise
+    /// the routed key of the quorum operation that is being answered. The slow log records both.
     @exclusivity(unchecked) private(set) var answering: (node: NodeID, submitted: Instant)?
     var answeredKey: Bytes = []
 
@@ -149,7 +150,8 @@ public final class Router {
 
     // MARK: Clients
 
-    /// Whether a new client may connect, if necessary in place of one that has not logged in. Counts a refusal.
+    /// Whether a new client may connect, given a `limit` on connections. At the limit, one that has not logged in may
+    /// be closed to make room. A refusal is counted in `statistics`.
     public func admitClient(from address: @autoclosure () -> SocketAddress, limit: Int) -> Bool {
         let hasSpace =
             clients.count < limit || clients.evictPendingLogin(for: address().host, now: host.now)
@@ -312,7 +314,7 @@ public final class Router {
         let isTaken = core.apply(update, now: now, into: &effects)
         guard isTaken || update.isFull else { return false }
         if !isTaken {
-            // To ask again would bring the same; its tables are served as far as they are whole.
+            // Asking again would bring the same map, so serve those of its tables that are complete.
             host.log(.invalidMap(update.to))
         }
         statistics.mapUpdates += 1
@@ -329,7 +331,8 @@ public final class Router {
         core.ask(leader, now: now, into: &effects)
     }
 
-    /// Asks a controller whether a claiming table is newer than the map, or dropped. Concurrent callers share one request.
+    /// Asks a controller whether a table that reserves a key, but is not in the map, is newer than the map or was
+    /// dropped. Afterwards `core.claimant` has the answer. Concurrent callers share one request.
     func ask(about table: TableID, _ then: @escaping (DatabaseError?) -> Void = { _ in }) {
         guard waiters[table] == nil else { return waiters[table]!.append(then) }
         waiters[table] = [then]
@@ -339,7 +342,7 @@ public final class Router {
     private func confirmMap(about table: TableID) {
         let hadLeft = core.formerName(of: table) != nil
         host.request(.confirmMap, for: nil, unless: nil) { [unowned self] error in
-            // The answer has not waited for a drop that came behind the question.
+            // The table left the map after the request was sent, so the response does not cover its drop.
             if error == nil, !hadLeft, core.formerName(of: table) != nil {
                 return confirmMap(about: table)
             }
@@ -348,8 +351,9 @@ public final class Router {
         }
     }
 
-    /// Creates a table with the default options, or from the inline hash of that name. Concurrent callers share one request,
-    /// which is withdrawn if it has to wait and all of them object.
+    /// Creates a table with the default options or, if `isHash`, from the inline hash of that name. Concurrent callers
+    /// share one request. While that waits for a controller, it is withdrawn if every caller's `objection` returns an
+    /// error.
     func ensureTable(
         _ name: Bytes, isHash: Bool, unless objection: @escaping () -> DatabaseError? = { nil },
         _ then: @escaping (DatabaseError?) -> Void
@@ -379,7 +383,7 @@ public final class Router {
             links.nextWake)
     }
 
-    /// A shutdown is complete when this holds.
+    /// Whether no client, pending operation or pub/sub request remains, which completes a shutdown.
     public var isIdle: Bool {
         clients.count == 0 && core.pendingOperations == 0 && quorum.pendingOperations == 0
             && hub.isIdle
@@ -443,7 +447,8 @@ public final class Router {
 
     // MARK: Measurements
 
-    /// Refreshes what is too costly to compute for each request.
+    /// Recomputes the total of unread replies and the groups without a reachable leader, which is too costly to do per
+    /// request, and has the host publish the status.
     private func updateStatus() {
         statusUpdatedAt = now
         clients.measureUnreadReplies()

@@ -3,7 +3,8 @@
 import KVBase
 
 public enum RouterEvent {
-    /// The log is rate-limited per `site`, so that a flood of one refusal does not hide the others.
+    /// A client or one of its commands was denied access. The log is rate-limited per source location (`site`), so that
+    /// a flood of one refusal does not hide the others.
     case refused(
         why: String, user: String, SocketAddress, site: (file: StaticString, line: UInt))
     case credentialsWithdrawn(user: String, SocketAddress)

@@ -1,13 +1,11 @@
-// What the connection core needs from the process around it.
-
 import KVBase
 import PubSubCore
 import QuorumCore
 import ShardCore
 import WireProtocol
 
-/// Clocks, timers, and the connections to nodes and controllers. Reads and writes call it once per socket read, frame
-/// or turn, not per request.
+/// What `Router` needs from its process: clocks, timers, and the connections to nodes and controllers. Reads and writes
+/// call it once per socket read, frame or turn, not per request.
 ///
 /// No method may run its completion before it returns, because the caller is in the middle of a command.
 public protocol RouterHost: AnyObject {
@@ -22,7 +20,7 @@ public protocol RouterHost: AnyObject {
 
     // MARK: Nodes
 
-    /// `requests` is the body of a frame, and valid only during the call. Must not access the router.
+    /// Sends a frame of encoded operations. `requests` is valid only during the call, which must not access the router.
     func send(_ requests: UnsafeRawBufferPointer, to node: NodeID)
     func send(_ inquiry: WriteInquiry, to node: NodeID)
     func send(_ requests: [QuorumRequest], to node: NodeID)
@@ -44,7 +42,7 @@ public protocol RouterHost: AnyObject {
     var controllersSilentSince: Instant? { get }
     func refreshMap()
     func reportUnreachable(_ node: NodeID)
-    /// Reports the links to the active controller, if there is one. Called only from format version 7.
+    /// Tells the active controller, if any, which shards transactions use together. Called only from format version 7.
     func report(_ links: [TransactionLink])
 
     // MARK: Clients
@@ -88,12 +86,12 @@ public protocol ClientTransport: AnyObject {
 
     /// The bytes that were written, but not yet accepted by the network.
     var pendingWriteBytes: Int { get }
-    /// The total that the network has accepted, which increases while the client reads.
+    /// The total bytes that the network has accepted, which increases while the client reads.
     var writtenBytes: Int { get }
-    /// Returns an empty buffer for the next write, which may reuse the memory.
+    /// Sends `bytes` to the client, and returns an empty buffer for the next write, which may reuse their memory.
     func write(_ bytes: consuming Bytes) -> Bytes
 
-    /// No bytes may be delivered until `resumeReading`.
+    /// Stops reading from the client. The session must get no bytes until `resumeReading`.
     func pauseReading()
     func resumeReading()
     /// Closes once all writes and `last` are sent.

@@ -1,9 +1,8 @@
-// Whether a router reaches enough of the cluster to serve clients.
-
 import KVBase
 import ShardCore
 
-/// The verdicts of `KV.READY` and `/readyz`, from a snapshot of the router's connections.
+/// Decides for `KV.READY` and `/readyz` whether a router reaches enough of the cluster, from a snapshot of its
+/// connections.
 public struct RouterReadiness {
     /// The router's connection to one node.
     public struct Link {

@@ -12,7 +12,7 @@ public struct RouterSettings: Sendable {
     /// A large hash becomes a table even where it could have pages.
     public var convertsLargeHashes = false
     public var loginTimeout = Nanoseconds.seconds(10)
-    /// Limit on the unfinished commands of all clients together.
+    /// The limit on the bytes of all clients' buffered commands, such as incomplete ones and those queued after MULTI.
     public var inputBytesMax = 512 << 20
     /// Slow requests are recorded without their keys.
     public var redactsKeys = false

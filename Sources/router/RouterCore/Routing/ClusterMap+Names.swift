@@ -9,7 +9,8 @@ extension ClusterMap {
         database.encodedTableName.withUnsafeBytes { table(named: $0) }
     }
 
-    /// Whether keys that a command may name together are always in one shard.
+    /// Whether all keys that one command may name are in one shard. That is false only once database 0 is split, since
+    /// a sharded database requires a command's keys to share a hash slot.
     func isUndivided(_ database: DatabaseID) -> Bool {
         guard let named = table(of: database) else { return true }
         return !database.hasTables || named.index.count == 1
@@ -25,7 +26,7 @@ extension ClusterMap {
         Self.isOfSystem(name) ? nil : table(named: name)
     }
 
-    /// The table that now has the name of `former`, if it can serve the same requests.
+    /// The table that now has the name of `former`; nil if there is none, or its quorum policy differs.
     func successor(of former: Table) -> NamedTable? {
         let named = Bytes(former.name.utf8).withUnsafeBytes { table(named: $0) }
         return named?.table.quorum == former.quorum ? named : nil

@@ -1,8 +1,7 @@
-// Estimates the bytes that requests in flight will still cost a quota.
-
 import KVBase
 
-/// Estimates the size of outstanding responses for a quota. Requests expire, so an unanswered one cannot hold its reservation.
+/// Estimates the bytes that the responses to requests in flight will cost a quota. Requests expire from the estimate,
+/// so that an unanswered one cannot reserve bytes forever.
 struct ExpectedResponses: Sendable {
     /// Unanswered requests since the last call of `expire`, and from the interval before.
     private var recent: UInt64 = 0

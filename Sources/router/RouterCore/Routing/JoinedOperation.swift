@@ -1,10 +1,9 @@
-// Operations of one client on one key that came faster than they can be carried out one by one.
-
 import KVBase
 import QuorumCore
 
-/// One of several operations that run as one: reads after a read, or reads and writes after a write, of which only the
-/// last is stored. No other client can come between them, and each gets the result that it would have had alone.
+/// One of a client's consecutive operations on one key of a quorum table that are coalesced into one: reads after a
+/// read, or reads and writes after a write, of which only the last write is stored. No other client can come between
+/// them, and each gets the result that it would have had alone.
 struct JoinedOperation {
     let serial: UInt64
     let goal: QuorumOperation.Goal

@@ -1,5 +1,3 @@
-// Operations that a router has taken over and not answered yet: a slab of plain structs.
-
 import KVBase
 import ShardCore
 
@@ -14,7 +12,8 @@ struct Destination: Hashable, Sendable {
 extension OperationCode {
     /// Whether the operation reads keys, and so must stay in order with the same client's writes.
     var isRead: Bool { self == .get || self == .readRecord || self == .readRecords }
-    /// Whether the operation is encoded for a set of shards. If those change, its submitter must plan it again.
+    /// Whether the operation, such as a scan page or a transaction, is built for particular shards rather than one key.
+    /// If those shards change it cannot be rerouted, and its submitter must build it again.
     var isPlanned: Bool { self == .list || self == .transact || self == .readRecords || isProgram }
 }
 
@@ -24,7 +23,7 @@ extension OperationCode {
 struct PendingOperation {
     enum State: UInt8 {
         case free
-        /// In a frame to `link`, sent or about to be.
+        /// The operation is in a frame for the node connection `link`, which has been sent or is about to be.
         case sent
         /// Waits to be sent (again).
         case held
@@ -45,7 +44,8 @@ struct PendingOperation {
     var attempts: UInt8 = 0
     /// The write has a `RequestNumber`, so the group's next leader can report its outcome.
     var isNumbered = false
-    /// The shards of this planned operation have changed, so it fails with `staleEpoch` instead of being sent again.
+    /// Whether this scan page, transaction or program fails with `staleEpoch` instead of being resent, because its
+    /// shards have changed or it was recalled.
     var wantsNewPlan = false
     /// Its user has lost the permission for it, so it fails instead of being sent again.
     var isForbidden = false
@@ -59,7 +59,7 @@ struct PendingOperation {
     var group = GroupID.none
     /// The node connection it was sent on. Meaningful when sent or abandoned.
     var link: UInt32 = 0
-    /// The encoded operation, without its token, is `offset..<offset + count` in this batch.
+    /// The index of the `RequestBatch` that has the encoded operation, without its token, at `offset..<offset + count`.
     var batch: UInt32 = PendingOperation.none
     var offset: UInt32 = 0
     var count: UInt32 = 0
@@ -67,11 +67,11 @@ struct PendingOperation {
     var deadline = Instant.origin
     /// The operation's number in the order of submission.
     var serial: UInt64 = 0
-    /// For the last attempt of a numbered write: the term of the leader that it was meant for, and the serial of a
-    /// write to the group that had been answered, 0 for none.
+    /// The term of the leader that the last attempt of a numbered write was sent to. `after` is the serial of the last
+    /// write that the group had answered by then, or 0 for none.
     var leaderTerm = Term.none
     var after: UInt32 = 0
-    /// The router's route version when it was submitted.
+    /// The value of `RequestRouter.routeVersion` when the operation was submitted.
     var routeVersion: UInt64 = 0
     /// The earliest retry of a held operation, unless the map, a leader or a connection changes.
     var retryAt = Instant.origin
@@ -103,9 +103,10 @@ struct ClientState {
     var heldCount: UInt32 = 0
     var firstHeld = PendingOperation.none
     var isListedAsHeld = false
-    /// The highest serial of a `readRecords` that has ended.
+    /// The highest serial among the client's multi-key reads (`readRecords`) that have ended.
     var lastLookMany: UInt64 = 0
-    /// The router's route version when the client last had nothing unanswered.
+    /// The latest `RequestRouter.routeVersion` at which the client had no pending operation from an earlier version.
+    /// While it is current, new operations cannot overtake earlier ones by taking another route.
     var routeVersion: UInt64 = 0
     /// The route version at which the client's operations in flight were added to `RequestRouter.earlierOrderKeys`.
     var earlierOrderKeysVersion: UInt64 = 0
@@ -115,7 +116,7 @@ struct ClientState {
 struct NodeLink {
     var node: NodeID
     var isOpen = false
-    /// The batch that this turn fills, if any.
+    /// The index of the `RequestBatch` that collects this turn's operations for the node, or `PendingOperation.none`.
     var current = PendingOperation.none
     var pendingBytes = 0
     /// The node is in the router's zone.

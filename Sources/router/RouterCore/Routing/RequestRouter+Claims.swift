@@ -1,16 +1,15 @@
-// Names that are claimed by tables which the map does not have.
+// Handles claims (records that reserve a key as a table's name) of tables that the map does not have.
 //
-// Such a table is newer than the map, or it was dropped and the group that owns the name has not heard of that yet.
-// A controller can tell, and does so only when no group serves the table any more to routers with an older map: that a
-// table has left this router's map is not enough. What is to be done to the name waits for that; then it says that the table
-// is gone.
+// Such a table is newer than the map, or it was dropped and its claim is not released yet. Leaving this router's map
+// does not prove a drop complete, since groups may still serve the table to routers with an older map. So an operation
+// on the key waits until a controller confirms the drop, and is then resent with a flag to ignore the claim.
 
 import KVBase
 import ShardCore
 import ValueCore
 
 extension RequestRouter {
-    /// The state of a table that has claimed a key.
+    /// The state of a table whose claim, the record that reserves its name, was found under a key.
     enum Claimant: Equatable, Sendable {
         /// The claim belongs to a table that exists or is being created.
         case table
@@ -29,7 +28,8 @@ extension RequestRouter {
         return goneTables.contains(table) ? .gone : .unknown
     }
 
-    /// Handles a controller's response about `table`. `isMapConfirmed` means that the map is at least as new as the request.
+    /// Handles the end of a request to a controller about `table`, and retries held operations. If `isMapConfirmed`,
+    /// the map is at least as new as that request, so a table that it lacks is recorded as dropped.
     mutating func settle(
         _ table: TableID, isMapConfirmed: Bool, now: Instant, into effects: inout RouterEffects
     ) {
@@ -52,8 +52,8 @@ extension RequestRouter {
         formerNames[table].map { Bytes($0.utf8) }
     }
 
-    /// Holds an update that failed on the claim of `table`, unless the table exists. Returns false if the client gets
-    /// the response.
+    /// Holds the update at `index` for a retry after it failed because its key is the name of `table`, unless that
+    /// table exists. Returns false if the client must get the response instead.
     ///
     /// A read that found the claim is held too if an earlier update of the key is in flight. That update will be
     /// refused, but its response comes later, because a node answers the reads of a log entry before its writes.

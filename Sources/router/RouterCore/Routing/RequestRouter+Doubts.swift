@@ -8,13 +8,13 @@ import ShardCore
 
 /// The outcome of an in-doubt write, as reported by the group's leader.
 struct WriteResolution: Sendable {
-    /// The token and serial are those of the `WriteInquiry`.
+    /// The write's index among the router's pending operations. It and `serial` are echoed from the `WriteInquiry`.
     var token: UInt32
     var serial: UInt32
     /// `.unavailable`: the write did not and will not take effect. `.unknownOutcome`: undetermined.
     /// Any other value is the write's result.
     var error: ErrorCode?
-    /// Whether the previous record is included.
+    /// Whether the report includes the record from before the write, which answers earlier reads of the key.
     var hasPrevious: Bool
 
 }
@@ -33,7 +33,7 @@ extension RequestRouter {
         group.rawValue < answered.count ? answered[Int(group.rawValue)] : 0
     }
 
-    /// Records that the group has settled this write: it took effect, or its condition did not hold.
+    /// Records the write at `index` as its group's last answered one: it took effect, or its condition did not hold.
     mutating func recordResponse(to index: UInt32) {
         let group = Int(operations[Int(index)].group.rawValue)
         if group >= answered.count {
@@ -79,7 +79,7 @@ extension RequestRouter {
         forEachInFlight { index, operation in
             guard operation.group == leader.group, operation.isNumbered else { return }
             if operation.leaderTerm == leader.term {
-                // It still leads, and may yet read what was lost on the way to it.
+                // The node still leads, and may yet receive the write from the broken connection.
                 if operation.state == .lost { unresolvable.append(index) }
             } else if operation.state == .lost || operation.link != link {
                 writes.append(
@@ -133,11 +133,11 @@ extension RequestRouter {
             let operation = operations[Int(resolution.token)]
             guard operation.isInFlight, operation.isNumbered,
                 UInt32(truncatingIfNeeded: operation.serial) == resolution.serial,
-                // It was sent again since, and this is about the time before.
+                // Otherwise the write was resent, and the resolution concerns an earlier attempt.
                 operation.group == group, operation.leaderTerm < term
             else { return dropped }
             let hash = orderKey(resolution.token)
-            // Those in front of it would see the write now.
+            // Earlier reads of the key would see the write if they were resent.
             let reads = pass(through: resolution.token, in: &sameKey[hash]!)
             if resolution.error == .unavailable {
                 sendAgain(resolution.token, now: now)
@@ -185,7 +185,7 @@ extension RequestRouter {
             sameKey.next += 1
             if index == write { break }
             let operation = operations[Int(index)]
-            // Its place may be another's by now.
+            // Another operation may have reused the index.
             guard operation.serial == serial, operation.isInFlight || operation.state == .held
             else { continue }
             if !operation.isWrite {

@@ -89,7 +89,7 @@ extension RequestRouter {
 
     /// Handles a response that no client waits for any more.
     private mutating func receiveLate(_ token: UInt32, _ error: ErrorCode?, _ holders: WriteAcks) {
-        // It may be told and given up at once.
+        // A leader-only acknowledgement is followed by another response, so the index stays reserved.
         guard error != nil || holders != .leader else { return }
         if operations[Int(token)].state == .unconfirmed {
             if error == nil { recordResponse(to: token) } else { counters.writesUnconfirmed += 1 }
@@ -122,8 +122,8 @@ extension RequestRouter {
             isAnswered: isAnswered, into: &effects)
     }
 
-    /// Releases a held operation that waited for one on the same key. It is retried in the next `advance`, since the
-    /// rest of the frame is usually refused as well.
+    /// Makes the client's first held operation due, if it waited for one on the same key. It is retried only in the
+    /// next `advance`, since the rest of the response frame is usually refused as well.
     private mutating func wakeSameKey(of client: UInt32, now: Instant) {
         guard let index = firstHeld(of: client), operations[Int(index)].waitsForSameKey else {
             return
@@ -160,7 +160,7 @@ extension RequestRouter {
         } else if operations[Int(index)].wantsNewPlan {
             retryAt = now + tuning.backoffMax
         } else if reason == .notLeader {
-            // The map may know the new leader since long.
+            // The map may already name another leader.
             let link = openLink(to: group)
             if link != PendingOperation.none, link != operations[Int(index)].link { retryAt = now }
         }

@@ -7,8 +7,8 @@ import KVBase
 import ShardCore
 
 extension RequestRouter {
-    /// Recalls the client's selected transactions, programs and other planned operations. They fail with `staleEpoch`, so
-    /// that their owner decides whether to plan them again.
+    /// Keeps the client's selected transactions, programs and scan pages from being resent. Instead of a retry they
+    /// fail with `staleEpoch`, so that their submitter decides whether to build them again.
     mutating func recallPlanned(of client: UInt32, where isSelected: (Destination) -> Bool) {
         for index in pending(of: client)
         where operations[index].code.isPlanned && isSelected(operations[index].destination) {
@@ -16,7 +16,8 @@ extension RequestRouter {
         }
     }
 
-    /// Recalls the client's selected operations on one key. They fail with `permissionWithdrawn`.
+    /// Keeps the client's single-key operations that match `isForbidden` from being resent. Instead of a retry they
+    /// fail with `permissionWithdrawn`.
     mutating func recallForbidden(
         of client: UInt32,
         where isForbidden: (Table, _ key: UnsafeRawBufferPointer, _ isWrite: Bool) -> Bool
@@ -41,7 +42,8 @@ extension RequestRouter {
 }
 
 extension DatabaseError {
-    /// The client learns which permission it lacks when it repeats the command.
+    /// The retryable error for a request whose user lost a permission while it waited. A retry reveals which
+    /// permission.
     static let permissionWithdrawn = DatabaseError(
         .overloaded,
         "the user lost a permission while the request waited, so the request was not applied")

@@ -1,6 +1,6 @@
 // Reads that any replica may answer: which one is asked, and when another one is.
 //
-// Such a read has no place among the operations of its client: it neither waits for those of its key nor holds them up.
+// Such a read is exempt from its client's per-key order: it neither waits for other operations nor delays them.
 
 import KVBase
 import ShardCore
@@ -10,10 +10,10 @@ struct ReplicaRead {
     var index: UInt32
     /// The operation's serial, since another operation may reuse the index.
     var serial: UInt64
-    /// The operation's attempts when it was sent, since it may have been resent to another replica.
+    /// The operation's attempt count when it was sent. If that has changed, it was resent and this entry is obsolete.
     var attempts: UInt8
     var until: Instant
-    /// How many more times the wait may be extended by the same duration.
+    /// How many more times `until` is extended by `replicaTimeout` before another replica is asked.
     var extensions: Int
 }
 

@@ -70,7 +70,8 @@ extension RequestRouter {
         linkHeld(index)
     }
 
-    /// The wait before the next attempt; doubles with each one. Large writes go on doubling: each attempt carries the value.
+    /// Counts an attempt, and returns the wait before the next, which doubles each time up to a limit. The limit is up
+    /// to eight times higher for large operations, since each attempt resends the value.
     private mutating func backoff(_ index: UInt32) -> Nanoseconds {
         let attempts = operations[Int(index)].attempts
         operations[Int(index)].attempts = min(attempts + 1, 16)
@@ -136,7 +137,8 @@ extension RequestRouter {
         }
     }
 
-    /// Whether a later `readRecords` has ended, so that this one could see newer data if resent. Its submitter must repeat both.
+    /// Whether this is a multi-key read (`readRecords`) and a later one of its client has ended, so that resending it
+    /// could return newer data than the later one did. Its submitter must repeat both.
     private func isOvertakenLookMany(_ index: UInt32) -> Bool {
         let operation = operations[Int(index)]
         return operation.code == .readRecords

@@ -1,4 +1,4 @@
-// The router's bookkeeping: places of the slab, the two lists each operation is in, batches.
+// Storage for pending operations: the slab, the linked lists that each operation is in, and the batches of their bytes.
 
 import KVBase
 import ShardCore
@@ -199,7 +199,7 @@ extension RequestRouter {
         links[Int(link)].current = PendingOperation.none
     }
 
-    /// Gives a held operation a batch of its own.
+    /// Stores `bytes`, the encoded operation at `index`, in a batch of its own, from which it can be sent later.
     mutating func keep(_ bytes: consuming ByteWriter, for index: UInt32) {
         let batch = newBatch()
         batches[Int(batch)].writer = bytes
@@ -229,7 +229,7 @@ extension RequestRouter {
     }
 
     mutating func recycle(_ batch: UInt32) {
-        // What a burst made large is given back.
+        // Free large buffers and surplus ones, so that a burst does not keep its memory.
         if batches[Int(batch)].writer.count > 64 << 10 || freeBatches.count > 1_024 {
             batches[Int(batch)].writer = ByteWriter()
         } else {
@@ -238,7 +238,6 @@ extension RequestRouter {
         freeBatches.append(batch)
     }
 
-    /// Returns a copy of the encoded operation.
     func bytes(of index: UInt32) -> Bytes {
         withBytes(of: index) { Bytes($0) }
     }
@@ -251,7 +250,6 @@ extension RequestRouter {
         }
     }
 
-    /// Calls `body` with the key of an operation.
     func withKey<R>(of index: UInt32, _ body: (UnsafeRawBufferPointer) -> R) -> R {
         withBytes(of: index) { bytes in
             let keyCount = Int(

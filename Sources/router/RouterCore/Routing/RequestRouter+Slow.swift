@@ -1,5 +1,3 @@
-// Where operations were that took long: each node that had one, or what it waited for.
-
 import KVBase
 import ShardCore
 
@@ -34,12 +32,12 @@ struct OperationTrail: Sendable {
 extension RequestRouter {
     static let keyBytesMax = 64
 
-    /// Returns the slot's last slow operation that has ended since `forgetSlow`.
+    /// Returns the last slow operation of the destination's reply slot that has ended in this turn, if any.
     func slowOperation(of destination: Destination) -> SlowOperation? {
         slow[SlotKey(destination)]
     }
 
-    /// Call at the end of each turn, when the slow log has its entries.
+    /// Forgets this turn's slow operations. Call at the end of each turn, after the slow log has recorded them.
     mutating func forgetSlow() { if !slow.isEmpty { slow.removeAll() } }
 
     struct SlotKey: Hashable {
@@ -49,7 +47,8 @@ extension RequestRouter {
         init(_ destination: Destination) { (client, slot) = (destination.client, destination.slot) }
     }
 
-    /// Ends the operation's current period, which it spent at a node if `isSent`, and otherwise held.
+    /// Records for the slow log the time that the operation has just spent at a node if `isSent`, or else held in the
+    /// router. `reason` is why it must be retried.
     mutating func leave(_ index: UInt32, _ reason: RetryReason? = nil, isSent: Bool) {
         guard tuning.slowAfter > .zero else { return }
         let operation = operations[Int(index)]

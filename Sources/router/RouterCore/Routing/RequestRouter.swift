@@ -66,7 +66,8 @@ public struct RequestRouter {
     var heldClients: [UInt32] = []
     /// The last held operation for each `orderKey`.
     var lastHeldByKey: [UInt64: UInt32] = [:]
-    /// The order keys that were in flight under older routes, for the clients that have submitted at `earlierOrderKeysVersion`.
+    /// The `orderKey` hashes of operations that were in flight when routes last changed, at `earlierOrderKeysVersion`.
+    /// A client's hashes are added when it first submits after the change. New operations with such a hash are held.
     var earlierOrderKeys: Set<UInt64> = []
     var earlierOrderKeysVersion: UInt64 = 0
     var links: [NodeLink] = []
@@ -79,18 +80,19 @@ public struct RequestRouter {
     var freeBatches: [UInt32] = []
     /// Batches to hand out at the next flush, in order of filling.
     var readyBatches: [(link: UInt32, batch: UInt32)] = []
-    /// Identifies this router in the numbers of writes; nil until the format version supports those.
+    /// This router's random ID in the `RequestNumber` of each write; nil until the format version supports those.
     var name: UInt64?
     /// The serial of the last write that each group has settled, indexed by group ID.
     var answered: [UInt32] = []
     /// Groups with writes that their former leader has not answered.
     var doubtful: Set<GroupID> = []
-    /// The claiming tables that a controller is being asked about, and those that turned out to be dropped.
+    /// The tables that reserve a key but are not in the map, and that a controller is being asked about. `goneTables`
+    /// has those that turned out to be dropped.
     var askedTables: Set<TableID> = []
     var goneTables: Set<TableID> = []
     /// The names of tables that have left the map. The dictionary is never iterated.
     var formerNames: [TableID: String] = [:]
-    /// The time of the current call.
+    /// The `now` argument of the event that is being handled.
     var stepTime = Instant.origin
     /// The attempts of retried operations, by serial. The dictionary is never iterated.
     var trails: [UInt64: OperationTrail] = [:]

@@ -1,5 +1,3 @@
-// The bounds and delays of a router.
-
 import KVBase
 
 /// The limits on a router's pending operations, and its timeouts.
@@ -14,9 +12,9 @@ public struct RouterTuning: Hashable, Sendable {
     /// Until it is this old, an `ACKS ALL` write waits for its leader's response even if a successor reports the outcome.
     /// It exceeds the time that a leader transfer waits for such writes.
     var formerLeaderTimeout = Nanoseconds.milliseconds(500)
-    /// Bytes of operations that are sent to one node and not answered yet.
+    /// The limit on the bytes of operations that are sent to one node and not answered yet.
     var nodePendingBytesMax = 64 << 20
-    /// Bytes of all operations that are sent or held.
+    /// The limit on the bytes of all operations that are sent or held.
     var pendingBytesMax = 256 << 20
     /// A requests frame is sent off and another one begun above this many bytes. With the largest
     /// operation behind it, it stays below `Limits.frameBytesMax`.
@@ -70,7 +68,8 @@ public struct RouterCounters: Sendable {
     public internal(set) var refusedNodeFull: UInt64 = 0
     /// The responses that arrived after the client had got an error or left.
     public internal(set) var lateResponses: UInt64 = 0
-    /// Reads answered by any replica; writes answered when the leader alone had them, and when every voter had them.
+    /// The successful reads that allowed a stale result. The next two count the writes that were acknowledged when only
+    /// the leader had them, and when every voter had them.
     public internal(set) var staleReads: UInt64 = 0
     public internal(set) var writesByLeader: UInt64 = 0
     public internal(set) var writesByAll: UInt64 = 0

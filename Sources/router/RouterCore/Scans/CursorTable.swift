@@ -1,8 +1,6 @@
-// Places among keys that no number can name, remembered under one.
-
 import KVBase
 
-/// Stores the scan positions that `ScanCursor` cannot encode. It is bounded, and evicts the oldest.
+/// Assigns numeric cursors to the scan positions that `ScanCursor` cannot encode. It is bounded, and evicts the oldest.
 struct CursorTable: Sendable {
     private struct Entry: Sendable {
         var table: Bytes
@@ -20,15 +18,15 @@ struct CursorTable: Sendable {
     private var next: UInt64
     private var byteCount = 0
 
-    /// `first` is from 1 to 2^51, below the numbers of `ScanCursor`. It is random, so that a cursor of one router is
-    /// unknown to the others instead of naming a wrong position.
+    /// `first` is the first cursor to assign, from 1 to 2^51 and so below the numbers of `ScanCursor`. It must be
+    /// random, so that a cursor of one router is unknown to the others instead of naming a wrong position.
     init(first: UInt64) {
         precondition((1...1 << 51).contains(first))
         oldest = first
         next = first
     }
 
-    /// A cursor, never zero, for a position among the keys of `table`.
+    /// Stores a position among the keys of `table`, and returns its new cursor, which is never zero.
     mutating func remember(_ position: Bytes, of table: Bytes) -> UInt64 {
         let entry = Entry(table: table, position: position)
         entries[next] = entry
@@ -41,7 +39,7 @@ struct CursorTable: Sendable {
         return next - 1
     }
 
-    /// Nil for a cursor that was forgotten or never given out for `table`.
+    /// Returns the key position stored under `cursor`; nil if it was evicted or never assigned for `table`.
     func position(of cursor: UInt64, table: Bytes) -> Bytes? {
         guard let entry = entries[cursor], entry.table == table else { return nil }
         return entry.position

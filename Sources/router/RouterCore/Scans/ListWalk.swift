@@ -22,7 +22,7 @@ struct ListWalk: Sendable {
         var limit = Limits.listPageDefault
         var bytesMax = Limits.listPageBytesMax
         var isCountOnly = false
-        /// Leaders are asked with `ListRequest.isRoutedCount`. It applies only with `isCountOnly` and no bounds.
+        /// Lets leaders count in routed-key order (`ListRequest.isRoutedCount`). It needs `isCountOnly` and no bounds.
         var isRoutedCount = false
         /// Omits values and sequencers. It is meant for a list of one record.
         var isKeyOnly = false
@@ -35,17 +35,17 @@ struct ListWalk: Sendable {
 
     /// One page to ask for.
     struct Request: Sendable {
-        /// The caller must pass this to `receive` with the page.
+        /// The index of the group or shard that is asked. The caller must pass it to `receive` with the page.
         var source: UInt32
         var table: TableID
-        /// The location of the first part. The request names all of them.
+        /// The location of the first shard that is asked. `page` names all of them, which are in one group.
         var location: ShardLocation
         var page: ListRequest
         /// Set for a quorum table: the request to send to the shard's owners instead.
         var ownersPage: PageRequest?
     }
 
-    /// The part of the list that one group holds.
+    /// For a HASH table, the unmerged records and the read position of one group, or of one shard of a quorum table.
     private struct Source {
         var group: GroupID
         var parts: [ListRequest.Part]
@@ -68,7 +68,7 @@ struct ListWalk: Sendable {
     private(set) var hasMore = false
     /// The number of outstanding page requests.
     private(set) var asked = 0
-    /// Raised by `restart`, so that pages of an older plan can be told apart.
+    /// The generation of the page requests, which `restart` increases so that late responses can be ignored.
     private(set) var plan: UInt32 = 0
 
     /// The walk fails after this many restarts, since shards should not change that often.
@@ -115,7 +115,7 @@ struct ListWalk: Sendable {
         plan &+= 1
         asked = 0
         if partitioning != .range {
-            // What lies in the sources is asked for again.
+            // Buffered records that were not merged yet are requested again.
             sources = []
             if query.isCountOnly { count = 0 }
         }
@@ -300,7 +300,7 @@ struct ListWalk: Sendable {
         var records: [ListedRecord] = []
         if !query.isCountOnly {
             records = entries.map { entry in
-                // Of several the newest.
+                // Of conflicting values, list the newest.
                 let value = entry.record.values.last
                 return ListedRecord(
                     key: Bytes(entry.key.dropFirst(prefixBytes)), value: value?.bytes ?? [],

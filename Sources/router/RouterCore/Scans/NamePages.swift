@@ -5,7 +5,7 @@ import ShardCore
 import ValueCore
 
 extension ListedRecord {
-    /// In a list of `_keys` without values, this is the table that claims the name.
+    /// For a record listed from `_keys` without values: the table whose name it reserves; nil for any other key.
     fileprivate var claimant: TableID? {
         value.withUnsafeBytes { record in
             guard let flags = record.first else { return nil }
@@ -62,7 +62,7 @@ struct KeySearch: Sendable {
     /// The query for the next page.
     private(set) var query: ListWalk.Query
 
-    /// `prefix` is the common prefix of all keys that the user may read.
+    /// Searches `database` for `pattern`. `beginning` is the common prefix of all keys that the user may read.
     init(
         _ pattern: GlobPattern, in database: DatabaseID = .zero, within beginning: Bytes = [],
         isCountOnly: Bool = false

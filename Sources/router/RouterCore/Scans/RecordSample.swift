@@ -16,7 +16,8 @@ struct RecordSample: Sendable {
     /// The range of records to draw from.
     private(set) var query: ListWalk.Query
 
-    /// `table` is nil if none has that name. `limit` is the most records in the reply, and `prefix` that of the eligible keys.
+    /// Prepares to draw `count` records from the table `name`; `table` is nil if it does not exist. `limit` is the most
+    /// records to list, and `beginning` is the prefix of the eligible keys.
     init(
         _ count: Int, of name: Bytes, _ table: ClusterMap.NamedTable?, hasValues: Bool, limit: Int,
         within beginning: Bytes = [], _ generator: inout SeededRandom
@@ -48,8 +49,9 @@ struct RecordSample: Sendable {
         return start
     }
 
-    /// Call if `query` stopped before the end of the table. True if large records made it find fewer than were asked
-    /// for. It then lists just enough records, or more than `replyBytesMax` if they do not fit into a reply.
+    /// Raises the byte limit of `query` if large records made it stop after `found` records, fewer than the sample
+    /// needs. Returns true if the caller must list again. The query then lists just enough records, or more than
+    /// `replyBytesMax` bytes if they do not fit into a reply. Call only if `query` stopped before the end of the table.
     mutating func extendQuery(found: Int, replyBytesMax: Int) -> Bool {
         guard found < min(count, query.limit), query.bytesMax <= replyBytesMax else { return false }
         query.limit = min(count, query.limit)

@@ -1,5 +1,3 @@
-// Cursors of HSCAN and SCAN: a position among keys in 52 bits.
-
 import KVBase
 
 /// Encodes a position among sorted keys as a number that any router can decode. A key may have a mebibyte, so bytes
@@ -16,15 +14,16 @@ struct ScanCursor: Sendable {
 
     private static let mark: UInt64 = 1 << 52
 
-    /// The bytes that have a symbol of their own, by what came before: a digit, other text, or a byte
-    /// that is in neither. Fewer symbols take fewer bits.
+    /// The sets of bytes that are encoded as one symbol: digits, common text characters, and all bytes. The first is
+    /// used after a digit and the second after other text; the third stays in use once needed. Smaller sets take fewer
+    /// bits.
     private static let alphabets: [Bytes] = [
         Bytes("0123456789".utf8),
         Bytes("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_:./ ".utf8),
         Bytes(0...255),
     ]
-    /// For each alphabet, the number of symbols for short shared parts. They follow the symbols for bytes, and precede
-    /// those for a longer part and for a byte of the next alphabet.
+    /// For each alphabet, the longest `Step.shared` that is encoded as one symbol. Those symbols follow the ones for
+    /// bytes, and precede the escapes to a longer `shared` step and to the next alphabet.
     private static let shortParts = [0, 8, 0]
     private static let mediumPart: UInt64 = 64
     private static let longPart = UInt64(Limits.keyBytesMax)

@@ -26,9 +26,9 @@ private struct RunningScan {
 
 /// Scans a table or all keys, page by page. A scan runs alone on its connection.
 final class ScanExecutor {
-    /// What one turn writes of a long reply, which bounds the wait of other clients.
+    /// The bytes of a long reply that are written per turn, which bounds the wait of other clients.
     private static let replyPartBytes = 512 << 10
-    /// The fixed cost of writing a record, expressed in bytes.
+    /// Each record counts as this many bytes more than its key and value towards `replyPartBytes`.
     private static let replyRecordBytes = 64
     private static let noRecord = ListedRecord(key: [], value: [], sequencer: .zero)
 
@@ -137,7 +137,8 @@ final class ScanExecutor {
         advance()
     }
 
-    /// The smallest page of a quorum table. Each page asks every virtual range, so it takes a few records of each.
+    /// The fewest records per scan page: two per virtual range for a quorum table, where every page reads all ranges,
+    /// and otherwise 0.
     private func pageSizeMin(_ table: Bytes) -> Int {
         guard let table = table.withUnsafeBytes({ router.core.map.table(named: $0) })?.table,
             table.quorum != nil, case .hash(let ranges, _) = table.partitioning
@@ -386,7 +387,8 @@ final class ScanExecutor {
         running!.unsent = unsent
     }
 
-    /// Call at the end of a turn that wrote a part. A timer set by the previous timer could run in the same turn.
+    /// Schedules writing the next part of a long reply. Call at the end of the turn that wrote the previous part, since
+    /// a timer that is set from within a timer could run in the same turn.
     func scheduleNextPart() {
         router.host.schedule(after: .zero) { [weak self] in
             self?.router.tick()
@@ -407,7 +409,7 @@ extension Router {
 }
 
 extension ListWalk {
-    /// Packs the plan and the source of a page into the 32 bits of `Destination.part`.
+    /// Packs the low bits of `plan`, the generation of requests, and a page's `source` index into a `Destination.part`.
     func part(source: UInt32) -> UInt32 { (plan & 0xFFF) << 20 | source }
 
     /// Unpacks the source of a page; nil if the page belongs to an earlier plan.

@@ -1,10 +1,8 @@
-// One page of HSCAN or SCAN: from a cursor to records and the next cursor.
-
 import KVBase
 import ShardCore
 
-/// Produces one page of a scan: resolves the cursor, reads from there, and encodes where the page ends. Any router can
-/// continue from that cursor, unless the position could not be encoded and is stored in `CursorTable`.
+/// Produces one page of SCAN or HSCAN: resolves the cursor, reads from there, and encodes where the page ends. Any
+/// router can continue from that cursor, unless the position could not be encoded and is stored in `CursorTable`.
 ///
 /// Every key that exists throughout a scan is returned. The bytes that a cursor omits are looked up in the first key
 /// with its prefix. If that key changes meanwhile, only keys newer than the scan can be skipped, and at worst some are
@@ -38,10 +36,11 @@ struct ScanPage: Sendable {
     /// Where reading continues, if hidden keys follow the last record.
     private var continuation: (key: Bytes, isExclusive: Bool)?
     private var hiddenCount = 0
-    /// The record with the shortest common prefix with its predecessor, before which a cursor is shortest.
+    /// The index of the record that shares the shortest prefix with its predecessor, and that prefix's length. Ending
+    /// the page before that record gives the shortest cursor.
     private var narrowest = (end: 0, common: Int.max)
 
-    /// Fails for an invalid cursor. A page has `count` records, or more if it cannot end there. The first begins at `start`.
+    /// Prepares a page of about `count` records; nil for an invalid cursor. Cursor 0 begins at `start`, if that is set.
     init?(
         table: Bytes, cursor: UInt64, count: Int, from start: Bytes? = nil, cursors: CursorTable
     ) {
@@ -87,8 +86,8 @@ struct ScanPage: Sendable {
         if !found.isEmpty { continuation = nil }
     }
 
-    /// The same for a client that may see only some keys, each of which starts with one of `prefixes`.
-    /// A cursor spells out the start of the next page's first key, so a page must end before a visible key.
+    /// Handles the records of the last query for a client that may see only some keys, each of which starts with one of
+    /// `prefixes`. A cursor reveals the start of the next page's first key, so a page must end before a visible key.
     mutating func receive(
         _ found: [ListedRecord], hasMore: Bool, prefixes: [Bytes], isVisible: (Bytes) -> Bool
     ) {
@@ -121,7 +120,7 @@ struct ScanPage: Sendable {
         guard hasMore else { return .answer(records, cursor: 0) }
         let recordsMax = max(Self.recordsMax, 10 * count)
         guard records.count < recordsMax, byteCount < Self.bytesMax else {
-            // Of two records at least: one alone has fewer bytes.
+            // There are at least two records, since one alone is below `bytesMax`.
             let end = records.count - 1
             return .answer(
                 Array(records[..<end]), cursor: cursors.remember(boundary(before: end), of: table))
@@ -147,7 +146,7 @@ struct ScanPage: Sendable {
             switch step {
             case .byte(let byte): position.append(byte)
             case .shared(let count):
-                // Nothing is left there: all that is new begins further down.
+                // No key that existed when the cursor was made has this prefix any more, so start at the prefix.
                 guard let first = try firstKey(from: position), first.starts(with: position),
                     first.count >= position.count + count
                 else { return position }
@@ -165,7 +164,7 @@ struct ScanPage: Sendable {
 
     /// Encodes the position `target` as a cursor; nil if it does not fit.
     private func cursor(to target: Bytes) throws(Unknown) -> UInt64? {
-        // What the cursor before this page left out can be left out again, after one look.
+        // First try to omit the same bytes as the previous cursor, which needs only one lookup.
         if !steps.isEmpty, let cursor = try cursor(of: target, like: steps) { return cursor }
         return try cursor(of: target, like: [])
     }
@@ -184,7 +183,7 @@ struct ScanPage: Sendable {
                 end = try sharedEnd(of: target, from: start, guess: start + count, head)
             case nil: end = try sharedEnd(of: target, from: start, guess: target.count, head)
             }
-            // One byte is as short as the word that it is shared.
+            // A `shared` step of one byte saves nothing.
             if end > start + 1 {
                 guard head.append(.shared(end - start)) else { return nil }
                 start = end
@@ -200,8 +199,8 @@ struct ScanPage: Sendable {
         return whole.number
     }
 
-    /// An end such that all keys that begin like `target` up to `start` go on like it up to there:
-    /// the last one, or one that makes the cursor short enough.
+    /// Returns a length such that all keys that share the first `start` bytes of `target` also share that many: the
+    /// greatest such length, or one at which the cursor `head` can be completed. `guess` is the first length to try.
     private func sharedEnd(
         of target: Bytes, from start: Int, guess: Int, _ head: ScanCursor
     ) throws(Unknown) -> Int {
@@ -229,7 +228,7 @@ struct ScanPage: Sendable {
         return low
     }
 
-    /// The step that begins behind `position` bytes.
+    /// Returns the step that starts at byte offset `position` of the key, if any.
     private static func step(at position: Int, of steps: [ScanCursor.Step]) -> ScanCursor.Step? {
         var offset = 0
         for step in steps {

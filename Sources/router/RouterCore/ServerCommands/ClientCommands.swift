@@ -176,7 +176,7 @@ struct ClientCommands {
         }
     }
 
-    /// Returns all clients if the user has `role`, and otherwise those of the same user.
+    /// Returns all sessions if this connection's user has `role`, and otherwise only that user's sessions.
     private func clients(_ role: OperatorRole) -> [ClientSession] {
         let isAllowed = connection.has(role)
         return router.clients.all.filter {

@@ -77,7 +77,7 @@ struct ConfigCommands {
             ("maxmemory", "0"), ("maxmemory-policy", "noeviction"),
             ("maxclients", String(router.settings.clientsMax)),
             ("proto-max-bulk-len", String(Limits.valueBytesMax)),
-            // Connections that say nothing are kept.
+            // Idle connections are never closed.
             ("timeout", "0"), ("port", String(router.host.localAddress.port)),
             ("cluster-enabled", "no"), ("replica-read-only", "yes"), ("slave-read-only", "yes"),
             ("io-threads", "1"), ("notify-keyspace-events", ""),

@@ -61,7 +61,7 @@ struct ConnectionCommands {
     let pubSub: PubSubExecutor?
     let authenticator: Authenticator
 
-    /// The version reported to clients: the newest Redis of which the supported commands lack no form.
+    /// The Redis version reported to clients: the newest one for which the supported commands have all their options.
     static let compatibleVersion = "7.2.0"
 
     fileprivate func ping(_ command: ParsedCommand) {

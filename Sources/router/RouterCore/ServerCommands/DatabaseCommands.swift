@@ -29,7 +29,7 @@ final class DatabaseCommands {
         .refused, "a transaction cannot span databases: send SELECT before WATCH and MULTI")
 
     private static let selectID = CommandTable.find("select")!
-    /// How long a flush is repeated while a shard moves.
+    /// How long FLUSHDB or FLUSHALL is retried while the controller refuses it because a shard is moving.
     private static let moveTimeout = Nanoseconds.seconds(60)
     private static let retryDelay = Nanoseconds.milliseconds(100)
 
@@ -51,7 +51,8 @@ final class DatabaseCommands {
         self.tableWaiter = tableWaiter
     }
 
-    /// Throws below format version 6. False if the command waits until the version is known.
+    /// Checks that the cluster supports multiple databases, and throws below format version 6. Returns false if the
+    /// version is not known yet, in which case the command is deferred.
     func areAvailable(for command: ParsedCommand) throws(DatabaseError) -> Bool {
         if router.formatVersion >= .databases { return true }
         guard router.knowsFormatVersion || pipeline.isMapConfirmed else {

@@ -64,7 +64,6 @@ extension CommandTable {
 }
 
 extension CommandSpec {
-    /// The command's usage line.
     fileprivate var usage: String {
         let name = name.uppercased().split(separator: "|").last!
         return syntax.isEmpty ? String(name) : "\(name) \(syntax)"
@@ -78,7 +77,8 @@ struct HelpCommands {
 
     // MARK: For programs
 
-    /// Limits the number of names, with an error reply. Each has a long reply, so thousands would delay other clients.
+    /// Replies with an error and returns false if the command lists more names than there are commands. Each name has a
+    /// long reply, so thousands would delay other clients.
     fileprivate func checkNames(_ command: ParsedCommand) -> Bool {
         let (count, most) = (command.count - 2, CommandTable.specs.count)
         guard count > most else { return true }
@@ -198,7 +198,8 @@ struct HelpCommands {
         pipeline.reply { Self.write(docsOf: specs, &$0) }
     }
 
-    /// Empty argument lists are sent too, since redis-cli prints `(null)` for what is missing.
+    /// Writes the reply to COMMAND DOCS. It includes empty argument lists, since redis-cli prints `(null)` for missing
+    /// ones.
     private static func write(docsOf specs: [CommandSpec], _ writer: inout RESPWriter) {
         writer.map(pairs: specs.count)
         for spec in specs {

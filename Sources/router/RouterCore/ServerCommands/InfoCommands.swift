@@ -25,7 +25,6 @@ extension CommandTable {
     ]
 }
 
-/// One part of INFO.
 private struct InfoSection: Sendable {
     var name: String
     /// The section is included when INFO names none.
@@ -66,7 +65,7 @@ private struct InfoSection: Sendable {
     }
 }
 
-/// In the format of Redis: `512B`, `1.50M`.
+/// Formats a size as Redis does, such as `512B` or `1.50M`.
 private func humanSize(_ byteCount: Int) -> String {
     for (shift, unit) in [(40, "T"), (30, "G"), (20, "M"), (10, "K")] where byteCount >> shift > 0 {
         return fixedPoint(UInt64((byteCount * 100 + 1 << (shift - 1)) >> shift), digits: 2) + unit
@@ -86,10 +85,11 @@ final class InfoCommands {
         (self.connection, self.transaction, self.pipeline) = (connection, transaction, pipeline)
     }
 
-    /// Whether the user may see key counts, which would reveal keys that it may not read. `kvctl database list` shows them too.
+    /// Whether the user may see the key counts of databases, which include keys that it may not read. That needs read
+    /// access to all keys, or the viewer role, to which `kvctl database list` shows them too.
     private var maySeeKeyCounts: Bool { connection.hasEverywhere(.read) || connection.has(.viewer) }
 
-    /// Counts only the keys and tables that the user may read.
+    /// The lines of INFO keyspace. They list only readable tables, and count other keys only if `maySeeKeyCounts`.
     fileprivate var keyspaceInfo: [(String, String)] {
         let tables = connection.readableTables
         var lines = [("tables", String(tables.count))]
@@ -211,7 +211,8 @@ extension Router {
         ]
     }
 
-    /// The statistics by command, and then by kind of operation, as in earlier releases. GET replaces the kind `get`.
+    /// The lines of INFO commandstats: one per command and, for compatibility, one per `OperationClass`. A command
+    /// replaces the class of the same name, as GET does.
     fileprivate var commandInfo: [(String, String)] {
         let kinds = OperationClass.allCases.map { (name: $0.name, totals: totals(of: $0)) }
             .filter { $0.totals.calls > 0 }

@@ -46,7 +46,8 @@ extension CommandTable {
             ) { session, _ in session.pipeline.reply { $0.ok() } },
         ]
 
-    /// MEMORY USAGE from the record of a key alone, where no leader can measure its pages.
+    /// The internal form of MEMORY USAGE that estimates a key's size from its own record. It is used where no leader
+    /// can measure the key's pages, as below format version 7.
     static let keyMemoryUsage: CommandDefinition = {
         let spec = CommandSpec(
             name: "memory|usage", arity: -3, group: .server, access: .names(.read), keyPosition: 2,

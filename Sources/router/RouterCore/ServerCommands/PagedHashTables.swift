@@ -7,7 +7,7 @@ import ShardCore
 ///
 /// That release converted a large hash only if its key was a valid table name and had no TTL, so the same holds here.
 final class PagedHashTables {
-    /// Gets nil if there is such a hash, and otherwise the error for the client.
+    /// Gets nil if the key is a paged hash that counts as a table, and otherwise the error for the client.
     typealias Completion = (DatabaseError?) -> Void
 
     private let connection: Connection
@@ -27,7 +27,8 @@ final class PagedHashTables {
         keyspace.database.hasTables && evaluation.canReadPages && Limits.isValidTableName(name)
     }
 
-    /// Checks that the key is such a hash, on behalf of the deferred barrier in `slot`. Otherwise `completion` gets `refusal`.
+    /// Checks that `name` is a paged hash with a valid table name and no TTL, for the command that runs alone in
+    /// `slot`. `completion` gets nil if so, `refusal` if not, or the error of the lookup.
     func find(
         _ name: Bytes, slot: UInt32, otherwise refusal: DatabaseError,
         _ completion: @escaping Completion

@@ -197,7 +197,7 @@ final class TableCommands {
                 "the split keys total \(splitBytes) bytes; at most \(Limits.splitBytesMax) are allowed"
             )
         }
-        // A controller that does not know the form would end the connection over it.
+        // An older controller would close the connection on a request that it cannot decode.
         guard acks == .majority || router.knowsRequestLevels else {
             return pipeline.reply(.needsFormatVersion4)
         }

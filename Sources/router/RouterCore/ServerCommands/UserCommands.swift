@@ -68,8 +68,9 @@ private struct ShownUser {
 
     var flags: [String] { [isEnabled ? "on" : "off"] + (isOpen ? ["nopass"] : []) }
 
-    /// `~` stands for everything, `%R~`, `%W~` and `%RW~` for reading and writing as in Redis; creating and dropping
-    /// tables are `C` and `D` there.
+    /// The user's key patterns in Redis ACL syntax: `~pattern` for all permissions, and otherwise `%`, the letters of
+    /// the permissions, and `~pattern`. The letters are `R` (read), `W` (write), `C` (create tables) and `D` (drop
+    /// tables).
     var keys: String {
         rules.map { rule in
             let pattern = String(decoding: rule.pattern.bytes, as: UTF8.self)

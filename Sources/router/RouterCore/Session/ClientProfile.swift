@@ -3,15 +3,15 @@
 import KVBase
 
 struct ClientProfile {
-    /// The part of a name that usage reports and the slow log retain. They hold hundreds, and a name may be as long as
-    /// a command.
+    /// The most bytes of a client name that usage reports and the slow log retain. They hold hundreds of names, and a
+    /// name may be as long as a command.
     private static let shortNameBytesMax = 128
 
-    /// Set by `UsageRecorder.rename`, since usage is attributed to it.
+    /// The name from CLIENT SETNAME. Only `UsageRecorder.rename` may set it, since usage is attributed to it.
     var name: Bytes = []
     var libraryName: Bytes = []
     var libraryVersion: Bytes = []
-    /// A deferred command counts each time it runs.
+    /// The number of commands received. A deferred command counts again each time it runs.
     var commandCount: UInt64 = 0
     var receivedBytes: UInt64 = 0
     var sentBytes: UInt64 = 0

@@ -148,7 +148,8 @@ public final class ClientSession {
         try reader.receive(input) { admit($0) }
     }
 
-    /// Returns whether the next command may follow. `isAdmitted`: quotas admitted it before it was deferred.
+    /// Checks the limits and quotas for a command, and runs, defers or refuses it. Returns whether the next command may
+    /// follow. `isAdmitted` means that quotas admitted the command before it was deferred.
     private func admit(_ command: ClientCommand, isAdmitted: Bool = false) -> Bool {
         invariant(
             pipeline.mode == .open && pipeline.deferred.isEmpty, "a command overtook an earlier one"

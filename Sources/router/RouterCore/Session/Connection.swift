@@ -8,7 +8,7 @@ import WireProtocol
 
 /// The client at the other end of a transport: who it is, and what it is permitted to do.
 final class Connection {
-    /// A strong reference, whose cycle ends when the session closes. An `unowned` one would be counted at each use.
+    /// The router, held strongly because `unowned` would cost reference counting at each use. Closing ends the cycle.
     let router: Router
     let transport: any ClientTransport
     /// The client's number in `RequestRouter`, which reuses it.
@@ -50,7 +50,7 @@ final class Connection {
     static let needsTLS =
         "this router accepts clients over TLS only: redis-cli --tls, rediss://, ssl=True"
 
-    /// A trusted proxy may terminate TLS for its clients.
+    /// Whether the connection uses TLS, or comes from a trusted proxy, which may have terminated TLS for its client.
     private var isEncrypted: Bool { transport.isSecure || transport.isProxy }
 
     var lacksRequiredTLS: Bool { router.requiresTLS && !isEncrypted }
@@ -70,7 +70,8 @@ final class Connection {
         router.host.recordUnauthenticatedClient(host: address.host, user: userName)
     }
 
-    /// The connection ended before its first command. A load balancer that only checks the port is not a failure.
+    /// Counts and logs a failed handshake for a connection that ended before its first command. A load balancer that
+    /// only checks the port is not counted.
     func recordHandshakeFailure(_ reason: DatabaseError) {
         guard transport.lacksHandshake || reason.code != .unavailable else { return }
         recordRefusal(.handshake, reason.message)
@@ -127,7 +128,8 @@ final class Connection {
         isFree || account?.permissions.everywhere.isSuperset(of: wanted) == true
     }
 
-    /// Like `denial`, including variants, for a command that was accepted earlier and is about to be resent or to continue.
+    /// Returns the permission that the client now lacks for a command or the variant that its options select, if any.
+    /// It is for a command that was accepted earlier, and is about to be resent or to continue.
     func currentDenial(of command: ParsedCommand) -> Denial? {
         guard let id = CommandTable.find(command) else { return nil }
         if let denial = self.denial(of: command, id) { return denial }

@@ -10,9 +10,9 @@ struct DeferredCommand {
     private(set) var command: Bytes = []
     /// When it began to wait for a table, which counts towards its latency.
     private(set) var waitingSince: Instant?
-    /// The next run may rely on a table's absence from the map.
+    /// Whether a table that the map lacks is known not to exist, for the command's next run.
     private(set) var isMapConfirmed = false
-    /// The next run may rely on its first key being a hash.
+    /// Whether the command's first key was found to be a hash, which its next run may rely on.
     private(set) var isHashFound = false
     /// The command has found a paged hash, so its next run is a program.
     private(set) var needsEvaluation = false

@@ -1,29 +1,31 @@
-// Bounds the commands in flight and the unread replies of one connection.
-
 import KVBase
 
-/// Unread replies normally pause reading. But many libraries send a whole pipeline before they read, and then both
-/// sides would wait. Such a client gets a higher limit, and errors if it stays stuck there.
+/// Bounds the commands in flight and the unread replies of one connection. Unread replies normally pause reading. But
+/// many libraries send a whole pipeline before they read, and then both sides would wait. Such a client gets a higher
+/// limit, and errors if it stays stuck there.
 public struct FlowControl {
-    /// Unread replies above which reading pauses, for a client that reads while it sends.
+    /// The bytes of unread replies above which the router stops reading from a client that reads while it sends.
     public static let unreadBytesHigh = 1 << 20
-    /// Unread replies at which the transport must call `ClientSession.transportDidDrain`.
+    /// When unread replies fall to this many bytes, the transport must call `ClientSession.transportDidDrain`.
     public static let unreadBytesLow = unreadBytesHigh / 4
-    /// Unread replies above which the transport must close. The largest HGETALL fits between `replyBytesMax` and this.
+    /// The bytes of unread replies above which the connection is closed. The largest HGETALL fits above
+    /// `replyBytesMax`.
     public static let outputBytesMax = 320 << 20
-    /// Replaces `unreadBytesHigh` for a client that reads late, while all clients are within the total.
+    /// The bytes of unread replies above which reading pauses, for a client that sends its whole pipeline before it
+    /// reads. It applies only while all clients together are within `totalUnreadBytesMax`.
     static let unreadBytesMax = 128 << 20
     static let totalUnreadBytesMax = 512 << 20
     /// A paused client that reads nothing for this long is taken to be blocked in sending.
     static let readerTimeout = Nanoseconds.milliseconds(100)
-    /// At the higher limit a client may merely be on a slow network, so errors start only after this long.
+    /// How long a paused client must read nothing before its commands are refused. It may merely be on a slow network.
     private static let refusalDelay = Nanoseconds.seconds(5)
-    /// Commands in flight, and the estimated bytes of their requests and replies. Reading resumes at half of each.
+    /// The number of commands in flight at which reading pauses. `weightMax` likewise limits the estimated bytes of
+    /// their requests and replies. Reading resumes at half of each.
     private static let slotsMax = 1_024
     private static let weightMax = 4 << 20
-    /// Replies that wait for earlier ones.
+    /// The bytes of finished replies that may wait for earlier ones before reading pauses.
     private static let stashBytesMax = 4 << 20
-    /// All buffered replies. Above this, values from nodes are dropped.
+    /// The limit on the bytes of all buffered replies. A read whose value would exceed it gets an error instead.
     private static let replyBytesMax = 192 << 20
 
     static let tooManyUnread = DatabaseError(
@@ -46,10 +48,10 @@ public struct FlowControl {
     /// The expected size of a value: a decaying maximum. It starts high, so that a new client cannot have a thousand
     /// large values in flight.
     private var valueBytes = 64 << 10
-    /// Unread replies after the last write, and so an upper bound until the next.
+    /// The bytes of unread replies after the last write, which is an upper bound until the next write.
     private var unreadBound = 0
     private var isWatchingReader = false
-    /// How much the client had read when it was last watched, and when that amount was first seen.
+    /// The total bytes that the client had read at the last `beginWatch`, and when that total was first seen.
     private var progress = (bytes: -1, at: Instant.origin)
 
     // MARK: Commands in flight
@@ -72,7 +74,8 @@ public struct FlowControl {
             && replies.stashedBytes <= stashBytesMax
     }
 
-    /// Records a value from a node, and returns whether it fits. `unread` is evaluated only near the limit.
+    /// Updates the expected value size, and returns whether `byteCount` more bytes fit within `replyBytesMax`, given
+    /// the bytes `buffered` in the session and `unread` in the transport. `unread` is evaluated only near the limit.
     mutating func admitValue(of byteCount: Int, buffered: Int, unread: @autoclosure () -> Int)
         -> Bool
     {
@@ -85,7 +88,7 @@ public struct FlowControl {
 
     var isRefusing: Bool { reader == .stuck }
 
-    /// False if `mustPause` is false without asking the transport.
+    /// Whether enough replies may be unread for `mustPause` to be true. This check avoids asking the transport.
     var mayPause: Bool { unreadBound > Self.unreadBytesHigh }
 
     mutating func didWrite(unread: Int) { unreadBound = unread }
@@ -99,7 +102,8 @@ public struct FlowControl {
         }
     }
 
-    /// Returns true if the caller must call `endWatch` after `readerTimeout`.
+    /// Starts to observe whether a paused client reads; `writtenBytes` is the total that it has taken so far. Returns
+    /// false if that is already under way. Otherwise the caller must call `endWatch` after `readerTimeout`.
     mutating func beginWatch(writtenBytes: Int, now: Instant) -> Bool {
         guard !isWatchingReader else { return false }
         isWatchingReader = true
@@ -118,7 +122,7 @@ public struct FlowControl {
         }
     }
 
-    /// Stops refusing commands if the client has caught up.
+    /// Returns whether commands are still refused. That ends once the `unread` bytes have fallen to `unreadBytesHigh`.
     mutating func keepsRefusing(unread: Int) -> Bool {
         invariant(isRefusing)
         if unread <= Self.unreadBytesHigh { reader = .late }

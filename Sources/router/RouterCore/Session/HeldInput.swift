@@ -1,15 +1,13 @@
-// Input that arrives behind a command that waits.
-
 import KVBase
 
-/// A session normally stops reading while it waits. But reading is the only way to notice that the client has left, so it
-/// reads on during a wait that must end with the client, and keeps the bytes here.
+/// Buffers the input that arrives behind a waiting command. A session normally stops reading while it waits, but it
+/// reads on if the wait must end when the client leaves, since only reading reveals that.
 struct HeldInput {
     /// Reading stops at this size. The departure of a client that has sent more is noticed only when the wait ends.
     private static let bytesMax = 1 << 20
 
-    /// New input belongs here. That lasts until the session has resumed, which may be later in the turn than the end of
-    /// its wait.
+    /// Whether new input must be buffered here instead of parsed. It stays true until the session has resumed, which
+    /// may be later in the turn than the end of its wait.
     var isCollecting = false
     private var bytes: Bytes = []
     private var didFillBuffer = false

@@ -47,7 +47,8 @@ final class LazyExecutors {
         (self.collector, self.replay) = (collector, replay)
     }
 
-    /// Makes the executors forget the slots of a barrier that is abandoned.
+    /// Makes the executors forget their commands in flight. Call when a command that runs alone is aborted or
+    /// restarted.
     func reset() {
         existing.exchange?.reset()
         existing.programs?.reset()

@@ -34,7 +34,6 @@ extension Pipeline {
         return false
     }
 
-    /// Rejects an unauthenticated client.
     func refuseUnauthenticated() {
         guard !router.access.isUninitialized else { return reply(AccessPolicy.uninitialized) }
         router.statistics.count(connection.authentication.isBarred ? .plainText : .login)
@@ -54,7 +53,8 @@ extension Pipeline {
         return false
     }
 
-    /// Checks permissions that depend on execution: `perhaps` in the command's `CommandAccess`.
+    /// Checks permissions on `name` that a command turns out to need while it runs, such as that to create a table.
+    /// Returns false after replying with an error.
     func checkPermissions(_ wanted: TablePermissions, on name: UnsafeRawBufferPointer) -> Bool {
         guard let denial = connection.denial(of: wanted, on: name) else { return true }
         refuse(denial)

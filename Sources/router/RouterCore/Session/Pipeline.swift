@@ -10,10 +10,10 @@ protocol ResponseReceiver: AnyObject {
 
 /// The only calls that lead from a `Pipeline` up to the executors that use it. Ordinary reads and writes make none.
 protocol PipelineDelegate: ResponseReceiver {
-    /// The running barrier is abandoned, so executors must forget its slots.
+    /// The command that runs alone, such as EXEC, is aborted or restarted, so executors must forget its reply slots.
     func pipelineWillDropSlots()
     func pipelineDidFinishScan()
-    /// Blocked commands must time out now.
+    /// The connection accepts no more input, so blocking commands such as BLPOP must time out now.
     func pipelineWillClose()
 }
 
@@ -29,7 +29,7 @@ final class Pipeline {
     let client: UInt32
     let replies = ReplyQueue()
     let recorder: CallRecorder
-    /// Not `weak`, which would slow down all reference counting of the delegate.
+    /// The receiver of responses and events. It is not `weak`, which would slow down all of its reference counting.
     unowned var delegate: (any PipelineDelegate)?
     private let transaction: ClientTransaction
 
@@ -43,7 +43,7 @@ final class Pipeline {
     /// The slot of the command that is being replayed right now. Its reply goes there instead of to a new slot.
     @exclusivity(unchecked) var replayedSlot: UInt32?
     @exclusivity(unchecked) var scanSlot: UInt32?
-    /// The oldest slot's reply continues in the next turn.
+    /// Whether the oldest command's reply is only partly written, and continues in the next turn.
     @exclusivity(unchecked) var hasPartialReply = false
     @exclusivity(unchecked) var hasPendingReplays = false
     @exclusivity(unchecked) var hasPendingPrograms = false
@@ -58,7 +58,7 @@ final class Pipeline {
         deadline = PipelineDeadline(now: connection.router.now)
     }
 
-    /// Commands have a slot, and wait for the end of the turn to be sent.
+    /// Whether replayed commands or programs have a reply slot, and wait for the end of the turn to be sent.
     private var hasPendingCommands: Bool { hasPendingReplays || hasPendingPrograms }
 
     var mode: Mode { lifecycle.mode }
@@ -86,7 +86,8 @@ final class Pipeline {
 
     func beginCommand(byteCount: Int) { flow.beginCommand(byteCount: byteCount) }
 
-    /// Returns whether the next command may follow.
+    /// Call after dispatching a command. Pauses the session if too much is in flight, and returns whether the next may
+    /// run.
     func endCommand() -> Bool {
         if replies.delivery == .skipping { endSkip() }
         if mode == .open, FlowControl.isFull(replies) { lifecycle.enter(.congested) }
@@ -96,8 +97,9 @@ final class Pipeline {
     /// The client has left so many replies unread that `refusesUnread` must check each command.
     var isRefusing: Bool { flow.isRefusing }
 
-    /// True after an error reply. A transaction is refused only at EXEC, since its commands must not run without MULTI.
-    /// SELECT and RESET are never refused, since later commands would run in the wrong database.
+    /// Refuses the command with an error, and returns true, if the client still has too many unread replies. A
+    /// transaction is refused only at EXEC, since its commands must not run without MULTI. SELECT and RESET are never
+    /// refused, since later commands would run in the wrong database.
     func refusesUnread(_ command: ParsedCommand) -> Bool {
         let isExempt =
             transaction.isOpen
@@ -157,7 +159,7 @@ final class Pipeline {
         delegate?.receive(destination, error)
     }
 
-    /// Drops the slots and replies of the running barrier.
+    /// Drops all reply slots and their unsent replies, to abort or restart the command that runs alone, such as EXEC.
     func dropSlots() {
         delegate?.pipelineWillDropSlots()
         replies.removeSlots()
@@ -165,7 +167,8 @@ final class Pipeline {
         recorder.reset()
     }
 
-    /// Reads and writes in flight for longer than `time`. Scans and table commands are left out: they may take long.
+    /// Counts the reads, writes and transactions in flight for longer than `time`. Scans, table commands and the slots
+    /// that `isBlocked` selects are left out, since they may rightly take long.
     func requestsWaiting(over time: Nanoseconds, except isBlocked: (UInt32) -> Bool) -> UInt64 {
         var count: UInt64 = 0
         for offset in 0..<UInt32(replies.ring.count) {
@@ -184,7 +187,7 @@ final class Pipeline {
 
     // MARK: Replies
 
-    /// Counts a command that has ended.
+    /// Records a finished command's result and latency in the statistics, and in the slow log if it was slow.
     func count(
         _ operation: OperationClass, _ error: ErrorCode?, slot: UInt32,
         about subject: SlowLog.Subject? = nil
@@ -281,7 +284,8 @@ final class Pipeline {
         send(replies.setDelivery(wanted))
     }
 
-    /// The command after a skipped one waits until the skipped reply has been dropped.
+    /// Turns replies on again after CLIENT REPLY SKIP, or makes the next command wait until the skipped one is
+    /// answered.
     func endSkip() {
         guard mode == .open else { return }
         if replies.ring.isEmpty { setReplies(.on) } else { waitForEarlier() }
@@ -292,7 +296,7 @@ final class Pipeline {
         if lifecycle.scheduleFlush(), !isClosed { router.clients.scheduleFlush(client) }
     }
 
-    /// Returns whether a data command is among those that were answered in this turn.
+    /// Call before `flush`. Returns whether a data command is among those that were answered in this turn.
     func beginFlush() -> Bool { lifecycle.beginFlush(isPartial: hasPartialReply, now: router.now) }
 
     /// Sends the turn's replies. Returns false if the connection closes with them.
@@ -308,7 +312,7 @@ final class Pipeline {
         return true
     }
 
-    /// Consumes the bytes, so that the transport can hand their memory back.
+    /// Writes replies to the client. It consumes `bytes`, so that the transport can return their memory for reuse.
     private func send(_ bytes: consuming Bytes) {
         guard !bytes.isEmpty else { return }
         replies.reuse(connection.transport.write(bytes))
@@ -317,7 +321,8 @@ final class Pipeline {
 
     // MARK: Waiting
 
-    /// Defers the command. No later one runs before it.
+    /// Stores the command to run it again, and enters the waiting `mode`. No later command runs before it. While EXEC
+    /// is being planned, this cancels the plan, and the whole EXEC runs again.
     func postpone(_ command: ParsedCommand, _ mode: Mode) {
         invariant(mode == .waitingForEarlier || mode == .waitingForTable || mode == .working)
         lifecycle.enter(mode)
@@ -326,7 +331,7 @@ final class Pipeline {
         if transaction.isPlanning { dropSlots() } else { deferred.store(command) }
     }
 
-    /// The running command runs alone until it is answered.
+    /// Makes the running command a barrier: no later command starts until it is answered.
     func beginBarrier() { lifecycle.enter(.working) }
 
     /// The next command waits until the running one and all before it are answered.
@@ -345,14 +350,15 @@ final class Pipeline {
         markResumable()
     }
 
-    /// Restarts the running barrier, because the keys or the map that it relied on have changed.
+    /// Restarts the command that runs alone, such as EXEC, because the keys or the map that it relied on have changed.
+    /// Fails it instead if its deadline has passed.
     func startOver() {
         dropSlots()
         guard timeoutError(since: connection.openedAt) == nil else { return giveUp(.keepsChanging) }
         proceed()
     }
 
-    /// Starts the running barrier over, as a program.
+    /// Restarts the command that runs alone, this time as a program that the leader evaluates.
     func restartAsProgram() {
         dropSlots()
         deferred.requireEvaluation()
@@ -384,7 +390,7 @@ final class Pipeline {
         }
     }
 
-    /// Returns false if buffered commands must not run any more.
+    /// Call when a scheduled resumption starts. Returns false if the connection is closed, so that no command may run.
     func beginResume() -> Bool { lifecycle.beginResume() }
 
     /// Returns whether commands may run again, because what the pipeline waited for has happened.
@@ -435,7 +441,8 @@ final class Pipeline {
         return error.code == .refused ? DatabaseError(.overloaded, error.message) : error
     }
 
-    /// A table that is missing right after its creation was dropped meanwhile, so the client may retry.
+    /// Returns the client's error for a failed table creation. `tableNotFound` becomes retryable, since it means that
+    /// the table was dropped right after its creation.
     func failure(ofCreation error: DatabaseError) -> DatabaseError {
         error.code == .tableNotFound
             ? DatabaseError(.overloaded, error.message) : failure(ofRequest: error)
@@ -449,7 +456,7 @@ final class Pipeline {
             isRouterFull: router.clients.isFullOfReplies)
     }
 
-    /// False if `pauseForReader` would do nothing, which is known without asking the transport.
+    /// Whether enough replies may be unread for `pauseForReader` to pause. This check avoids asking the transport.
     var mayPause: Bool { flow.mayPause }
 
     /// Runs no more commands while too many replies are unread. The caller must stop reading if this returns true.

@@ -1,8 +1,7 @@
-// The timeout that commands share if they arrive together.
-
 import KVBase
 
-/// The deadline that the commands of one read share, so that each does not wait out the whole timeout during an outage.
+/// The deadline that all commands of one socket read share, so that each does not wait a whole timeout during an
+/// outage.
 struct PipelineDeadline {
     /// The latest time at which the buffered commands can have arrived.
     private(set) var arrivedAt: Instant

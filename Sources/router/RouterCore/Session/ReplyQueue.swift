@@ -1,9 +1,8 @@
-// Puts the replies of one connection into the order of its commands.
-
 import KVBase
 import RESP
 
-/// Each command in flight has a slot. Slots finish in any order, and a reply is stashed until its slot is the oldest.
+/// Puts the replies of one connection into the order of its commands. Each command in flight has a slot. Slots finish
+/// in any order, and a reply is stashed until its slot is the oldest.
 ///
 /// A class, because the code that writes a reply may read the slots and the protocol version meanwhile.
 final class ReplyQueue {
@@ -58,7 +57,7 @@ final class ReplyQueue {
         ring.recordDestination(table, shard, in: slot)
     }
 
-    /// Returns the table that the response is from.
+    /// Adds a response's size to the slot's total, and returns the table of the slot's last operation.
     func recordResponse(_ byteCount: Int, in slot: UInt32) -> TableID {
         ring.recordResponse(byteCount, in: slot)
     }
@@ -71,7 +70,7 @@ final class ReplyQueue {
 
     // MARK: Replies
 
-    /// Writes the slot's reply. Returns false if it was stashed.
+    /// Writes the slot's reply. Returns false if it was stashed, because an earlier command is still unanswered.
     func finish(_ slot: UInt32, _ body: (inout RESPWriter) -> Void) -> Bool {
         invariant(ring.isOpen(slot), "a command has one reply")
         guard ring.isHead(slot) else {
@@ -102,7 +101,7 @@ final class ReplyQueue {
 
     func beginCommand() { if delivery == .skipNext { delivery = .skipping } }
 
-    /// Returns the replies that are due under the previous setting.
+    /// Changes the CLIENT REPLY setting, and returns the replies that must still be sent under the previous one.
     func setDelivery(_ wanted: Delivery) -> Bytes {
         guard wanted != delivery else { return [] }
         defer { delivery = wanted }

@@ -1,5 +1,3 @@
-// Replies in the order of requests: the slots of one client connection.
-
 import KVBase
 
 /// The unanswered commands of one client, oldest first. They may finish in any order, and the owner stashes an early
@@ -7,7 +5,6 @@ import KVBase
 ///
 /// A slot is identified by a serial, which increases by one with each command and wraps around.
 struct ReplyRing: Sendable {
-    /// One command that waits for its reply.
     struct Slot: Sendable {
         /// The raw value of its `CommandID`.
         var kind: UInt16
@@ -17,7 +14,7 @@ struct ReplyRing: Sendable {
         var remaining: UInt32
         /// A count over the responses so far, or a `RecordDetail`, depending on the command.
         var tally: UInt32 = 0
-        /// The CPU time that nodes have spent on its execution since `opened`.
+        /// The CPU time that nodes have spent executing the command since `opened`, in microseconds.
         var executedMicros: UInt32 = 0
         /// When the command began.
         var opened: Instant { didSet { executedMicros = 0 } }
@@ -43,7 +40,7 @@ struct ReplyRing: Sendable {
     private(set) var count = 0
     /// The number of slots whose reply is stashed.
     private(set) var stashedCount = 0
-    /// The total weight of all slots.
+    /// The estimated bytes of the requests and replies of all slots.
     private(set) var weight = 0
 
     var isEmpty: Bool { count == 0 }
@@ -61,7 +58,7 @@ struct ReplyRing: Sendable {
         return serial
     }
 
-    /// Precondition for all that take a serial: the slot is in the ring.
+    /// The slot with this serial. Here and in the methods below, the slot must be in the ring.
     subscript(serial: UInt32) -> Slot {
         get { slots[index(serial)] }
         set { slots[index(serial)] = newValue }

@@ -12,7 +12,8 @@ struct SessionLifecycle {
         case waitingForEarlier
         /// The deferred command waits for a new table, a confirmed map, or the type of its key.
         case waitingForTable
-        /// A barrier runs. It is also the deferred command if it may have to start over.
+        /// A command runs alone on the connection. It is also kept as the deferred command if it may have to start
+        /// over.
         case working
         /// Closes after the outstanding replies.
         case closing
@@ -23,10 +24,10 @@ struct SessionLifecycle {
     private(set) var isDraining = false
     /// The transport has reported its end.
     private(set) var isClosed = false
-    /// The session is in the router's lists for the end of the turn.
+    /// Whether the session is in the router's list of those to flush at the end of the turn.
     private(set) var isFlushScheduled = false
     private var isResumeScheduled = false
-    /// Closed by the router; `isClosed` follows.
+    /// Whether the router has closed the connection. `isClosed` follows when the transport reports that.
     private var isDisconnected = false
     /// The unflushed replies include one to a data command.
     private var hasServed = false
@@ -60,7 +61,7 @@ struct SessionLifecycle {
         return true
     }
 
-    /// False if buffered commands must not run any more.
+    /// Clears the scheduled resumption. Returns false if the connection is closed, so that no buffered command may run.
     mutating func beginResume() -> Bool {
         invariant(isResumeScheduled)
         isResumeScheduled = false
@@ -75,7 +76,8 @@ struct SessionLifecycle {
         return !isFlushScheduled
     }
 
-    /// Returns whether a data command is among those answered. `isPartial`: the last reply continues in the next turn.
+    /// Clears the scheduled flush, and returns whether a data command was answered since the last one. `isPartial`
+    /// means that the last reply continues in the next turn.
     mutating func beginFlush(isPartial: Bool, now: Instant) -> Bool {
         invariant(isFlushScheduled)
         defer { (isFlushScheduled, hasServed, flushedAt) = (false, isPartial, now) }

@@ -15,14 +15,14 @@ final class CallRecorder {
     private let connection: Connection
     private let transaction: ClientTransaction
 
-    /// The client's latest command. No later one begins while it is deferred or has a slot without its ID.
+    /// The client's latest command. It stays the latest while it is deferred, or its reply slot has an internal ID.
     @exclusivity(unchecked) private var latest = Call()
     /// The command within EXEC that is being planned.
     @exclusivity(unchecked) private var planned = Call()
     /// Commands that were answered during planning. They count only if the transaction commits.
     @exclusivity(unchecked) private var uncommitted:
         [(id: CommandID, outcome: CommandStatistics.Outcome)] = []
-    /// The first words of their errors.
+    /// The first words of the error replies to the commands in `uncommitted`.
     @exclusivity(unchecked) private var uncommittedErrors: [String] = []
 
     init(_ connection: Connection, _ transaction: ClientTransaction) {

@@ -1,14 +1,14 @@
-// What each client asks of each shard: counted by a router, for the history of load.
-
 import KVBase
 import ShardCore
 
-/// Counts requests by client and shard, in rounds that `takeReport` ends. A request costs one or two integer lookups.
+/// Counts a router's requests by client and shard for the load history, in rounds that `takeReport` ends. A request
+/// costs one or two integer lookups.
 public struct ClientMeter: Sendable {
-    /// The limits of one round. Further clients are not counted, and further shards only in their client's remainder.
+    /// The most clients per round; further ones are not counted. `cellsMax` limits the pairs of client and shard;
+    /// further requests are counted for their client under shard `.none`.
     static let clientsMax = 16_384
     static let cellsMax = 4_096
-    /// The number of entries in a report, which has the busiest.
+    /// The most clients in a report, which has those that cost nodes the most time.
     static let reportedMax = 256
 
     /// Identifies a client until the round ends, which saves hashing its name for each request.

@@ -1,6 +1,5 @@
-// Error replies by their first word, for INFO errorstats.
-
-/// Counts error replies by their first word. Scripts can choose any, so words beyond a number or length count as `ERR`.
+/// Counts error replies by their first word, for INFO errorstats. Scripts can choose any word, so new words beyond
+/// `wordsMax`, and overlong ones, count as `ERR`.
 struct ErrorStatistics {
     static let wordsMax = 128
     private static let wordBytesMax = 32
@@ -13,11 +12,10 @@ struct ErrorStatistics {
         "WRONGTYPE",
     ]
 
-    /// The number of errors for each word.
     private var counts = Dictionary(uniqueKeysWithValues: ownWords.map { ($0, UInt64(0)) })
 
-    /// `line`: an error reply after its `-`. Only capital letters, digits and `_` make a word, since other characters
-    /// could break the format of INFO.
+    /// Returns the first word of `line`, an error reply without its `-`. Returns `ERR` unless the word is short and has
+    /// only capital letters, digits and `_`, since other characters could break the format of INFO.
     static func word(of line: ArraySlice<UInt8>) -> String {
         let word = line.prefix(wordBytesMax + 1).prefix { $0 != 0x20 && $0 != 0x0D }
         let isPlain = word.allSatisfy {

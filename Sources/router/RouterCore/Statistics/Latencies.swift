@@ -12,9 +12,10 @@ public struct LatencySamples: Sendable {
         public fileprivate(set) var count: UInt64 = 1
     }
 
-    /// From reading a command to its reply.
+    /// The latencies from reading a command to its reply.
     public private(set) var commands: [Run] = []
-    /// From submitting an operation to the node's response. Anything but a get, put or delete counts as a list.
+    /// The latencies from submitting an operation to the node's response. A program counts as a get if it only reads,
+    /// and otherwise as a put. Any other operation but a get, put or delete counts as a list.
     public private(set) var upstream: [Run] = []
 
     var isEmpty: Bool { commands.isEmpty && upstream.isEmpty }
@@ -56,7 +57,8 @@ public struct LatencySummary: Sendable {
     /// The number of commands, including those that exceeded the last bound.
     public var count: UInt64 = 0
     public var sum = Nanoseconds.zero
-    /// By ascending upper bound, not cumulative.
+    /// The histogram's buckets in ascending order, each with its upper bound and its own count, which is not
+    /// cumulative.
     public var buckets: [(bound: Nanoseconds, count: UInt64)] = []
 
     public init() {}

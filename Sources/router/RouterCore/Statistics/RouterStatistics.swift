@@ -1,5 +1,3 @@
-// What a router counts.
-
 import KVBase
 
 /// The kinds of commands that metrics distinguish.
@@ -63,7 +61,7 @@ public struct RouterStatistics: Sendable {
     public var mapUpdates: UInt64 = 0
     /// Turns in which operations were sent or replies written.
     public var busyTurns: UInt64 = 0
-    /// Commands for a table that the map does not have.
+    /// The times that a command waited for a controller to confirm the map, usually because its table was not in it.
     public var unknownTables: UInt64 = 0
     /// The commands that a quota has refused, which are also counted as `overloaded`.
     public var quotaRefusals: UInt64 = 0
@@ -72,7 +70,8 @@ public struct RouterStatistics: Sendable {
     /// Messages that the hub accepted from this router, and copies written to its subscribers.
     public var publishedMessages: UInt64 = 0
     public var deliveredMessages: UInt64 = 0
-    /// Subscribers that were closed for their unread messages, and for the loss of the hub.
+    /// The subscribers that were disconnected for too many unread messages. `interruptedSubscribers` counts those that
+    /// were disconnected because the pub/sub hub was lost.
     public var slowSubscribers: UInt64 = 0
     public var interruptedSubscribers: UInt64 = 0
     private var slow = [UInt64](repeating: 0, count: OperationClass.allCases.count)

@@ -21,8 +21,8 @@ public struct SlowLog {
         public var result = CommandResult.ok
         /// The table; empty for plain keys and for commands without a table.
         public var table = ""
-        /// The key, truncated if long; empty for scans. Of several it is the last, or the first if a leader evaluates
-        /// the command.
+        /// The key, truncated if long; empty for scans. Of several keys it is the last, or the first if a leader
+        /// evaluates the command.
         public var key: Bytes = []
         /// The SHA-1 digest of a script in hexadecimal, as in `kvctl load who`. Empty for other commands.
         public var script = ""
@@ -40,14 +40,16 @@ public struct SlowLog {
         public var executed: Nanoseconds?
         /// The node that responded; empty if the router answered by itself.
         public var node = ""
-        /// The attempts of the last operation, in order; empty unless that operation alone was slow.
+        /// The periods that the command's last slow operation spent at nodes or held; empty if no single operation was
+        /// slow.
         public var stays: [Stay] = []
 
-        /// The rest of `took`: for other requests, disks, replication and the network.
+        /// `took` minus `executed`: the time spent waiting for other requests, disks, replication and the network.
         public var waited: Nanoseconds? { executed.map { Nanoseconds(took.count - $0.count) } }
     }
 
-    /// What only the sender of a program knows about one of its commands, since the operation has no key.
+    /// The key and script digest to log for a command within a program. Its sender supplies them, since the program's
+    /// operation has no key.
     struct Subject {
         var key: Bytes?
         var scriptDigest: Bytes?

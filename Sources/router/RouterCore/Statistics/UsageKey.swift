@@ -1,8 +1,6 @@
-// Whom usage is attributed to.
-
 import KVBase
 
-/// How operators identify a client's connections.
+/// The name, user and host under which usage reports group a client's connections.
 public struct ClientKey: Hashable, Comparable, Sendable {
     /// From CLIENT SETNAME; empty for none.
     public var name: String
@@ -15,7 +13,7 @@ public struct ClientKey: Hashable, Comparable, Sendable {
 }
 
 public struct UsageKey: Hashable, Comparable, Sendable {
-    /// The most keys that are batched or tracked.
+    /// The most pairs of client and table whose usage is batched or tracked at once.
     public static let countMax = 4_000
 
     public var client: ClientKey

@@ -34,7 +34,8 @@ final class UsageRecorder {
         ticket = ClientMeter.Ticket()
     }
 
-    /// The load history identifies a client by its name, or else by its user.
+    /// Returns the client's `ClientMeter` ticket for the current round, obtained under its name, or else under its
+    /// user.
     private func validTicket() -> ClientMeter.Ticket {
         if !router.meter.isValid(ticket) {
             ticket = router.meter.ticket(
@@ -45,7 +46,8 @@ final class UsageRecorder {
         return ticket
     }
 
-    /// Records an operation of the slot that is sent along `route`.
+    /// Counts a request of `byteCount` bytes along `route` in the usage, load history and quotas, and notes its table
+    /// and shard in the destination's reply slot. `isAdditionalKey` marks a further key of a multi-key request.
     func charge(
         _ route: ClusterMap.Route, isWrite: Bool, _ byteCount: Int, _ destination: Destination,
         isAdditionalKey: Bool = false, isQuorum: Bool = false
@@ -80,7 +82,8 @@ final class UsageRecorder {
         router.meter.add(bytes: byteCount, time: time, of: shard, by: ticket)
     }
 
-    /// A node has measured this CPU time for an operation of the slot.
+    /// Adds the CPU time that a node has measured for an operation to its command's reply slot, the usage and the load
+    /// history.
     func charge(_ cost: RequestCost, _ destination: Destination) {
         guard pipeline.isWaiting(for: destination) else { return }
         if cost.isExecution { pipeline.replies[destination.slot].addExecution(cost.time) }

@@ -13,7 +13,7 @@ final class ClientTransaction {
     @exclusivity(unchecked) private(set) var count = 0
     /// A command was refused, so EXEC is too.
     @exclusivity(unchecked) private(set) var isRefused = false
-    /// Why the leader could not evaluate it, if it can be planned instead.
+    /// Why the transaction failed as a program on the leader, so that EXEC now tries it as a plan of plain operations.
     @exclusivity(unchecked) private(set) var evaluationFailure: EvaluationFailure?
     /// Collects the operations while EXEC runs the queued commands.
     @exclusivity(unchecked) private var draft: TransactionPlan?
@@ -88,7 +88,8 @@ final class ClientTransaction {
 
     func recordWatch(_ index: Int, _ sequencer: Sequencer) { watched[index].sequencer = sequencer }
 
-    /// After an error, all keys of the WATCH are left to `failedWatches`.
+    /// Ends the WATCH whose keys start at `index` in `watched`. If it failed they are removed, and only `failedWatches`
+    /// tracks them.
     func endWatch(from index: Int, succeeded: Bool) {
         guard succeeded else { return watched.removeSubrange(index...) }
         for key in watched[index...] { failedWatches.confirm(key.name) }
@@ -111,7 +112,8 @@ final class ClientTransaction {
         return plan
     }
 
-    /// Starts to plan. `foundHash` is the result of the table request that interrupted the previous plan.
+    /// Starts to collect the commands' operations in `plan`. If a request to create a table interrupted the previous
+    /// attempt, `foundHash` tells whether that name turned out to be a hash.
     func beginPlan(_ plan: TransactionPlan, foundHash: Bool) {
         invariant(isOpen && !isRefused && !isPlanning)
         tables.endRequest(foundHash: foundHash)
@@ -151,8 +153,8 @@ struct EvaluationFailure {
     let isFinal: Bool
 }
 
-/// What EXEC has asked controllers about its names. It plans all commands again after each answer, so an answer must
-/// apply to its own name only, and outlast the next request.
+/// The tables that one EXEC has asked a controller to create, and which of those names turned out to be hashes. EXEC
+/// plans all commands again after each answer, so answers are kept per name.
 struct TableRequests {
     private static let attemptsMax = 4
 
@@ -163,7 +165,7 @@ struct TableRequests {
 
     func isHash(_ name: Bytes) -> Bool { hashes.contains(name) }
 
-    /// False after too many requests for that name.
+    /// Counts a request to create the table `name`. Returns false after too many requests for that name.
     mutating func beginRequest(for name: Bytes) -> Bool {
         pending = name
         attempts[name, default: 0] += 1
@@ -181,17 +183,17 @@ struct TableRequests {
         if foundHash { hashes.insert(name) } else { hashes.remove(name) }
     }
 
-    /// True once per name, for a conversion that is allowed to fail.
+    /// Returns true only the first time for `name`, so that EXEC tries to convert each hash to a table at most once.
     mutating func tryConversion(of name: Bytes) -> Bool { conversions.insert(name).inserted }
 }
 
-/// A key that WATCH named.
 struct WatchedKey {
     /// No record has this sequencer.
     static let neverMatches = Sequencer(time: .max, counter: 0, node: .none)
 
     var name: Bytes
     var database: DatabaseID
-    /// The sequencer that WATCH read. For a missing key it is `.zero` or a token.
+    /// The sequencer that WATCH read. For a missing key it is `.zero`, or a token by which the node detects later
+    /// changes.
     var sequencer = Sequencer.zero
 }

@@ -1,14 +1,13 @@
-// A MULTI block that is atomic only within each shard, and therefore travels as one transaction per group.
-
 import KVBase
 import ShardCore
 
-/// Divides a plan into parts, routes a rejected part again, and puts the responses into the order of the plan.
+/// A MULTI block that is atomic only within each shard, and so is sent as one transaction (a part) per group. It routes
+/// a rejected part again, and puts the responses into the order of the plan.
 ///
 /// Invariants: each operation is in exactly one pending part or has its result. The operations on one key are in the same
 /// part, in their order. A part ends once and its number is never used again, so no operation can be applied twice.
 struct DividedBlock: Sendable {
-    /// A `transact` that the owner must send. It is pending from the moment that it is returned.
+    /// A part, encoded as a `transact` operation that the caller must send. It is pending as soon as it is returned.
     struct Request: Sendable {
         let part: UInt32
         let route: ClusterMap.Route
@@ -17,7 +16,7 @@ struct DividedBlock: Sendable {
 
     private struct Part {
         var route: ClusterMap.Route
-        /// Positions in the plan, ascending.
+        /// The indexes of the part's operations in the plan, in ascending order.
         var steps: [Int] = []
     }
 
@@ -51,8 +50,8 @@ struct DividedBlock: Sendable {
     private var firstError: DatabaseError?
     private var mayHaveApplied = false
 
-    /// Precondition: the plan `isDivisible` in the map. Reads fail once the results exceed `valueBytesMax`, because a
-    /// node limits only its own part.
+    /// Prepares to send `plan`, which must be `isDivisible` in `map`. Reads fail once all results together exceed
+    /// `valueBytesMax` bytes, because a node limits only its own part.
     init(_ plan: TransactionPlan, in map: ClusterMap, valueBytesMax: Int) {
         precondition(plan.isComplete)
         self.plan = plan
@@ -68,7 +67,7 @@ struct DividedBlock: Sendable {
     /// The size of the results so far.
     var bufferedBytes: Int { payloads.count }
 
-    /// Nil unless the part is pending.
+    /// Returns the route of a part; nil unless it is pending.
     func route(of part: UInt32) -> ClusterMap.Route? {
         part < parts.count ? parts[Int(part)]?.route : nil
     }
@@ -93,7 +92,8 @@ struct DividedBlock: Sendable {
         return divide(routed)
     }
 
-    /// Like a command outside a transaction, an operation follows its table's name through a swap, but not through a drop.
+    /// Returns the step's route in `map`; nil if its table was dropped or is a quorum table now. Like a command outside
+    /// a transaction, the step follows its table's name through a swap.
     private func currentRoute(of step: TransactionPlan.Step, in map: ClusterMap)
         -> ClusterMap.Route?
     {

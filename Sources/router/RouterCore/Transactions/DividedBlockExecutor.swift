@@ -23,7 +23,7 @@ final class DividedBlockExecutor {
     @exclusivity(unchecked) private var byteCount = 0 {
         didSet { pipeline.collectedBytes += byteCount - oldValue }
     }
-    /// The permissions that the commands were checked against.
+    /// The user's account when the commands' permissions were checked. If it has changed, a retry checks them again.
     @exclusivity(unchecked) private var account: Account?
 
     init(
@@ -45,7 +45,7 @@ final class DividedBlockExecutor {
         send(requests, slot)
     }
 
-    /// A request may fail at once. All of them are pending already, so only the last can finish the block.
+    /// Sends the parts. One may fail at once, but all are pending already, so only the last can finish the block.
     private func send(_ requests: [DividedBlock.Request], _ slot: UInt32) {
         for request in requests {
             request.value.withUnsafeBytes {
@@ -56,7 +56,8 @@ final class DividedBlockExecutor {
         }
     }
 
-    /// Call before a response is charged, since a slot knows only where its last request went.
+    /// Sets the reply slot's table and shard to those of the part that has responded. Call before the response's usage
+    /// is recorded, since a slot knows only where its last request went.
     func attributeResponse(to destination: Destination) {
         guard let route = block?.route(of: destination.part) else { return }
         pipeline.replies.recordDestination(route.table, route.location.shard, in: destination.slot)

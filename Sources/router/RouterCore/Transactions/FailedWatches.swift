@@ -1,5 +1,3 @@
-// The keys of WATCH commands that have not succeeded.
-
 import KVBase
 import RESP
 import RedisCommands
@@ -9,14 +7,15 @@ import RedisCommands
 ///
 /// Every WATCH counts as failed until `confirm`, so no path that refuses it can leave its keys unguarded.
 struct FailedWatches {
-    /// By the hash of a key: whether a later command has named it.
+    /// For the hash of each key whose WATCH has not succeeded, whether a later command has named the key.
     private var isUsed: [UInt64: Bool] = [:]
     /// There were too many keys to remember.
     private var hasOverflowed = false
 
     var abortsTransaction: Bool { hasOverflowed || isUsed.values.contains(true) }
 
-    /// Call for each command before any check. `isQueued`: it follows MULTI.
+    /// Records the keys of a WATCH as unconfirmed, or marks those that another command names as used. Call for each
+    /// command before any check. `isQueued` means that the command follows MULTI.
     mutating func observe(_ command: ParsedCommand, isQueued: Bool) {
         if command.argument(0, is: "WATCH") {
             for position in command.names where !isQueued && !hasOverflowed {

@@ -1,13 +1,13 @@
-// Tells the controller which data transactions need in one group, so that no rule separates it.
-
 import KVBase
 import ShardCore
 
-/// Collects the links for the next report. Nothing is remembered beyond a report: while the map lacks a colocation, the
-/// next transaction yields the link again, which also replaces a report that was lost or had no room for it.
+/// Collects links, the pairs of shards that transactions need in one group, for the controller, so that no rule
+/// separates them. Nothing is remembered beyond a report: while the map lacks a colocation, the next transaction yields
+/// the link again, which also replaces a report that was lost or had no room for it.
 struct LinkReporter: Sendable {
     static let interval = Nanoseconds.seconds(1)
-    /// The most refusals in a report. Those of a table that stays spread never end, and must not crowd out the other links.
+    /// The most links in a report from transactions that were refused for spanning groups. A table that stays spread
+    /// over groups causes them endlessly, and they must not crowd out the other links.
     static let refusalsMax = TransactionLink.countMax / 2
 
     /// The pair that a link connects, with the lower ID first.
@@ -83,7 +83,7 @@ struct LinkReporter: Sendable {
     /// When `takeReport` will return links; `.distantFuture` if there are none.
     var nextWake: Instant { links.isEmpty ? .distantFuture : nextReportAt }
 
-    /// Nil unless a report is due. After a quiet interval, it is due at once.
+    /// Removes and returns the collected links; nil if there are none, or the last report was less than `interval` ago.
     mutating func takeReport(now: Instant) -> [TransactionLink]? {
         guard !links.isEmpty, now >= nextReportAt else { return nil }
         defer { (links, keys, refusalCount) = ([], [], 0) }

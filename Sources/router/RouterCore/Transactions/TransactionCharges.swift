@@ -1,8 +1,6 @@
-// What a transaction costs the quotas of its tables.
-
 import KVBase
 
-/// The operations of an EXEC travel as one request, but each counts against its own table.
+/// The quota charges of one EXEC. Its operations travel as one request, but each counts against its own table.
 struct TransactionCharges: Sendable {
     typealias Item = (charge: QuotaCharge, table: TableID)
 
@@ -16,7 +14,8 @@ struct TransactionCharges: Sendable {
         requests.append((.request(bytes: bytes), table))
     }
 
-    /// Empty after the first call: a client does not pay for a transaction that is sent again, as during a split.
+    /// Returns the charges for the planned operations, but only at the first call, so that a client does not pay again
+    /// for a transaction that is resent, as during a split.
     mutating func takeRequests() -> [Item] {
         defer { isCharged = true }
         return isCharged ? [] : requests

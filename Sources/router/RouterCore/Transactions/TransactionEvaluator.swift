@@ -14,13 +14,14 @@ final class TransactionEvaluator {
         /// The slot of EXEC.
         let slot: UInt32
         let need: EvaluationPolicy.Need
-        /// The permissions that its commands were checked against.
+        /// The user's account when the commands' permissions were checked. If it has changed, EXEC starts over.
         let account: Account?
         var stage = Stage.planning
         var commands: [QueuedCommand] = []
         /// The tables that `commands` name.
         var tableNames: Set<Bytes> = []
-        /// Sent after the commit, so that receivers find its effects.
+        /// The messages of PUBLISH commands. They are sent after the commit, so that receivers see the transaction's
+        /// writes.
         var messages: [(slot: UInt32, channel: Bytes, payload: Bytes, isSharded: Bool)] = []
         /// The operations on tables; nil if there are none.
         var plan: TransactionPlan?
@@ -51,7 +52,7 @@ final class TransactionEvaluator {
         (self.pubSub, self.programSender) = (pubSub, programSender)
     }
 
-    /// Nil unless a transaction is being evaluated.
+    /// Why the current transaction runs as a program; nil if none does.
     var need: EvaluationPolicy.Need? { pending?.need }
     var isPlanning: Bool { pending?.stage == .planning }
 
@@ -64,7 +65,8 @@ final class TransactionEvaluator {
 
     // MARK: Planning
 
-    /// Call before the commands run. `slot` is that of EXEC.
+    /// Starts to collect a transaction's commands for a program. Call before they run. `slot` is the reply slot of
+    /// EXEC.
     func begin(_ slot: UInt32, _ need: EvaluationPolicy.Need) {
         pending = Pending(slot: slot, need: need, account: connection.account)
     }
@@ -205,7 +207,8 @@ final class TransactionEvaluator {
         }
     }
 
-    /// Nothing has taken effect. EXEC runs again as a plan if it can.
+    /// Handles a program that failed without effect. EXEC runs again as a plan of plain operations, or fails if it
+    /// requires a program. `isFinal` means that running the program again would not help.
     private func didFail(_ error: DatabaseError, isFinal: Bool = true) {
         guard need != .required else { return pipeline.abortTransaction(error) }
         transaction.setEvaluationFailure(EvaluationFailure(error: error, isFinal: isFinal))

@@ -1,11 +1,9 @@
-// Operations that are to take effect at once, while they are put together.
-
 import KVBase
 import ShardCore
 
-/// Collects operations and watched records, and finds out whether one group holds them all.
+/// Collects the operations and watched records of an atomic request, and finds out whether one group holds them all.
 struct TransactionPlan: Sendable {
-    /// A record as clients name it.
+    /// The table, key and shard of a record that the plan uses.
     struct Place: Hashable, Sendable {
         var table: TableID
         var key: Bytes
@@ -14,11 +12,11 @@ struct TransactionPlan: Sendable {
 
     /// Why a plan cannot be sent as one atomic operation.
     enum Obstacle: Hashable, Sendable {
-        /// Two records of different groups.
+        /// The plan spans groups: these two records are in different ones.
         case apart(Place, Place)
         /// The plan has too many operations or bytes.
         case tooLarge
-        /// A record of a quorum table.
+        /// The plan uses this record of a quorum table, which has no leader to run a transaction.
         case leaderless(Place)
     }
 
@@ -44,7 +42,8 @@ struct TransactionPlan: Sendable {
 
     /// The first obstacle that was found.
     private(set) var obstacle: Obstacle?
-    /// False once operations are discarded. Those behind `.apart` are kept, since the plan may be divisible.
+    /// False once the plan is too large or uses a quorum table, after which it discards operations. Spanning groups
+    /// leaves it complete, since it may still be sent as one transaction per group.
     private(set) var isComplete = true
     private(set) var steps: [Step] = []
     /// The route of the first record, to which the plan is sent; nil while the plan is empty.

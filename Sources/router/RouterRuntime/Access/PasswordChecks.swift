@@ -1,12 +1,11 @@
-// Whether passwords are right, found out beside the loop: a look at one takes some 50 ms and 16 MiB.
-
 import Cryptography
 import EventLoop
 import KVBase
 import RouterCore
 import Threads
 
-/// Does the hashing and waiting that `LoginGate` decides on. Used on the loop's thread.
+/// Verifies passwords on worker threads, since each hash takes about 50 ms and 16 MiB, and applies the delays that
+/// `LoginGate` decides on. Used on the event loop's thread.
 final class PasswordChecks {
     typealias Secret = PasswordCheck.Secret
     typealias Waiter = PasswordCheck.Waiter
@@ -31,12 +30,14 @@ final class PasswordChecks {
     private static let threadsMax = 4
 
     private let loop: EventLoop
-    /// The key is private to this process, so cached results are useless outside it.
+    /// The random key that turns a login attempt into its cache key. It never leaves the process, so cached results are
+    /// useless outside it.
     private let key = SecureRandom.bytes(32)
     private var gate = LoginGate()
     /// The checks that wait for a thread, in order of arrival.
     private var verifications: [Verification] = []
-    /// The sources with a running check. Each has at most one, so that a guesser cannot occupy all threads.
+    /// The pairs of user and host with a running check. Each has at most one, so that a guesser cannot occupy all
+    /// threads.
     private var busy: Set<Source> = []
     private var threads: [WorkerThread] = []
     private var idle: [WorkerThread] = []

@@ -1,10 +1,9 @@
-// Tells clients that the router is full, over TLS if they use it.
-
 import Cryptography
 import EventLoop
 import KVBase
 
-/// Keeps a few refused connections until their first bytes show the protocol. The others get plain text at once.
+/// Tells clients that the router is full. It keeps a few connections open until their first bytes show whether they use
+/// TLS. The others get the error in plain text at once.
 final class RefusedClients: TCPConnectionDelegate {
     /// The most refused connections that are held open. They use descriptors from the router's reserve.
     private static let connectionsMax = 16

@@ -1,5 +1,3 @@
-// A router's metrics of quotas.
-
 import Metrics
 import RouterCore
 import ShardCore

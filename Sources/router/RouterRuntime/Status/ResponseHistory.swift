@@ -28,22 +28,22 @@ struct ResponseHistory: Sendable {
     }
 
     struct Trouble: Equatable, Sendable {
-        /// When its step begins, in milliseconds since 1970.
+        /// The start of the five-minute interval, in milliseconds since 1970.
         var at: UInt64
         var slow: UInt64
         var errors: UInt64
     }
 
-    /// The totals since the start, and their values at the beginning of the current and of the previous span.
+    /// The totals since the router started. `newer` and `older` are their values at the last two calls of `turn`.
     private var sum = Counts()
     private var newer = Counts()
     private var older = Counts()
-    /// The steps of the last day that had slow or failed commands, oldest first.
+    /// The five-minute intervals of the last day that had slow or failed commands, oldest first.
     private(set) var troubles: [Trouble] = []
     /// The time that `troubles` covers.
     private(set) var troublesSpan = Nanoseconds.zero
 
-    /// The counts of the current and the previous span.
+    /// The counts of the current and the previous reporting period, that is, since the second to last `turn`.
     var recent: Counts { sum - older }
 
     /// Records the totals since the start, which was `uptime` ago. `clock` is in milliseconds since 1970.
@@ -51,7 +51,7 @@ struct ResponseHistory: Sendable {
         let (added, at) = (counts - sum, clock / Self.step * Self.step)
         sum = counts
         troublesSpan = min(uptime, .milliseconds(Self.step * Self.stepsMax))
-        // Also what a wrong clock has dated ahead.
+        // Also remove entries that a wrong clock has dated in the future.
         troubles.removeAll { $0.at > at || at - $0.at >= Self.step * Self.stepsMax }
         guard added.slow > 0 || added.errors > 0 else { return }
         if troubles.last?.at != at { troubles.append(Trouble(at: at, slow: 0, errors: 0)) }
@@ -59,7 +59,7 @@ struct ResponseHistory: Sendable {
         troubles[troubles.count - 1].errors += added.errors
     }
 
-    /// A new span begins.
+    /// Starts a new reporting period, which drops the older of the two periods in `recent`.
     mutating func turn() { (older, newer) = (newer, sum) }
 }
 

@@ -46,7 +46,8 @@ extension RouterEvent {
         }
     }
 
-    /// For a command with several operations, the times are those of the last response.
+    /// Returns the log fields of a slow command. With several operations, the queue and upstream times are the last
+    /// one's.
     private static func fields(of slow: SlowLog.Entry) -> [LogField] {
         func milliseconds(_ name: String, _ duration: Nanoseconds) -> LogField {
             LogField("\(name)_ms", duration.count / 1_000_000)

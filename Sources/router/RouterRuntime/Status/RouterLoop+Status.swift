@@ -1,4 +1,4 @@
-// What a router tells of itself: how long requests take, and how it stands.
+// Records a router's latencies, and publishes its status and usage.
 
 import EventLoop
 import KVBase

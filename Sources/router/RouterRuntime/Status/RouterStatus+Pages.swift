@@ -1,4 +1,4 @@
-// What a router shows of its inside: its queues, as the loop published them last.
+// The router's debug pages, built from the state that the event loop last published.
 
 import AdminHTTP
 import Daemon
@@ -27,7 +27,8 @@ extension RouterStatus {
         }
     }
 
-    /// Adds this machine's current time, which the other times on the page are relative to.
+    /// Returns a JSON object of `fields` plus `now`, this machine's clock in milliseconds, for comparison with their
+    /// times.
     private static func dated(_ fields: String) -> AdminResponse {
         .json("{\(fields),\"now\":\(EventLoop.wallClockNanoseconds() / 1_000_000)}\n")
     }

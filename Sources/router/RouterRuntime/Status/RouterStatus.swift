@@ -1,5 +1,3 @@
-// What other threads see of a router.
-
 import KVBase
 import RPC
 import RouterCore
@@ -50,7 +48,7 @@ struct RouterSnapshot: Sendable {
     }
 }
 
-/// The last snapshot, for the threads that scrape and probe.
+/// The router state that the event loop last published, for the threads that serve metrics and health checks.
 final class RouterStatus: Sendable {
     let clockOffset = ClockOffset()
     let unprovenClients = Mutex(UnauthenticatedClients())

@@ -1,5 +1,3 @@
-// The router's telemetry reports.
-
 import Daemon
 import KVBase
 import RouterCore

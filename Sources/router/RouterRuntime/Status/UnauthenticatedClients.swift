@@ -1,5 +1,3 @@
-// Tracks the clients that requiring authentication would lock out.
-
 import KVBase
 
 /// Clients that connected in the last day without credentials or without TLS.

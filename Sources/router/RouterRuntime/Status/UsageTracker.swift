@@ -32,7 +32,8 @@ struct UsageTracker {
         }
     }
 
-    /// Begins a new span if one is due. Call before each report.
+    /// Starts a new reporting period if one is due; `busy` is the loop's total busy nanoseconds. Call before each
+    /// report.
     mutating func turn(now: Instant, busy: UInt64) {
         guard span.rotate(now: now, busy: busy) else { return }
         tables.rotate()
@@ -75,7 +76,7 @@ struct UsageReport: Sendable {
     var busy = Nanoseconds.zero
     var tables: (lines: [TableLine], rest: Usage) = ([], Usage())
     var clients: (lines: [UsageTotals<ClientKey>.Line], rest: Usage) = ([], Usage())
-    /// Each list begins with the most used table.
+    /// The names of the tables that each client has used, the most used first.
     var tablesOfClients: [ClientKey: [String]] = [:]
     var responses = ResponseHistory()
     /// The totals since the start, for metrics.
