@@ -25,7 +25,7 @@ public enum ErrorCode: UInt8, Sendable, CaseIterable {
     /// A disk or file failed, or holds damaged data.
     case storageFailed = 12
     /// The request comes from a deposed controller, or names an unknown replica or an earlier
-    /// process incarnation.
+    /// process incarnation. A shard command gets it if the group lacks the shard at that epoch.
     case fenced = 13
     /// A precondition of an operator command does not hold; the message says what would work.
     case refused = 14

@@ -1,5 +1,6 @@
 import KVBase
 
+/// Deletes the records of removed shards and replicas, a bounded piece at a time, oldest first.
 final class GarbageCollector {
     private var replicas: [any HostedReplica] = []
     private var removed: [RemovedReplica] = []

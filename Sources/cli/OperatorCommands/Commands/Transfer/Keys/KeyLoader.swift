@@ -33,7 +33,7 @@ final class KeyLoader {
     private enum Action {
         case keep, create, replace
         /// Replace the fields of a live table. Tables are never dropped.
-        case restoreQuorumShard
+        case refill
         /// The key has expired.
         case skip
     }
@@ -194,7 +194,7 @@ final class KeyLoader {
         }
         for index in kinds.indices where kinds[index] == .table && actions[index] == .replace {
             try checkRefill(with: writes[index].entry)
-            actions[index] = .restoreQuorumShard
+            actions[index] = .refill
         }
         return actions
     }
@@ -290,8 +290,8 @@ final class KeyLoader {
     private func complete(_ write: Write, _ action: Action) throws(Failure) {
         let (key, writes) = (write.entry.key, action != .keep && !isDryRun)
         if write.isStaged { return try stage(write, action) }
-        if write.isTable || action == .restoreQuorumShard {
-            if writes { try prepareTable(key, clears: action == .restoreQuorumShard) }
+        if write.isTable || action == .refill {
+            if writes { try prepareTable(key, clears: action == .refill) }
             return try fill(write, action)
         }
         if write.entry.hasMore { return try fill(write, action) }
@@ -402,7 +402,7 @@ final class KeyLoader {
                 : ("key", "existing keys, which --replace overwrites")
             counts.keptNames.add(write.entry.key, code, text)
         case .create: counts.created += 1
-        case .replace, .restoreQuorumShard: counts.replaced += 1
+        case .replace, .refill: counts.replaced += 1
         }
     }
 }
