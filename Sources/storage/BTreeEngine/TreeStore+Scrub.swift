@@ -31,7 +31,7 @@ extension TreeStore {
             byteCount: Self.pieceBytes, alignment: 4_096)
         defer { buffer.deallocate() }
         // The rest was never written, since the file may be as long as the map.
-        let end = Int(statistics.diskBytes)
+        let end = Int(tree.fileBytes)
         var offset = 0
         while offset < end {
             guard rateLimiter.willRead(buffer.count) else { return false }

@@ -58,6 +58,21 @@ import Testing
         #expect(try engine.records().map(\.key) == [[1, 5]])
     }
 
+    @Test func aScrubReadsTheWholeTreeFileAlthoughItHasHoles() throws {
+        var options = BTreeOptions()
+        options.releaseBelowFreePercent = 101
+        let engine = try BTreeEngine(path: directory.path + "/engine", options: options)
+        defer { engine.close() }
+        try fill(engine)
+        let fileBytes = engine.statistics.diskBytes
+        try drop(from: engine, thenWrite: [])
+        try engine.reclaim([dropped])
+        let limiter = CountingLimiter()
+        #expect(try engine.scrub(limiter))
+        // The scrub reads the file once, and then verifies the 200 remaining records.
+        #expect(limiter.bytes >= Int(fileBytes) + 200 * 12_000)
+    }
+
     @Test func freePagesOfATreeBecomeHolesOnceNoSnapshotReadsThem() throws {
         var options = BTreeOptions()
         options.releaseBelowFreePercent = 101

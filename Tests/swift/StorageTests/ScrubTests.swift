@@ -11,7 +11,7 @@ import Testing
 @testable import LSMEngine
 
 /// Lets everything through, or so many reads.
-private final class CountedPace: ScrubRateLimiter {
+final class CountingLimiter: ScrubRateLimiter {
     private let state = Mutex((reads: 0, bytes: 0))
     private let readsMax: Int
 
@@ -52,12 +52,12 @@ private final class CountedPace: ScrubRateLimiter {
         let directory = TemporaryDirectory()
         let engine = try filled(kind, directory.path + "/engine")
         defer { engine.close() }
-        let pace = CountedPace()
+        let pace = CountingLimiter()
         #expect(try engine.scrub(pace))
         #expect(pace.bytes >= 4 * 200 * 500, "\(pace.bytes) bytes")
         // An empty one has nothing that could be wrong.
         let empty = try kind.open(directory.path + "/empty")
-        #expect(try empty.scrub(CountedPace()))
+        #expect(try empty.scrub(CountingLimiter()))
         empty.close()
     }
 
@@ -66,7 +66,7 @@ private final class CountedPace: ScrubRateLimiter {
         let directory = TemporaryDirectory()
         let engine = try filled(kind, directory.path + "/engine")
         defer { engine.close() }
-        let pace = CountedPace(readsMax: 1)
+        let pace = CountingLimiter(readsMax: 1)
         #expect(try !engine.scrub(pace))
         #expect(pace.reads == 2)
     }
@@ -85,13 +85,13 @@ private final class CountedPace: ScrubRateLimiter {
         for index in stride(from: 0, to: content.count - 1, by: 997) {
             try overwrite(table, index, content[index] ^ 0x04)
             let error = #expect(throws: DatabaseError.self, "byte \(index)") {
-                _ = try engine.scrub(CountedPace())
+                _ = try engine.scrub(CountingLimiter())
             }
             #expect(error?.fault == .damaged, "byte \(index): \(String(describing: error))")
             #expect(error?.message.contains(table) == true, "\(String(describing: error))")
             try overwrite(table, index, content[index])
         }
-        #expect(try engine.scrub(CountedPace()))
+        #expect(try engine.scrub(CountingLimiter()))
     }
 
     /// Of short records half of a file is its filter and index, which are in several blocks.
@@ -111,7 +111,7 @@ private final class CountedPace: ScrubRateLimiter {
         for index in stride(from: content.count - 12_000, to: content.count - 900, by: 293) {
             engine = try LSMEngine(path: path)
             try overwrite(table, index, content[index] ^ 0x04)
-            let error = #expect(throws: DatabaseError.self) { try engine.scrub(CountedPace()) }
+            let error = #expect(throws: DatabaseError.self) { try engine.scrub(CountingLimiter()) }
             #expect(error?.fault == .damaged, "byte \(index): \(String(describing: error))")
             engine.close()
             do {
@@ -151,7 +151,7 @@ private final class CountedPace: ScrubRateLimiter {
         }
         try engine.apply(batch)
         try engine.checkpoint()
-        #expect(try engine.scrub(CountedPace()))
+        #expect(try engine.scrub(CountingLimiter()))
 
         let content = try Data(contentsOf: URL(filePath: file))
         let marks = ["short-key", "short-value", "large-key", "large-value", "rest-a", "bucket-b"]
@@ -165,7 +165,7 @@ private final class CountedPace: ScrubRateLimiter {
                 #expect(error?.fault == .damaged, "\(mark): \(String(describing: error))")
                 #expect(error?.message.contains(file) == true, "\(String(describing: error))")
             }
-            expectFound("scrub") { _ = try engine.scrub(CountedPace()) }
+            expectFound("scrub") { _ = try engine.scrub(CountingLimiter()) }
             expectFound("scan") { _ = try engine.records() }
             // A changed key of LMDB is found by those that pass it; who asks for the old one misses it.
             if !mark.hasSuffix("-key") {
@@ -177,7 +177,7 @@ private final class CountedPace: ScrubRateLimiter {
             }
             try overwrite(file, index, content[index])
         }
-        #expect(try engine.scrub(CountedPace()))
+        #expect(try engine.scrub(CountingLimiter()))
         #expect(try engine.records().count == 204)
     }
 
@@ -223,7 +223,7 @@ private final class CountedPace: ScrubRateLimiter {
             do {
                 let cut = try EngineKind.btree.open(path)
                 defer { cut.close() }
-                #expect(try cut.scrub(CountedPace()), "\(length) bytes")
+                #expect(try cut.scrub(CountingLimiter()), "\(length) bytes")
                 opened += 1
             } catch {
                 #expect(error.fault == .damaged, "\(length) bytes")
