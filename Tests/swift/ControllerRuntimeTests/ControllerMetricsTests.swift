@@ -1,12 +1,35 @@
 // What a controller says of itself in one line.
 
+import ControllerCore
+import KVBase
 import Metrics
+import ShardCore
 import TestKit
 import Testing
 
 @testable import ControllerRuntime
 
 @Suite struct ControllerMetricsTests {
+    /// Each takeover builds a new core, whose totals start at 0.
+    @Test func countersKeepRisingAfterASecondTakeover() throws {
+        let metrics = ControllerMetrics(MetricsRegistry())
+        for count in [5, 2] {
+            var controller = try Controller(
+                settings: ControllerSettings(name: "c1"),
+                snapshot: MetadataSnapshot(revision: .none, records: []), lease: LeaseID(1),
+                clusterCandidate: 1, now: .origin)
+            var effects = ControllerEffects()
+            let unknown = NodeHeartbeat(
+                node: NodeID(1), incarnation: 1, sequence: 1, mapRevision: .none, loopDelay: .zero,
+                disks: [], replicas: [], shards: [])
+            for _ in 0..<count {
+                controller.step(.heartbeat(ConnectionID(1), unknown), now: .origin, into: &effects)
+            }
+            metrics.update(controller, progress: [:], now: .origin, wallClock: 0)
+        }
+        #expect(metrics.heartbeatsIgnored.value == 7)
+    }
+
     /// One that stands by with a full disk could not take over.
     @Test func whoCouldNotTakeOverIsNotReadyAndSaysWhy() {
         let registry = MetricsRegistry()

@@ -13,6 +13,11 @@ struct ControllerMetrics: Sendable {
     static let shardHealths = ["ok", "under_replicated", "unavailable", "misplaced"]
     static let groupHealths = ["ok", "under_replicated", "no_leader", "no_quorum"]
 
+    /// The totals last seen for the four counters that `update` copies from the core.
+    private final class TermTotals: Sendable {
+        let list = Mutex([TermTotal](repeating: TermTotal(), count: 4))
+    }
+
     let isServing: Gauge
     let isLeader: Gauge
     let hasLeader: Gauge
@@ -39,6 +44,7 @@ struct ControllerMetrics: Sendable {
     private let routers: [Gauge]
     private let maintenances = Samples()
     private let probations = Samples()
+    private let termTotals = TermTotals()
     private let shards: [Gauge]
     private let groups: [Gauge]
     let connections: Gauge
@@ -147,10 +153,17 @@ struct ControllerMetrics: Sendable {
         hasLeader.set(controller.isActive ? 1 : 0)
         isServing.set(controller.isActive ? 1 : 0)
         revision.set(Int64(controller.revision.rawValue))
-        raise(heartbeats, to: controller.heartbeatCount)
-        raise(heartbeatsIgnored, to: controller.heartbeatsIgnoredCount)
-        raise(leaderChanges, to: controller.leaderChangeCount)
-        raise(nominations, to: controller.nominationCount)
+        let counts = [
+            (heartbeats, controller.heartbeatCount),
+            (heartbeatsIgnored, controller.heartbeatsIgnoredCount),
+            (leaderChanges, controller.leaderChangeCount),
+            (nominations, controller.nominationCount),
+        ]
+        termTotals.list.withLock { totals in
+            for (index, (counter, count)) in counts.enumerated() {
+                counter.increment(by: totals[index].advance(to: count, in: controller))
+            }
+        }
         operations.update(controller, progress)
         balance.update(controller)
         owners.update(controller, now: now, wallClock: wallClock)
@@ -225,10 +238,5 @@ struct ControllerMetrics: Sendable {
         return "acting: nodes \(listed(nodes, Self.nodeStates)); shards "
             + listed(shards, Self.shardHealths)
             + "; metadata revision \(revision.value)"
-    }
-
-    private func raise(_ counter: Counter, to value: UInt64) {
-        let known = counter.value
-        if value > known { counter.increment(by: value - known) }
     }
 }
