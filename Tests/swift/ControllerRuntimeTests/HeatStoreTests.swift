@@ -40,6 +40,33 @@ import Testing
         #expect(try HeatFile(path: file.path, cluster: 8).read() == [], "that of another cluster")
     }
 
+    @Test func aFailedSaveIsRepeated() throws {
+        let directory = TemporaryDirectory()
+        let file = HeatFile(path: directory.path + "/heat", cluster: 7)
+        try file.write(Self.records)
+        let loop = try EventLoop()
+        let log = Log(program: "test", descriptor: open("/dev/null", O_WRONLY)).component("test")
+        let store = HeatStore(directory: directory.path, loop: loop, log: log)
+        store.advance(cluster: 7)
+        let frame = HeatMap.Frame(
+            table: nil, from: 0, until: 110, measure: .reads, rows: 2, columns: 9)
+        func awaitLoad() {
+            store.map(frame) { result in
+                guard (try? result.get())?.rows.isEmpty != false else { return loop.stop() }
+                loop.schedule(after: .milliseconds(5)) { awaitLoad() }
+            }
+        }
+        awaitLoad()
+        loop.stopInTime()
+        loop.run()
+        // A directory at the file's path makes the first save fail.
+        try #require(unlink(file.path) == 0 && mkdir(file.path, 0o700) == 0)
+        store.close()
+        try #require(rmdir(file.path) == 0)
+        store.close()
+        #expect(try file.read() == Self.records)
+    }
+
     /// As it was written before there were records of nodes: a table, and a minute of two cells.
     private static let former: Bytes = {
         var writer = ByteWriter(continuing: Bytes("RKHEAT01".utf8))

@@ -52,7 +52,7 @@ final class HeatStore {
             /// The file of the history, which is nil until it was read. It stays nil if a later release wrote the file,
             /// which is then left untouched.
             var file: HeatFile?
-            /// The value of `history.newestChange` at the last attempt to save the history.
+            /// The value of `history.newestChange` when the history was last saved.
             var savedChange: UInt64 = 0
         }
 
@@ -86,17 +86,18 @@ final class HeatStore {
 
         /// Writes the whole history, unless the file is up to date.
         func save() throws(DatabaseError) {
-            let due = state.withLock { state -> (file: HeatFile, records: [HeatRecord])? in
+            let due = state.withLock {
+                state -> (file: HeatFile, records: [HeatRecord], change: UInt64)? in
                 guard let file = state.file, state.history.newestChange > state.savedChange else {
                     return nil
                 }
-                state.savedChange = state.history.newestChange
-                return (file, state.history.records().records)
+                return (file, state.history.records().records, state.history.newestChange)
             }
             guard let due else { return }
             for kind in HeatFile.kinds {
                 try due.file.of(kind).write(due.records.filter { $0.partsKind == kind })
             }
+            state.withLock { $0.savedChange = due.change }
         }
 
         func copy(after mark: String?, kinds: [HeatPart.Kind], bytesMax: Int) -> HeatCopy {
