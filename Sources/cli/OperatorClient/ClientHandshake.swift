@@ -48,7 +48,8 @@ public enum ClientHandshake {
             ?? getpwuid(getuid()).map { String(cString: $0.pointee.pw_name) } ?? "uid \(getuid())"
         var host = [CChar](repeating: 0, count: 256)
         gethostname(&host, host.count - 1)
-        return user + "@" + String(decoding: host.prefix { $0 != 0 }.map(UInt8.init), as: UTF8.self)
+        return user + "@"
+            + String(decoding: host.prefix { $0 != 0 }.map(UInt8.init(bitPattern:)), as: UTF8.self)
     }()
 
     static func readFrame(

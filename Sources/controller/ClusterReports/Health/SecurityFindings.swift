@@ -48,7 +48,7 @@ extension ClusterViews {
             findings.add(
                 .certificateNotRenewed, .warning, about: [Subject(holder.identity)],
                 text: "\(holder.identity) has not renewed its certificate, which "
-                    + (hours == 0
+                    + (holder.end <= wallClock
                         ? "has expired" : "expires in \(hours / 24) d \(hours % 24) h"),
                 advice: "see its log: journalctl -p warning")
         }

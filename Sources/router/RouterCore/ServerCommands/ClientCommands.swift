@@ -96,7 +96,7 @@ extension CommandTable {
             CommandDefinition(
                 name: "client|unblock", arity: -3, group: .connection, access: .nothing,
                 syntax: "id [TIMEOUT|ERROR]",
-                summary: "always returns 0: there are no blocking commands to unblock"
+                summary: "always returns 0; use CLIENT KILL to end a blocked client"
             ) { session, _ in session.pipeline.reply { $0.integer(0) } },
         ]
 

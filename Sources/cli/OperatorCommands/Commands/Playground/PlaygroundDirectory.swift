@@ -178,13 +178,14 @@ final class PlaygroundLock {
     private let descriptor: Int32
 
     fileprivate init(_ path: String) throws(Failure) {
-        descriptor = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o644)
+        let descriptor = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o644)
         guard descriptor >= 0 else { throw .system("cannot open \(path)") }
         guard flock(descriptor, LOCK_EX | LOCK_NB) == 0 else {
             close(descriptor)
             throw Failure(
                 .refused, "another kvctl is starting or stopping this playground (\(path))")
         }
+        self.descriptor = descriptor
     }
 
     deinit { close(descriptor) }
