@@ -6,8 +6,8 @@
 import KVBase
 import ValueCore
 
-/// Checks a collection's structure in steps, which must all read the same state. No content of the
-/// records makes a step trap.
+/// Checks a collection's structure, one page per step. All steps must read the same state of the store. Damaged records
+/// never make a step crash.
 public struct CollectionCheck: Sendable {
     public enum Verdict: Hashable, Sendable {
         case intact
@@ -15,11 +15,11 @@ public struct CollectionCheck: Sendable {
     }
 
     public let key: Bytes
-    /// Nil until the check has ended.
+    /// The result of the check; nil until it has ended.
     public private(set) var verdict: Verdict?
     private var traversal: Traversal?
 
-    /// `value` is the value of `key`. Precondition: `value.kind.isCollection`.
+    /// Prepares a check of the collection `value`, which is stored at `key`. Precondition: `value.kind.isCollection`.
     public init(_ value: NewValue, key: Bytes) {
         self.key = key
         traversal = try? Traversal(CollectionHeader(value))
@@ -36,7 +36,7 @@ public struct CollectionCheck: Sendable {
         return damage
     }
 
-    /// Reads at most one page. If that throws, the step can be repeated.
+    /// Checks the next page, and sets `verdict` at the end. If `read` throws, the step can be repeated.
     public mutating func step(reading read: PageReader) throws(DatabaseError) {
         guard verdict == nil else { return }
         let content = try traversal?.nextPage.flatMap(read)
@@ -48,12 +48,12 @@ public struct CollectionCheck: Sendable {
     }
 }
 
-/// Visits the key page, then the first tree, then the second.
+/// Checks a collection's pages in order: the page that names its key, then its primary tree, then its secondary tree.
 private struct Traversal: Sendable {
     private struct Reference: Sendable {
         var child: Page.Child
         var level: UInt8
-        /// Nil for the first child of a branch.
+        /// The lower bound of the child's keys, from its parent's entry; nil for the first child of a branch.
         var separator: ByteSlice?
         var parent: UInt32?
     }
@@ -73,13 +73,13 @@ private struct Traversal: Sendable {
     private var isInPrimary = true
     /// The key of the latest element in this tree.
     private var lastKey: ByteSlice?
-    /// The separator before the next element.
+    /// The most recent branch separator key, below which no later element's key may sort.
     private var lowerBound: ByteSlice = []
 
     init(_ header: CollectionHeader) throws(DatabaseError) {
         self.header = header
         elements = try ElementCheck(header)
-        // A versioned hash counts one page more than it has.
+        // A versioned hash's stored page count is one too high (`PageCache.retainKeyPage`).
         pageCount = elements.isVersioned ? 1 : 0
         if let second = header.secondary { pending.append(.root(second, isPrimary: false)) }
         pending.append(.root(header.primary, isPrimary: true))

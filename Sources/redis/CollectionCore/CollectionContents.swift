@@ -1,9 +1,7 @@
-// The elements of a collection of any type, for readers that do not know the type beforehand.
-
 import KVBase
 import ValueCore
 
-/// Iterates over a collection. It holds one leaf at a time, and the branches above those read.
+/// An iterator over a collection of any type. It holds one leaf at a time, and the branches above those read.
 public enum CollectionContents {
     case list(Elements<ByteSlice>)
     /// The members, in the order of their hashes.
@@ -13,7 +11,7 @@ public enum CollectionContents {
     case hash(Elements<HashField>)
     case stream(Elements<StreamEntry>, StoredStream.History)
 
-    /// `value` is the value of `key`, so only pages are read from the store. Fails unless `value.kind.isCollection`.
+    /// Opens the collection `value`, which is stored at `key`; only its pages are read. Nil if it is not a collection.
     public init?(_ value: NewValue, key: Bytes, in store: any RecordStore) throws(DatabaseError) {
         func record() throws(DatabaseError) -> CollectionRecord {
             try CollectionRecord(value, key: key, in: store)

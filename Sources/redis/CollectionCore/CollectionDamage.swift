@@ -1,10 +1,9 @@
-// The ways in which the records of a collection can contradict each other.
-
-/// The first defect that a `CollectionCheck` has found. A page of nil is a root, which lies in the record of the key.
+/// The first defect that a `CollectionCheck` has found. Associated values are page numbers; nil means a tree's root,
+/// which is stored in the key's record.
 public enum CollectionDamage: Error, Hashable, Sendable, CustomStringConvertible {
     case invalidRecord
     case missingKeyPage
-    /// The key page names another key, so the sweep may delete the pages.
+    /// The page that should name the collection's key names another, so the orphan sweep may delete the pages.
     case wrongKeyPage
     case missingPage(UInt32)
     case invalidPage(UInt32?)

@@ -11,7 +11,7 @@ public enum CollectionElement: Hashable, Sendable {
     case field(HashField)
     case streamEntry(StreamEntry)
 
-    /// Nil unless the first tree of a collection of that kind can have the entry.
+    /// Decodes a leaf entry of the primary tree of a collection of `kind`. Nil if it is not valid for that kind.
     init?(_ entry: CountedTree.Entry, of kind: ValueKind) {
         let member = entry.key.dropFirst(MemberKey.hashBytes)
         var isMemberKey: Bool { MemberKey.of(member) == entry.key }
@@ -38,15 +38,15 @@ public enum CollectionElement: Hashable, Sendable {
 /// damage to the collection.
 public typealias PageReader = (PageID) throws(DatabaseError) -> Bytes?
 
-/// The pages that one traversal has visited, as a sparse bitmap of at most about 8 MiB.
+/// The page numbers that one traversal has visited, as a sparse bitmap of at most about 8 MiB.
 ///
-/// A full bitmap, which takes between 262,144 and 16 million pages, does not record pages with distant numbers.
+/// Once that is full, after 262,144 to 16 million pages, a page is recorded only if its 64-bit word already exists.
 struct VisitedPages: Sendable {
     private static let wordsMax = 1 << 18
 
     private var words: [UInt32: UInt64] = [:]
 
-    /// False if the page was visited before.
+    /// Records a page number, and returns false if it was recorded before.
     mutating func insert(_ number: UInt32) -> Bool {
         let (index, bit) = (number >> 6, UInt64(1) << (number & 63))
         let word = words[index] ?? 0

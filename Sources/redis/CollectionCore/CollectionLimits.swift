@@ -3,7 +3,7 @@
 import KVBase
 
 public enum CollectionLimits {
-    /// The size limit of a member or field name. It can be a separator, and a branch holds several.
+    /// The size limit of a member or field name. It may become a key in a branch page, which must hold several.
     public static let memberBytesMax = 256 << 10
     /// The size limit of a list element or a stream entry, which must fit into one page.
     public static let elementBytesMax = 1_000_000
@@ -11,7 +11,7 @@ public enum CollectionLimits {
     public static let fieldBytesMax = Limits.valueBytesMax + (60 << 10)
     /// The most elements in a collection, since a branch counts them in 4 bytes.
     public static let elementsMax = Int(UInt32.max)
-    /// A larger hash becomes a `PagedHash`.
+    /// A hash whose record would exceed this size becomes a `PagedHash`. Database 0 uses `Limits.smallHashBytes`.
     public static let inlineHashBytesMax = 4 << 10
     /// The most fields that one page of an ordered scan visits. Each costs a lookup on the leader's event loop.
     public static let orderedPageFieldsMax = 1_000

@@ -7,7 +7,7 @@
 import KVBase
 import ValueCore
 
-/// The decoded content of the record.
+/// The decoded record of a collection's key: its tree roots, page counts and expiry times.
 struct CollectionHeader: Sendable {
     struct Tree: Sendable {
         let count: Int
@@ -54,7 +54,7 @@ struct CollectionHeader: Sendable {
 }
 
 final class CollectionRecord {
-    /// With more pages, removing all elements deletes only the key, and leaves the pages to the sweep.
+    /// If a collection has more pages than this, removing all elements deletes only its key; a sweep deletes the pages.
     private static let pagesFreedAtOnceMax = 256
 
     let pages: PageCache
@@ -65,7 +65,7 @@ final class CollectionRecord {
     var deadline = Timestamp.never
     /// When the last field expires. Only hashes use it; see `PagedHashExpiry`.
     var lastFieldDeadline = Timestamp.never
-    /// The key has a value, which `save` replaces.
+    /// Whether the key had a value when the collection was opened.
     private(set) var exists: Bool
 
     private let kind: ValueKind
@@ -99,7 +99,7 @@ final class CollectionRecord {
         }
     }
 
-    /// Empty if the key is missing. Throws `.wrongKind` for another type.
+    /// Opens the collection at `key`, or an empty one if the key is missing. Throws `.wrongKind` for another type.
     static func open(_ kind: ValueKind, key: Bytes, in store: any RecordStore)
         throws(DatabaseError) -> CollectionRecord
     {
@@ -119,7 +119,7 @@ final class CollectionRecord {
 
     var store: any RecordStore { pages.store }
 
-    /// The second tree, which has some or all elements in another order.
+    /// The secondary tree: a sorted set's members by score, or a hash's fields by expiry and, if versioned, name.
     var secondary: CountedTree {
         if let secondTree { return secondTree }
         let tree = CountedTree(pages)
@@ -129,7 +129,8 @@ final class CollectionRecord {
 
     var secondaryCount: Int { secondTree?.count ?? 0 }
 
-    /// Makes `save` delete the key, if `count` elements are all and they fill many pages. Only `save` may follow.
+    /// If removing `count` elements would empty a collection of many pages, makes `save` delete just the key and
+    /// returns true. Only `save` may then follow.
     func discardsWhole(removing count: Int) -> Bool {
         if count == primary.count, pages.count > Self.pagesFreedAtOnceMax { discard() }
         return isDiscarded
@@ -181,8 +182,8 @@ final class CollectionRecord {
 }
 
 extension StoredValue {
-    /// The size of a collection's pages if three quarters full, without large elements. Otherwise
-    /// 0.
+    /// Estimates the bytes in a collection's pages, assuming that they are three quarters full and have no large
+    /// elements. 0 for a value without pages.
     public var estimatedPageBytes: Int {
         guard pageOwner != 0 else { return 0 }
         var rest = ByteSlice(content.dropFirst(8).prefix(8))

@@ -6,9 +6,8 @@
 import KVBase
 import ValueCore
 
-/// Yields the readable elements in the order of the first tree, and then those of a sorted set's second tree.
-///
-/// The pages may be of different ages, so the result need not be a state that the collection ever had.
+/// Yields the readable elements of a damaged collection: those of its primary tree, and then those of a sorted set's
+/// tree by score. The pages may be of different ages, so the result need not be a state that the collection ever had.
 public struct CollectionSalvage {
     public struct Finding: Hashable, Sendable {
         public var element: CollectionElement
@@ -30,12 +29,12 @@ public struct CollectionSalvage {
     private let roots: [ByteSlice]
     private var treeIndex = 0
     private var path: [Frame] = []
-    /// The indexes at which to continue in the pages that are entered next; the first is last.
+    /// When resuming, the child index at which to continue on each level, as a stack with the root's on top.
     private var resumedIndexes: [Int]
     private var visited = VisitedPages()
 
-    /// Throws if the record of the key is invalid. `position`: that of an earlier salvage of the same value.
-    /// Precondition: `value.kind.isCollection`.
+    /// Starts reading `value`, which must be a collection, or resumes at the `position` of an earlier salvage of it.
+    /// Throws if the record itself is invalid.
     public init(_ value: NewValue, from position: [UInt32] = []) throws(DatabaseError) {
         header = try CollectionHeader(value)
         let second = value.kind == .sortedSet ? header.secondary : nil
@@ -88,7 +87,7 @@ public struct CollectionSalvage {
         return frame.slots.compactMap { finding(at: $0, in: frame) } + skipToNextPage()
     }
 
-    /// Returns no elements, for the convenience of callers.
+    /// Advances to the parent's next child, or to the next tree. Returns an empty array, for callers to return.
     private mutating func skipToNextPage() -> [Finding] {
         resumedIndexes = []
         if path.isEmpty { treeIndex += 1 } else { path[path.count - 1].index += 1 }

@@ -8,8 +8,7 @@ final class CountedTree {
         var value: ByteSlice
     }
 
-    /// A position in a leaf. Valid until the next call on its tree, which may be the one that takes
-    /// it.
+    /// A position in a leaf. It is valid only until the next call on its tree, but may be passed to that call.
     struct Cursor {
         fileprivate var leaf: Page
         fileprivate var offset: Int
@@ -24,7 +23,7 @@ final class CountedTree {
         }
     }
 
-    /// Reads one leaf at a time. The tree must not change meanwhile.
+    /// An iterator over a range of entries, which reads one leaf at a time. The tree must not change meanwhile.
     struct Entries {
         fileprivate let tree: CountedTree
         fileprivate var unread: Range<Int>
@@ -103,7 +102,7 @@ final class CountedTree {
         return Cursor(leaf: page, offset: offset, position: position + index, isMatch: isMatch)
     }
 
-    /// Precondition: `position` is in `0...count`.
+    /// Returns a cursor at the element with this index, or at the end. Precondition: `position` is in `0...count`.
     func seek(position: Int) throws(DatabaseError) -> Cursor {
         let (leaf, start) = try leaf(holding: position, keepsLeaf: true)
         let offset = position == count ? leaf.size : try leaf.skip(position - start)
@@ -132,7 +131,8 @@ final class CountedTree {
         return (page, start)
     }
 
-    /// Charges the store for a descent. A root that may not split is read once, but searched for each element of a command.
+    /// Charges the work of one lookup to the command's limit. An oversized root, in a collection that may not have
+    /// pages, costs extra, since it is read once but searched for each element.
     private func chargeForDescent() throws(DatabaseError) {
         let search = root.size > 4 * Page.bytesMax ? root.size / 64 : 0
         try pages.store.charge(WorkCost.descent(levels: Int(root.level) + 1) + search)
@@ -158,7 +158,7 @@ final class CountedTree {
         try PageSplitter(pages, growth).splitUpwards(from: cursor.leaf)
     }
 
-    /// Precondition: the key is not in the tree.
+    /// Inserts an entry in key order. Precondition: the key is not in the tree.
     func insert(key: ByteSlice, value: ByteSlice = []) throws(DatabaseError) {
         try insert(key: key, value: value, at: seek(key))
     }
@@ -169,7 +169,7 @@ final class CountedTree {
         try PageSplitter(pages, .inside).splitUpwards(from: cursor.leaf)
     }
 
-    /// Reads no leaf that lies wholly in the range. Precondition: the range is within `0..<count`.
+    /// Removes the elements at these positions, all in `0..<count`. Leaves wholly in the range are freed unread.
     func remove(_ range: Range<Int>) throws(DatabaseError) {
         guard !range.isEmpty else { return }
         try chargeForDescent()

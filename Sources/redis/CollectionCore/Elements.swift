@@ -1,5 +1,3 @@
-// A sequence of elements whose reads can fail.
-
 import KVBase
 
 /// A lazy sequence of a collection's elements. The collection must not change meanwhile.

@@ -1,15 +1,13 @@
-// The value of a key with all its pages, apart from any store.
-
 import KVBase
 import ValueCore
 
 /// A key's value and pages, for copying it between leaders. The encoding is never stored.
 public struct KeyImage {
     public let value: NewValue
-    /// The collection's pages, except for the key page.
+    /// The collection's pages, except page 0, which only holds the name of its key.
     private(set) var pages: [(number: UInt32, bytes: Bytes)] = []
 
-    /// `value`: that of `key`. Throws as soon as no command could write the pages.
+    /// Reads all pages of `value`, which is stored at `key`. Throws once they exceed what one command may write.
     public init(of value: NewValue, at key: Bytes, in store: any RecordStore) throws(DatabaseError)
     {
         self.value = value
@@ -50,7 +48,7 @@ public struct KeyImage {
         return writer.take()
     }
 
-    /// The hash as it is at `now`, on a store of its own. Precondition: `value` is a `.pagedHash`.
+    /// Opens the hash in a temporary in-memory store whose time is `now`. Precondition: `value` is a `.pagedHash`.
     public func hash(at now: Timestamp) throws(DatabaseError) -> PagedHash {
         let (store, owner) = (MemoryRecordStore(), try value.withStored { $0.pageOwner })
         store.now = now

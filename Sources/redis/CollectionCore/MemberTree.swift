@@ -25,7 +25,8 @@ struct MemberTree<Element> {
 
     func all() -> Elements<Element> { Elements(record.primary.entries(), decode) }
 
-    /// Never separates members with equal hashes, so an element that stays is returned exactly once.
+    /// Returns about `count` elements from the member hash `cursor` on, or all of a small collection. A page never
+    /// separates members with equal hashes, so an element that stays is returned exactly once.
     func scan(from cursor: UInt64, count: Int) throws(DatabaseError) -> ScanPage<Element> {
         let tree = record.primary
         guard record.pages.count > 0, tree.count > CollectionLimits.wholeScanElementsMax else {
@@ -48,7 +49,8 @@ struct MemberTree<Element> {
         return page
     }
 
-    /// Uniform draws. With `repeats` they never end, so at least one element must be visible.
+    /// Returns elements in uniformly random order. With `repeats` the sequence never ends, so the tree must have at
+    /// least one element that the decoder does not hide.
     func draws(repeats: Bool) -> Elements<Element> {
         let (tree, store) = (record.primary, record.store)
         // A Fisher-Yates shuffle of the positions, which stores only those that it has moved.

@@ -6,7 +6,7 @@
 
 import KVBase
 
-/// Shares the memory of the page or argument that it came from.
+/// A slice of bytes, which shares the memory of the page or argument that it came from.
 public typealias ByteSlice = ArraySlice<UInt8>
 
 final class Page {
@@ -30,13 +30,13 @@ final class Page {
     static let bytesMax = 1_024
     static let firstOffset = 1
 
-    /// Nil for a root, which lies in the record of its key.
+    /// The page's number in its collection; nil for a root, which is stored in the key's record.
     let number: UInt32?
     /// The encoded page, which is never empty.
     private(set) var bytes: Bytes
     /// The page differs from its stored version.
     private(set) var isChanged = false
-    /// The path of the latest descent: the parent, and the offset of this page's entry in it.
+    /// The parent through which this page was last reached. `offsetInParent` is the offset of this page's entry in it.
     var parent: Page?
     var offsetInParent = 0
 

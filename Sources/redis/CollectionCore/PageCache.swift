@@ -11,7 +11,7 @@ final class PageCache {
     private(set) var owner: UInt64
     /// The number of pages, not counting the key page.
     private(set) var count: Int
-    /// Pages allocated so far. Its low 32 bits are the latest page number.
+    /// The number of page allocations so far, including freed pages. Its low 32 bits are the latest page number.
     private(set) var allocations: Int
 
     private var pages: [UInt32: Page] = [:]
@@ -33,8 +33,8 @@ final class PageCache {
 
     var hasChanges: Bool { !freed.isEmpty || used.contains { $0.isChanged } }
 
-    /// Reads a child page. Its level must be lower, so a descent ends even if pages are damaged. `keepsLeaf` is false
-    /// for a leaf that is read once and not changed.
+    /// Returns the child page that `slot` of `parent` refers to. Throws unless its level is one lower, so a descent
+    /// ends even if pages are damaged. With `keepsLeaf` false, a leaf is not cached and must not be changed.
     func child(_ slot: Page.Slot, of parent: Page, keepsLeaf: Bool = true) throws(DatabaseError)
         -> Page
     {
@@ -66,7 +66,7 @@ final class PageCache {
         return (page, number)
     }
 
-    /// Counts a page that does not exist, so that the collection keeps its key page however small it becomes.
+    /// Adds one to the page count, so that even a small collection keeps its ID and the page that names its key.
     func retainKeyPage() { count += 1 }
 
     func free(_ number: UInt32) throws(DatabaseError) {
@@ -118,7 +118,7 @@ final class PageCache {
 }
 
 extension RecordStore {
-    /// Chooses an unused ID, and writes its key page.
+    /// Chooses an unused random ID for a collection's pages, writes its page 0, which holds `key`, and returns the ID.
     func claimPageOwner(for key: Bytes) throws(DatabaseError) -> UInt64 {
         while true {
             let id = PageID(owner: nextRandom(), number: PageID.keyPageNumber)

@@ -4,21 +4,24 @@ import KVBase
 import ValueCore
 
 public enum SizeSampling {
-    /// The samples of a plain MEMORY USAGE. Tools send that for every key, so this count also selects small budgets.
+    /// The number of elements that MEMORY USAGE samples by default. Tools send that for every key, so this count also
+    /// selects a much smaller work budget.
     public static let defaultCount = 64
 }
 
 struct PageSizer {
-    /// What the lookup of a page counts against the budgets, beside its bytes.
+    /// The fixed cost of looking up a page, in bytes of the work budget, in addition to the page's size.
     private static let lookupBytes = 1_024
-    /// A measurement may spend this once, and `sampleBudget` for each tree: three quarters of the limit in all.
+    /// The work budget, in bytes, for reading all pages. With `sampleBudget` for each of two trees, a measurement uses
+    /// at most three quarters of a command's limit.
     private static let walkBudget = Limits.programReadBytesMax * 3 / 8
     private static let sampleBudget = Limits.programReadBytesMax * 3 / 16
-    /// Replaces both budgets for the default count: about a millisecond of work.
+    /// The work budget in bytes, in place of the other two, for the default sample count. It takes about a millisecond.
     private static let defaultBudget = 384 << 10
-    /// 2^32 divided by the golden ratio. Any number of its multiples is spread evenly, so sampling can end at any time.
+    /// The step between sampled positions: 2^32 divided by the golden ratio. Any number of its multiples is spread
+    /// evenly, so sampling can end at any time.
     private static let sampleStep: UInt32 = 0x9E37_79B9
-    /// Among this many samples, one that outweighs all others together is taken for a single large element.
+    /// With at least this many samples, one that outweighs all others together is counted once instead of extrapolated.
     private static let outlierSamplesMin = 32
 
     private let pages: PageCache
@@ -29,8 +32,9 @@ struct PageSizer {
         trees = [record.primary, record.secondary].filter { !$0.root.isLeaf && $0.count > 0 }
     }
 
-    /// Exact if `samples` is the default or covers all elements, and the budget covers all pages. The largest page is
-    /// exempt from each budget, so that one large element does not end the measurement. Precondition: `samples` is positive.
+    /// Returns the total size of the collection's pages, estimated from at most `samples` elements, which must be
+    /// positive. It is exact if `samples` is the default or covers all elements, and all pages fit the work budget. The
+    /// largest page is exempt from the budget, so that one large element does not end the measurement.
     func byteCount(samples: Int) throws(DatabaseError) -> Int {
         let isDefault = samples == SizeSampling.defaultCount
         if isDefault || trees.allSatisfy({ $0.count <= samples }),
@@ -106,6 +110,6 @@ extension RecordStore {
 }
 
 extension StoredValue {
-    /// A record has a flags byte, its expiry time if it has one, and the content.
+    /// The size of the value as stored: a flags byte, 8 bytes of expiry time if it has one, and the content.
     public var recordBytes: Int { (deadline == .never ? 1 : 9) + content.count }
 }

@@ -28,7 +28,8 @@ struct PageSplitter {
         }
     }
 
-    /// Also moves a root that cannot split, so that the key's record stays small whatever the size of the elements.
+    /// Moves the root's entries to a new child page, and splits that if possible. Even entries that cannot be split are
+    /// moved, so that the key's record stays small whatever the size of the elements.
     private func pushDown(root: Page) throws(DatabaseError) {
         guard root.level < .max else { throw .corruptCollection("its tree is too deep") }
         let count = try elementCount(root.slots()[...], of: root)

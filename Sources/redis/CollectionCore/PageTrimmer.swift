@@ -3,9 +3,10 @@
 import KVBase
 
 struct PageTrimmer {
-    /// A smaller page merges with a neighbor, if both fit into one.
+    /// A page below this size in bytes is merged with a neighbor, if both fit into one.
     private static let underfullBytes = Page.bytesMax / 4
-    /// An only child up to this size becomes the root. The margin keeps a push and a pop from moving it back and forth.
+    /// A root's only child replaces the root if it has at most this many bytes. The margin to `Page.bytesMax` keeps
+    /// alternating pushes and pops from moving it back and forth.
     private static let liftedBytesMax = Page.bytesMax * 3 / 4
 
     private let pages: PageCache

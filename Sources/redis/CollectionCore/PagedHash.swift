@@ -34,7 +34,7 @@ public struct HashField: Hashable, Sendable {
 
 /// A hash stored in pages. Changes take effect with `save`, which also removes expired fields.
 public struct PagedHash {
-    /// Limits the expired fields that one write removes, so that their size cannot make it fail.
+    /// One write stops removing expired fields after about this many bytes, so that their size cannot make it fail.
     private static let purgedBytesMax = 64 << 10
     private static let purgedFieldsMin = 8
     private static let deadlineFlag: UInt8 = 1
@@ -43,14 +43,14 @@ public struct PagedHash {
 
     private let record: CollectionRecord
     private let now: Timestamp
-    /// Nil unless the hash is versioned. It stays the same until the key is replaced, and no field's is lower.
+    /// The lower bound of all fields' sequencers, constant until the key is replaced. Nil if fields have no sequencers.
     public private(set) var baseSequencer: Sequencer?
     /// The sequencer of the fields that this command writes.
     private var newSequencer: Sequencer?
     /// The number of TTLs that this command set. `save` removes more expired fields than this.
     private var deadlinesSet = 0
 
-    /// Precondition: `value` is a `.pagedHash`.
+    /// Opens the hash `value`, which is stored at `key`. Precondition: it is a `.pagedHash`.
     public init(_ value: NewValue, key: Bytes, in store: any RecordStore) throws(DatabaseError) {
         record = try CollectionRecord(value, key: key, in: store)
         now = store.now
@@ -61,7 +61,8 @@ public struct PagedHash {
         }
     }
 
-    /// Converts an inline hash, or none, with its TTL. Fails if a field is too large for a page.
+    /// Converts an inline hash with its TTL, or creates an empty hash for nil. Returns nil if a field is too large for
+    /// a page. With `isVersioned`, each field has a sequencer, like a table's records.
     public init?(
         converting inline: StoredValue?, key: Bytes, in store: any RecordStore,
         isVersioned: Bool = false
@@ -69,7 +70,7 @@ public struct PagedHash {
         record = CollectionRecord(.pagedHash, key: key, in: store, replacing: inline != nil)
         now = store.now
         if isVersioned {
-            // A new hash gets that of its first write.
+            // A new hash gets its base sequencer with its first write.
             setBaseSequencer(inline == nil ? .zero : try store.sequencer(of: key))
             // Routers read no paged hash in a database that is split, and only pages prevent a split.
             record.pages.retainKeyPage()
@@ -113,8 +114,8 @@ public struct PagedHash {
     /// Returns the fields in the order of their names' hashes.
     public func fields() -> Elements<HashField> { tree.all() }
 
-    /// In the order of their names, beginning at `start`. May include expired fields, so that the caller can bound its work.
-    /// Reads all fields first unless the hash is versioned.
+    /// Returns the fields in name order from `start` on. A versioned hash includes expired fields, so that the caller
+    /// can bound its work. Any other hash reads and sorts all fields first.
     public func fields(from start: ByteSlice) throws(DatabaseError) -> Elements<HashField> {
         guard isVersioned else {
             var rest = try fields().all().filter { !$0.name.sorts(before: start) }
@@ -131,7 +132,7 @@ public struct PagedHash {
         try tree.scan(from: cursor, count: count)
     }
 
-    /// Returns random fields. Precondition: `count` is not 0.
+    /// Returns the unexpired fields in random order; endlessly with `repeats`. Precondition: `count()` is not 0.
     public func draws(repeats: Bool) -> Elements<HashField> { tree.draws(repeats: repeats) }
 
     // MARK: Changing
@@ -169,7 +170,7 @@ public struct PagedHash {
         try record.save()
     }
 
-    /// Gives all fields a new sequencer.
+    /// Gives all fields of a versioned hash a new sequencer, by raising `baseSequencer`.
     mutating func renewSequencers() {
         if isVersioned { setBaseSequencer(sequencerOfWrites()) }
     }

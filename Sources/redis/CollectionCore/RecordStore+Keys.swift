@@ -12,7 +12,7 @@ extension RecordStore {
         }
     }
 
-    /// Renames `source`, whose value is `value`. The keys must differ, and their pages must belong in the same shard.
+    /// Renames the key `source`, whose value is `value`. The keys must differ, and keep their pages in one shard.
     public func move(_ value: NewValue, from source: Bytes, to destination: Bytes)
         throws(DatabaseError)
     {
@@ -33,7 +33,7 @@ extension RecordStore {
         try hash.save()
     }
 
-    /// Replaces the value of the key. The pages keep their numbers, under a new owner.
+    /// Writes a copied value with its pages at `key`, replacing any value. The pages get a new collection ID.
     public func install(_ image: KeyImage, at key: Bytes) throws(DatabaseError) {
         var value = image.value
         guard try value.withStored({ $0.pageOwner }) != 0 else {

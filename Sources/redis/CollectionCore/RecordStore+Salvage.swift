@@ -4,16 +4,16 @@ import KVBase
 import ValueCore
 
 public struct SalvageProgress: Hashable, Sendable {
-    /// Where the next call continues; nil at the end.
+    /// The position in the source's trees at which the next `salvage` call continues; nil at the end.
     public var position: [UInt32]?
     /// The number of elements that the destination has now.
     public var count: Int
 }
 
 extension RecordStore {
-    /// Adds the readable elements of the next pages of `value`, which is that of `source`, to the collection at
-    /// `destination`. It stops after about `elementsMax` elements or `bytesMax` bytes of pages. The TTLs of fields are
-    /// copied, and that of the key is not. Precondition: `value.kind.isCollection`, and the keys differ.
+    /// Copies the readable elements of the damaged collection `value`, stored at `source`, to the one at `destination`,
+    /// from `position` on. It stops after about `elementsMax` elements or `bytesMax` bytes of pages. The TTLs of fields
+    /// are copied, but not the key's. Precondition: `value.kind.isCollection`, and the keys differ.
     public func salvage(
         _ value: NewValue, of source: Bytes, into destination: Bytes, from position: [UInt32],
         elementsMax: Int, bytesMax: Int
@@ -38,7 +38,7 @@ extension RecordStore {
     }
 }
 
-/// Each method adds the findings to the collection at `key`, and returns its number of elements.
+/// Adds elements salvaged from a damaged collection to the one at `key`. Each method returns its new count.
 private struct SalvageWriter {
     let store: any RecordStore
     let key: Bytes

@@ -1,33 +1,32 @@
-// The records of one database, as a command that runs on the leader sees them.
-
 import KVBase
 import ValueCore
 
-/// The records that commands work on. Reads see earlier writes, and a failed command's are undone.
+/// One database's records, as a command on the leader sees them. Reads see earlier writes, and a failed command's
+/// writes are undone.
 ///
 /// Any call may throw because a limit is reached or a record is not available yet. Callers pass such errors on.
 public protocol RecordStore: AnyObject {
     /// The time for expiry, which is constant during a command, transaction or script.
     var now: Timestamp { get }
-    /// If false, every collection must fit into the record of its key.
+    /// Whether collections may have pages. If false, each must fit into the record of its key.
     var allowsPages: Bool { get }
-    /// False before format version 7, when a page can be no larger than other values.
+    /// Whether a page may exceed the size limit of values, to hold a large hash field. True from format version 7.
     var allowsLargeFields: Bool { get }
 
-    /// Nil if the key is missing or has expired. Throws `.isTable` for the name of a table.
+    /// Reads a key's value; nil if it is missing or has expired. Throws `.isTable` for the name of a table.
     func value(of key: Bytes) throws(DatabaseError) -> NewValue?
-    /// Nil deletes. The content has at most `Limits.valueBytesMax` bytes. The pages of a collection that is replaced
-    /// or deleted may be left behind: a sweep removes them.
+    /// Sets a key's value, of at most `Limits.valueBytesMax` bytes, or deletes it for nil. The pages of a collection
+    /// that is replaced or deleted may be left behind: a background sweep removes them.
     func setValue(_ value: NewValue?, of key: Bytes) throws(DatabaseError)
 
     /// Reads a page; nil if it is missing. `key` is that of the collection, and determines the shard.
     func page(_ page: PageID, of key: Bytes) throws(DatabaseError) -> Bytes?
-    /// Nil deletes. The content has at most `StoredValue.pageBytesMax` bytes.
+    /// Writes a page of the collection at `key`, of at most `StoredValue.pageBytesMax` bytes, or deletes it for nil.
     func setPage(_ page: PageID, of key: Bytes, to content: Bytes?) throws(DatabaseError)
 
-    /// Counts work that reads and writes do not reflect, in bytes processed. Throws at the limit.
+    /// Counts CPU work, expressed in bytes, against the command's read limit. Throws once that is exceeded.
     func charge(_ byteCount: Int) throws(DatabaseError)
-    /// Fails as a write of that size would, so that a command need not prepare it first.
+    /// Throws if writing `byteCount` bytes would exceed the command's limit, so that it need not prepare them first.
     func checkWrite(of byteCount: Int) throws(DatabaseError)
     /// Returns a number from a seeded generator.
     func nextRandom() -> UInt64
@@ -45,8 +44,8 @@ extension RecordStore {
 }
 
 public struct PageID: Hashable, Sendable {
-    /// The content of this page is the collection's current key. A collection is live only while the value of that key
-    /// has its ID as `StoredValue.pageOwner`.
+    /// The number of the page that holds the name of the collection's key. The pages are live only while that key's
+    /// value has their `owner` as its `StoredValue.pageOwner`.
     public static let keyPageNumber: UInt32 = 0
 
     /// The collection's ID: random, and never 0.

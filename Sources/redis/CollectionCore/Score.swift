@@ -1,8 +1,7 @@
-// The score of a sorted set's member. Only leaders compute with it, and replicas store the resulting bytes.
-
 import KVBase
 
-/// An IEEE double that is neither NaN nor negative zero.
+/// The score of a sorted set's member: an IEEE double that is neither NaN nor negative zero. Only leaders compute with
+/// it; replicas store the resulting bytes.
 public struct Score: Hashable, Comparable, Sendable {
     public static let zero = Score(integer: 0)
     public static let one = Score(integer: 1)
@@ -20,7 +19,7 @@ public struct Score: Hashable, Comparable, Sendable {
         self.number = number == 0 ? 0 : number
     }
 
-    /// Accepts what `strtod` does, without leading space, NaN, overflow, and underflow to zero.
+    /// Parses a score as `strtod` does, but rejects leading space, NaN, overflow, and underflow to zero.
     public init?(_ text: ByteSlice) {
         self.init(rounding: text)
         let digits = text.drop { $0 == UInt8(ascii: "-") || $0 == UInt8(ascii: "+") }
@@ -32,7 +31,7 @@ public struct Score: Hashable, Comparable, Sendable {
         guard mantissa.allSatisfy("0.xX".utf8.contains) else { return nil }
     }
 
-    /// For the end of a range, where Redis also accepts leading space, no digits at all, and any magnitude.
+    /// Parses a score range's bound. As in Redis, it accepts leading space and any magnitude; empty text is 0.
     public init?(bound text: ByteSlice) {
         guard !text.isEmpty else {
             self = .zero
@@ -54,18 +53,18 @@ public struct Score: Hashable, Comparable, Sendable {
         return number.description
     }
 
-    /// As a number of seconds, in milliseconds, rounded up. Nil on overflow.
+    /// The score, read as seconds, converted to milliseconds and rounded up. Nil on overflow.
     public var milliseconds: Int64? { Int64(exactly: (number * 1_000).rounded(.up)) }
 
-    /// Nil for infinities of opposite sign.
+    /// The sum; nil for infinities of opposite sign.
     public func adding(_ other: Score) -> Score? { Score(number: number + other.number) }
 
-    /// Nil for infinity times zero.
+    /// The product; nil for infinity times zero.
     public func multiplied(by other: Score) -> Score? { Score(number: number * other.number) }
 
     public static func < (left: Score, right: Score) -> Bool { left.number < right.number }
 
-    /// Sorts as the scores do, and is below `UInt64.max`.
+    /// The score encoded as an integer that sorts in the same order. It is always below `UInt64.max`.
     var ordered: UInt64 { number < 0 ? ~number.bitPattern : number.bitPattern | Self.signBit }
 
     init(ordered: UInt64) throws(DatabaseError) {

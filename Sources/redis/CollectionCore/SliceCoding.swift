@@ -11,13 +11,13 @@ extension ByteWriter {
         writeRaw(slice)
     }
 
-    /// Big-endian, so that the bytes sort as the numbers do.
+    /// Writes `number` big-endian, so that the bytes sort as the numbers do.
     mutating func write(ordered number: UInt64) { writeRaw(bytesOf: number.bigEndian) }
 }
 
 /// Each `take` removes what it returns from the front, and throws if that is not there.
 extension ByteSlice {
-    /// The slice after `number`, which sorts first.
+    /// Builds a key from `number` in 8 big-endian bytes followed by `rest`, so that keys sort by the number first.
     init(ordered number: UInt64, _ rest: ByteSlice = []) {
         var writer = ByteWriter(reserving: 8 + rest.count)
         writer.write(ordered: number)
@@ -42,7 +42,7 @@ extension ByteSlice {
         }.get()
     }
 
-    /// A varint below 2^56, so that sums of such numbers cannot overflow.
+    /// Removes and returns a leading varint. It must be below 2^56, so that sums of such numbers cannot overflow.
     mutating func takeCount() throws(DatabaseError) -> Int {
         var (number, shift) = (0, 0)
         while shift < 56, let byte = popFirst() {
@@ -55,7 +55,7 @@ extension ByteSlice {
 
     mutating func takeCounted() throws(DatabaseError) -> ByteSlice { try take(takeCount()) }
 
-    /// In the order of `compareBytes`.
+    /// Whether this slice precedes `other` in lexicographic byte order.
     public func sorts(before other: ByteSlice) -> Bool {
         withUnsafeBytes { own in other.withUnsafeBytes { compareBytes(own, $0) < 0 } }
     }

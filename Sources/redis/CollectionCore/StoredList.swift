@@ -1,15 +1,13 @@
-// A Redis list: one tree, whose keys are empty.
-
 import KVBase
 import ValueCore
 
-/// A Redis list. Changes take effect with `save`, and positions must lie within the list.
+/// A Redis list, stored as one tree with empty keys. Changes take effect with `save`; positions must be in the list.
 public struct StoredList {
     private let record: CollectionRecord
 
     init(_ record: CollectionRecord) { self.record = record }
 
-    /// Empty if the key is missing.
+    /// Opens the list at `key`, or an empty one if the key is missing.
     public init(_ key: Bytes, in store: any RecordStore) throws(DatabaseError) {
         record = try .open(.list, key: key, in: store)
     }

@@ -1,15 +1,13 @@
-// A Redis set: a member tree, whose values are empty.
-
 import KVBase
 import ValueCore
 
-/// A Redis set. Changes take effect with `save`.
+/// A Redis set, stored as a `MemberTree` with empty values. Changes take effect with `save`.
 public struct StoredSet {
     private let record: CollectionRecord
 
     init(_ record: CollectionRecord) { self.record = record }
 
-    /// Empty if the key is missing.
+    /// Opens the set at `key`, or an empty one if the key is missing.
     public init(_ key: Bytes, in store: any RecordStore) throws(DatabaseError) {
         record = try .open(.set, key: key, in: store)
     }

@@ -25,7 +25,7 @@ public struct StoredSortedSet {
 
     init(_ record: CollectionRecord) { self.record = record }
 
-    /// Empty if the key is missing.
+    /// Opens the sorted set at `key`, or an empty one if the key is missing.
     public init(_ key: Bytes, in store: any RecordStore) throws(DatabaseError) {
         record = try .open(.sortedSet, key: key, in: store)
         guard record.secondaryCount == count else {
@@ -54,7 +54,7 @@ public struct StoredSortedSet {
         try record.secondary.seek(ByteSlice(ordered: score.ordered + (orEqual ? 1 : 0))).position
     }
 
-    /// Counts the members below `member`. That is meaningful only if members are sorted, as they are when all scores are equal.
+    /// Counts the members that sort below `member` by their bytes. That is meaningful only if all scores are equal.
     public func count(belowMember member: ByteSlice, orEqual: Bool) throws(DatabaseError) -> Int {
         var (low, high) = (0, count)
         while low < high {
@@ -85,7 +85,7 @@ public struct StoredSortedSet {
 
     // MARK: Changing
 
-    /// `change` gets the present score, and returns the new one, or nil to leave the member as it is.
+    /// Adds or rescores a member. `change` maps its score (nil if absent) to the new one, or to nil for no change.
     @discardableResult
     public func update(
         _ member: ByteSlice, _ change: (Score?) throws(DatabaseError) -> Score?

@@ -47,7 +47,7 @@ public struct StreamID: Hashable, Comparable, Sendable {
 
 public struct StreamEntry: Hashable, Sendable {
     public var id: StreamID
-    /// Each field is followed by its value.
+    /// The entry's field names and values, alternating.
     public var items: [ByteSlice]
 }
 
@@ -82,7 +82,7 @@ public struct StoredStream {
     private let storedHistory: History
     private let record: CollectionRecord
 
-    /// Empty if the key is missing.
+    /// Opens the stream at `key`, or an empty one if the key is missing.
     public init(_ key: Bytes, in store: any RecordStore) throws(DatabaseError) {
         try self.init(.open(.stream, key: key, in: store))
     }
@@ -109,7 +109,7 @@ public struct StoredStream {
         }
     }
 
-    /// Precondition: `id` is above `history.lastID`.
+    /// Appends an entry of alternating field names and values. Precondition: `id` is above `history.lastID`.
     public mutating func append(_ items: [ByteSlice], as id: StreamID) throws(DatabaseError) {
         var writer = ByteWriter(reserving: items.reduce(0) { $0 + $1.count + 3 })
         for item in items { writer.write(counted: item) }

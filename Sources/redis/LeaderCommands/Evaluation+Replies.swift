@@ -58,7 +58,7 @@ extension Evaluation {
         reply.array(count: withScores && reply.version == .two ? 2 * count : count)
     }
 
-    /// An element after `writeHeader(members:withScores:)`.
+    /// Writes one member, optionally with its score, into the array that `writeHeader(members:withScores:)` began.
     func write(_ element: ScoredMember, withScore: Bool) throws(DatabaseError) {
         if withScore, reply.version == .three { reply.array(count: 2) }
         try write(element.member)

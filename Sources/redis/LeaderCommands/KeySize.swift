@@ -1,14 +1,12 @@
-// The leader's part of MEMORY USAGE.
-
 import CollectionCore
 import KVBase
 import RESP
 import RedisCommands
 import SecurityCore
 
-/// The command that measures a key. Only routers send it, from format version 7.
+/// `kv.size`, the leader's part of MEMORY USAGE, which measures a key. Only routers send it, from format version 7.
 public enum KeySize {
-    /// Replies as MEMORY USAGE does. `samples` must be positive.
+    /// Returns the command that measures `key` and replies as MEMORY USAGE does. `samples` must be positive.
     public static func measure(_ key: Bytes, samples: Int) -> [Bytes] {
         [Bytes(spec.name.utf8), key, Bytes(String(samples).utf8)]
     }

@@ -1,5 +1,3 @@
-// COPY of a collection to another database: one leader dumps the key, and the other restores it.
-
 import CollectionCore
 import KVBase
 import RESP
@@ -7,7 +5,7 @@ import RedisCommands
 import SecurityCore
 import ValueCore
 
-/// The commands that copy a key between leaders. Only routers send them.
+/// The commands with which routers COPY a collection to another database: one leader dumps it, another restores it.
 public enum KeyTransfer {
     /// The most fields that `rebuild` accepts. Each takes about 10 microseconds of the leader's event loop.
     static let rebuiltFieldsMax = 20_000

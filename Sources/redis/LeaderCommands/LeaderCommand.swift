@@ -6,14 +6,14 @@ import RESP
 import RedisCommands
 
 public struct LeaderCommand: Sendable {
-    /// Called only with a number of arguments that the arity accepts. After a throw, the caller discards the command's
+    /// Evaluates a command whose argument count the arity accepts. After a throw, the caller discards the command's
     /// writes and its partial reply.
     public typealias Body = @Sendable (ParsedCommand, Evaluation) throws(DatabaseError) -> Void
     /// How long the client may be blocked: nil if these arguments do not block, zero for no limit.
     public typealias Timeout = @Sendable (ParsedCommand) throws(DatabaseError) -> Nanoseconds?
 
     public let spec: CommandSpec
-    /// Nil unless the command can block.
+    /// Parses the blocking timeout from the arguments; nil for a command that never blocks.
     public let timeout: Timeout?
     public let run: Body
 
@@ -29,7 +29,7 @@ public enum LargeHashes: UInt8, Sendable {
     case paged
     /// The hash stays inline: routers read it as an `InlineHash`, and may convert it to a table.
     case inline
-    /// In database 0: a versioned `PagedHash`, so that it supports what a table does.
+    /// In database 0: the hash becomes a `PagedHash` whose fields have sequencers, like the records of a table.
     case versioned
 }
 
@@ -37,14 +37,14 @@ public enum LargeHashes: UInt8, Sendable {
 public final class Evaluation {
     public let store: any RecordStore
     public let largeHashes: LargeHashes
-    /// The command comes straight from a router, which can run it in several parts.
+    /// Whether the command is outside a transaction or script, so that its router can run it again in several parts.
     public let isDivisible: Bool
     public var reply: RESPWriter
-    /// Set by a blocking command that found nothing. It also writes the reply that it would give after its timeout.
+    /// The keys that a blocking command waits for, if it found nothing. `reply` then has the reply for a timeout.
     public var wait: Wait?
     /// A hash command has outgrown the inline form.
     public internal(set) var hasGrownHash = false
-    /// Set by a command that leaves an inline hash large.
+    /// The inline hash that the command has left large enough to become a table, if any.
     var largeHash: ProgramResult.LargeHash?
 
     public init(
@@ -60,7 +60,7 @@ public final class Evaluation {
 
 /// What a blocked command waits for.
 public struct Wait: Sendable {
-    /// A write to any of them may unblock the command.
+    /// The keys for which a write may unblock the command.
     public var keys: [Bytes]
     /// The command removes what it finds, so a write needs to wake only one such waiter.
     public var consumes: Bool

@@ -4,7 +4,7 @@ import RESP
 import RedisCommands
 
 public enum LeaderCommands {
-    /// Commands that exist only in this form. Routers add them to their command table.
+    /// The commands that only leaders implement, such as those on lists. Routers add them to their command table.
     public static let native: [LeaderCommand] = [
         ListCommands.all, ListPopCommands.all, SetCommands.all, SetAlgebraCommands.all,
         SortedSetCommands.all, SortedSetRangeCommands.all, SortedSetPopCommands.all,
@@ -28,11 +28,11 @@ public enum LeaderCommands {
     /// The name of a command that tells whether the parts of a long read have seen the same hash.
     public static let hashIdentity = "kv.identity"
 
-    /// Also finds the `KV.` commands, which scripts cannot call.
+    /// Like `find`, but also finds the record commands such as `KV.GET` and internal ones, which scripts cannot call.
     public static func findIncludingRecords(_ command: ParsedCommand) -> LeaderCommand? {
         index.find(command) ?? recordIndex.find(command)
     }
 
-    /// Ignores case, and does not check the arity.
+    /// Looks up a command by its name, ignoring case. It does not check the arity.
     public static func find(_ command: ParsedCommand) -> LeaderCommand? { index.find(command) }
 }

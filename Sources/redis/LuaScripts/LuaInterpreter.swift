@@ -5,11 +5,11 @@ import KVBase
 import RESP
 
 public enum LuaOutcome: Equatable, Sendable {
-    /// RESP in the requested version. Compile and runtime errors are error replies.
+    /// The script's reply, encoded in the requested RESP version. Compile and runtime errors are error replies.
     case reply(Bytes)
     /// The script reached the limit that the text names. Its writes must be discarded.
     case exceeded(String)
-    /// `call` returned nil.
+    /// The script was aborted, because the `call` closure of `run` returned nil.
     case aborted
 }
 
@@ -24,7 +24,7 @@ public final class LuaInterpreter {
     private let sandbox: OpaquePointer
     private let sha1: (UnsafeRawBufferPointer) -> Bytes
 
-    /// `sha1` returns 20 raw bytes. The Lua state is created on first use.
+    /// Creates an interpreter whose Lua state is made on first use. `sha1` must return a digest of 20 raw bytes.
     public init(sha1: @escaping (UnsafeRawBufferPointer) -> Bytes) {
         sandbox = clua_create()
         self.sha1 = sha1
@@ -37,7 +37,7 @@ public final class LuaInterpreter {
         (try? Shebang(of: source))?.declaresNoWrites ?? false
     }
 
-    /// The compile error, as one line without the code `ERR`, or nil.
+    /// Compiles a script without running it. Returns the error as one line without the code `ERR`, or nil.
     public func check(_ source: UnsafeRawBufferPointer) -> String? {
         var request = clua_request()
         request.compile_only = true
@@ -47,9 +47,9 @@ public final class LuaInterpreter {
         }
     }
 
-    /// `call` gets one command as a RESP array of bulk strings, and the version that `redis.setresp`
-    /// chose. It returns the encoded reply, or nil to abort the script, and must not run a script. Its
-    /// CPU time counts toward the limit, but it is never interrupted.
+    /// Runs a script. `call` executes each command that it issues: it gets a RESP array of bulk strings and the version
+    /// that `redis.setresp` chose, and returns the encoded reply, or nil to abort the script. `call` must not run a
+    /// script. Its CPU time counts toward the limit, but it is never interrupted.
     public func run(
         _ source: UnsafeRawBufferPointer, keys: [UnsafeRawBufferPointer],
         arguments: [UnsafeRawBufferPointer], version: RESPVersion, seed: UInt64,
@@ -136,7 +136,7 @@ extension clua_bytes {
 
     fileprivate var buffer: UnsafeRawBufferPointer { .init(start: start, count: count) }
 
-    /// A compiler's message quotes a token, which can be long and contain line breaks.
+    /// The first 1,024 bytes as one line. A compiler's message quotes a token, which can be long and span lines.
     fileprivate var line: String {
         let space = UInt8(ascii: " ")
         return String(decoding: buffer.prefix(1024).map { max($0, space) }, as: UTF8.self)

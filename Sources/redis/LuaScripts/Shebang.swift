@@ -9,7 +9,7 @@ struct Shebang {
         "no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys",
     ]
 
-    /// The line's break counts as code, so that line numbers stay right. Zero without a shebang.
+    /// The offset at which the Lua code starts: the shebang's line break, so that line numbers stay right, or else 0.
     private(set) var codeOffset = 0
     private(set) var declaresNoWrites = false
 
@@ -37,6 +37,6 @@ struct Shebang {
         }
     }
 
-    /// The line is parsed outside the limits of a run.
+    /// The longest shebang line. It needs a limit of its own, because it is parsed outside the limits of a run.
     private static let bytesMax = 1024
 }

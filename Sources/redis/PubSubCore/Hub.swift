@@ -1,12 +1,10 @@
-// The cluster's subscriptions, and the forwarding of messages to routers.
-
 import KVBase
 
 /// The cluster's pub/sub broker. It is empty unless its node leads the first shard of `_keys`.
 public struct Hub: Sendable {
     /// Names one connection of a router, and is never reused.
     public typealias RouterID = UInt32
-    /// Must be sent in order.
+    /// The events to send to routers, which must be sent in this order.
     public typealias Output = [(router: RouterID, event: HubEvent)]
 
     /// Whether the node is the hub that a batch is meant for.
@@ -17,17 +15,17 @@ public struct Hub: Sendable {
         case staleEpoch
     }
 
-    /// The work after which the rest of a batch is left for the next one, so that the node's groups keep their
+    /// The work after which the rest of a batch is left for the router to resend, so that the node's groups keep their
     /// leader. A unit is one byte matched against one pattern, a few nanoseconds.
     static let workMax = 2 << 20
     /// The work of touching one subscription or pattern.
     private static let entryWork = 16
 
-    /// The term of all subscriptions.
+    /// The leadership under which the current subscriptions were made; nil while this node is not the hub.
     public private(set) var term: HubTerm?
-    /// A subscriber is its router in the high half and its client number in the low half.
+    /// All subscriptions. A subscriber's ID has its router in the high 32 bits and its client number in the low 32.
     private var index = SubscriptionIndex()
-    /// How often a router was cut off for its backlog.
+    /// How often a router lost its subscriptions because its connection had too many unsent bytes.
     public private(set) var cutOffCount: UInt64 = 0
 
     public init() {}
@@ -36,7 +34,7 @@ public struct Hub: Sendable {
 
     // MARK: Events
 
-    /// `backlog`: the unsent bytes on a router's connection.
+    /// Executes a router's requests, or refuses them if this is not the hub. `backlog` is a router's unsent bytes.
     public mutating func receive(
         _ batch: HubBatch, from router: RouterID, standing: Standing,
         backlog: (RouterID) -> Int, into output: inout Output
@@ -67,14 +65,14 @@ public struct Hub: Sendable {
         for client in clients { index.removeAll(of: Self.subscriber(router, client)) }
     }
 
-    /// The router's connection has ended.
+    /// Removes all subscriptions of a router whose connection has ended.
     public mutating func remove(router: RouterID) {
         for subscriber in index.subscribers where Self.router(of: subscriber) == router {
             index.removeAll(of: subscriber)
         }
     }
 
-    /// The node no longer leads in `term`.
+    /// Drops all subscriptions and tells their routers, because the node no longer leads in `term`.
     public mutating func resign(into output: inout Output) {
         guard let term else { return }
         for router in Set(index.subscribers.map(Self.router)).sorted() {

@@ -39,7 +39,7 @@ public enum HubResult: Hashable, Sendable {
 
 /// The body of a `hubEvent` frame.
 public enum HubEvent: Hashable, Sendable {
-    /// Sent once to a router, however many of its clients receive it.
+    /// A published message. It is sent once to a router, however many of its clients receive it.
     case message(Publication)
     /// The results of the first requests of a batch. The others had no effect, and must be sent again.
     case results(serial: UInt64, [HubResult])

@@ -45,7 +45,8 @@ public enum HubRequest: Hashable, Sendable {
         }
     }
 
-    /// Routers check before sending, so that a batch fits in a frame. The hub checks again.
+    /// Throws if a name, the list of names or the message is too large. Routers check before sending, so that a batch
+    /// fits in a frame, and the hub checks again.
     public func checkSizes() throws(DatabaseError) {
         switch self {
         case .publish(let publication):

@@ -8,9 +8,9 @@ public enum PubSubLimits {
     public static let messageBytesMax = Limits.valueBytesMax
     /// The size limit of the names in one request or result, each with its 4-byte length.
     public static let listBytesMax = 4 << 20
-    /// Subscriptions of one client connection, and names in one result.
+    /// The most subscriptions of one client connection, and the most names in one result.
     public static let namesMax = 65_536
-    /// The limit for the whole cluster. A name counts once for each of its subscribers.
+    /// The most subscriptions in the whole cluster. A name counts once for each of its subscribers.
     public static let subscriptionsMax = 250_000
     public static let subscribedBytesMax = 16 << 20
     /// Distinct patterns in the cluster. Each is matched against every message.

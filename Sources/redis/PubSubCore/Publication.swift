@@ -1,8 +1,6 @@
-// A published message, and the kinds of subscriptions that can receive one.
-
 import KVBase
 
-/// Raw values are on the wire: never renumber.
+/// What a subscription names: a channel, a pattern or a shard channel. Raw values are on the wire: never renumber.
 public enum SubscriptionKind: UInt8, CaseIterable, Sendable {
     case channel = 0
     /// Matches channels, but not shard channels.

@@ -1,9 +1,7 @@
-// Indexes subscriptions. The hub has one index for the cluster, and each router one for its
-// clients.
-
 import KVBase
 
-/// Maps channels and patterns to their subscribers. No result depends on hash order.
+/// Maps channels and patterns to their subscribers. The hub has one index for the cluster, and each router one for its
+/// clients. No result depends on hash order.
 public struct SubscriptionIndex: Sendable {
     public typealias Subscriber = UInt64
 
@@ -24,7 +22,7 @@ public struct SubscriptionIndex: Sendable {
     private var subscriptions: [Subscriber: ByKind<Set<Bytes>>] = [:]
     /// The keys of `audiences[.pattern]`, oldest first.
     private var patterns: [GlobPattern] = []
-    /// Subscriptions, and the bytes of their names.
+    /// The number of subscriptions. `byteCount` is the total size of their names.
     public private(set) var count = 0
     public private(set) var byteCount = 0
 
@@ -32,7 +30,7 @@ public struct SubscriptionIndex: Sendable {
 
     // MARK: Changes
 
-    /// Subscribing twice changes nothing.
+    /// Adds a subscription, unless the subscriber already has it.
     public mutating func insert(
         _ name: Bytes, _ kind: SubscriptionKind, for subscriber: Subscriber
     ) {

@@ -1,5 +1,3 @@
-// A client's command as it lies in the input buffer.
-
 import KVBase
 
 /// The result of parsing one command from a client.
@@ -70,7 +68,7 @@ extension ParsedCommand {
 public struct OversizedCommand: Hashable, Sendable {
     /// The argument that went over the limit; 0 is the command's name.
     public let argumentIndex: Int
-    /// The size that was announced for it.
+    /// The size of that argument in bytes, as its RESP header declared it.
     public let argumentBytes: Int
     public let argumentCount: Int
 }
@@ -84,9 +82,9 @@ public struct CommandLimits: Hashable, Sendable {
     public var argumentBytesMax = Limits.valueBytesMax + (64 << 10)
     /// Longest argument that is skipped; a longer one is a protocol error.
     public var skippedArgumentBytesMax = 64 << 20
-    /// Most bytes of a kept command.
+    /// The largest command, in bytes, that is buffered and run; a larger one is skipped and reported as `oversized`.
     public var commandBytesMax = Limits.commandBytesMax
-    /// Most bytes of a command that is skipped as oversized.
+    /// The largest oversized command, in bytes, that is skipped; a larger one is a protocol error.
     public var skippedCommandBytesMax = 4 * Limits.commandBytesMax
     /// The longest inline command, which is the same as in Redis.
     public var inlineBytesMax = 64 << 10

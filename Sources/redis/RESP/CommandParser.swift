@@ -30,13 +30,13 @@ struct CommandParser {
     }
 
     let limits: CommandLimits
-    /// Offsets from the command's start, or from `inlineBytes` for an inline command.
+    /// The arguments parsed so far, as offsets from the command's start, or into `inlineBytes` for an inline command.
     private(set) var arguments: [ParsedCommand.Argument] = []
     private(set) var inlineBytes: [UInt8] = []
     private(set) var isInline = false
 
     private var phase = Phase.start
-    /// How far the buffer is parsed, and from there how far the search for a line's end has come.
+    /// The number of bytes of the buffer that are parsed. `searched` is how far the search for a line's end has come.
     private var offset = 0
     private var searched = 0
     private var announced = 0
@@ -98,7 +98,7 @@ struct CommandParser {
         }
     }
 
-    /// Exceeds the size of the command itself if its arguments are short.
+    /// The memory of the `arguments` array, which exceeds the size of the command itself if its arguments are short.
     var argumentListBytes: Int { arguments.count * MemoryLayout<ParsedCommand.Argument>.stride }
 
     var isWithinCommand: Bool { if case .start = phase { false } else { true } }
@@ -172,8 +172,8 @@ struct CommandParser {
 
     // MARK: Lines
 
-    /// The rest of the line after its first byte (which must be `marker`), and advances past it;
-    /// nil when its end has not come. A header line is at most 64 bytes long.
+    /// Consumes a header line of at most 64 bytes, and returns it without its first byte, which must be `marker` if
+    /// that is given, and without CR LF. Nil if the line is incomplete.
     private mutating func takeLine(
         _ buffer: UnsafeRawBufferPointer, marker: UInt8? = nil
     ) throws(DatabaseError) -> UnsafeRawBufferPointer? {

@@ -1,5 +1,3 @@
-// Commands out of the byte stream of one client connection.
-
 import KVBase
 
 /// The receiving half of one client connection: parses commands where they lie in the read buffer

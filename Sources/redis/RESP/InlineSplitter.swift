@@ -1,9 +1,7 @@
-// Splitting of an inline command into arguments, with the quoting rules of redis-cli and Redis.
-
 import KVBase
 
-/// Splits an inline command at white space. `"..."` knows `\n \r \t \b \a \\ \" \xHH`, `'...'`
-/// knows `\'`; after a closing quote white space or the line's end must follow.
+/// Splits an inline command at white space, with the quoting rules of Redis. `"..."` allows the escapes `\n \r \t \b \a
+/// \\ \" \xHH`, and `'...'` allows `\'`. White space or the line's end must follow a closing quote.
 struct InlineSplitter {
     private let line: UnsafeRawBufferPointer
     private var offset = 0

@@ -1,11 +1,9 @@
-// Bytes that have come and are not used up yet.
-
 import KVBase
 
 /// A growing window over a stream: appended at the end, consumed at the front. Gives memory back
 /// once most of it is consumed, so that thousands of quiet connections hold none.
 public struct InputBuffer: Sendable {
-    /// Unused capacity above this size is freed.
+    /// The most buffer memory that is kept for reuse. A larger buffer shrinks once it is less than half used.
     static let keptBytesMax = 16 << 10
 
     private var storage: [UInt8] = []

@@ -1,11 +1,9 @@
-// Replies as a client sees them.
-
 import KVBase
 
 /// One reply of a server, RESP2 or RESP3.
 public enum RESPReply: Hashable, Sendable {
     case simple(String)
-    /// The whole line: kind, space, message.
+    /// An error reply: the code, such as `ERR`, a space and the message.
     case error(String)
     case integer(Int64)
     case bulk(Bytes)
@@ -16,7 +14,7 @@ public enum RESPReply: Hashable, Sendable {
     case bigNumber(String)
     /// Arrays and sets.
     case array([RESPReply])
-    /// Keys and values in turn.
+    /// A RESP3 map, as alternating keys and values.
     case map([RESPReply])
     /// Out-of-band data.
     case push([RESPReply])
@@ -49,7 +47,7 @@ public enum RESPReply: Hashable, Sendable {
 }
 
 extension RESPReply {
-    /// `bytes`: one whole reply.
+    /// Parses the first reply in `bytes`. Throws if it is incomplete or malformed.
     public init(parsing bytes: Bytes) throws(DatabaseError) {
         var parser = ReplyParser()
         bytes.withUnsafeBytes { parser.append($0) }
@@ -79,7 +77,7 @@ public struct ReplyParser: Sendable {
     private var searched = 0
     private var stack: [Frame] = []
 
-    /// A reply beyond `bulkBytesMax` or `elementsMax` is malformed.
+    /// Creates a parser that rejects strings over `bulkBytesMax` bytes and aggregates over `elementsMax` elements.
     public init(bulkBytesMax: Int = 64 << 20, elementsMax: Int = 4 << 20) {
         self.bulkBytesMax = bulkBytesMax
         self.elementsMax = elementsMax

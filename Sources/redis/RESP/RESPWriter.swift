@@ -1,5 +1,3 @@
-// Replies to clients in RESP2 and RESP3.
-
 /// The protocol version that a client chose by `HELLO`; 2 unless it did.
 public enum RESPVersion: UInt8, Sendable {
     case two = 2

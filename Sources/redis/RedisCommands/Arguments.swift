@@ -41,7 +41,7 @@ extension ParsedCommand {
         return number
     }
 
-    /// Checks all arguments against the limit that keys and values share.
+    /// Throws if any argument exceeds `Limits.valueBytesMax`, the size limit that keys and values share.
     public func checkSizes() throws(DatabaseError) {
         for position in 1..<count where self[position].count > Limits.valueBytesMax {
             throw DatabaseError(
@@ -109,7 +109,7 @@ extension UpdateRequest {
 }
 
 extension StoreOperation {
-    /// Updates the key in argument 1. Inlined, so that `parse` needs no closure context.
+    /// An update of the key in argument 1, which `parse` builds from the arguments. Inlined to avoid a closure context.
     @inline(__always)
     static func updateKey(
         _ kind: UpdateKind = .modify, _ parse: @escaping ArgumentParser<ValueUpdate>

@@ -1,13 +1,10 @@
-// What every command declares: its name, arity, keys, permissions and help.
-
 import RESP
 import SecurityCore
 
 /// The permissions that a command requires.
 public enum CommandAccess: Equatable, Sendable {
     case nothing
-    /// Needs these on each key. `perhaps` is checked during execution, if it turns out to be
-    /// needed.
+    /// Needs the first permissions on each key. Those in `perhaps` are checked during execution, if they are needed.
     case names(TablePermissions, perhaps: TablePermissions = [])
     /// Needs these permissions on the first key, and on the second.
     case pair(TablePermissions, TablePermissions)
@@ -15,7 +12,7 @@ public enum CommandAccess: Equatable, Sendable {
     case allNames
     /// Needs these permissions on every possible key.
     case everywhere(TablePermissions)
-    /// Covers the user's own connections, and with this role all connections of the router.
+    /// Any user may act on their own connections. Acting on all connections of the router needs this role.
     case clients(OperatorRole)
     case role(OperatorRole)
 }
@@ -41,7 +38,7 @@ public struct CommandSpec: Sendable {
     /// The position of the last key, counted from the end if negative; nil for a single key.
     public var lastKeyPosition: Int?
     public var keyStep: Int
-    /// For a command whose arguments determine where its keys are. Must accept any arguments that the arity allows.
+    /// Finds the key positions, where they depend on the arguments. It must accept all that the arity allows.
     public var findKeys: (@Sendable (ParsedCommand) -> [Int])?
     /// Requires cluster format version 2.
     public var needsLoggedUpdates: Bool
@@ -98,7 +95,7 @@ public struct CommandSpec: Sendable {
         findKeys?(command) ?? keyPositions(in: command.count).map(Array.init) ?? []
     }
 
-    /// The permissions required on a key, numbered from 0.
+    /// The permissions required on the command's key with index `number`, counting its keys from 0.
     @inlinable
     public func permissions(onName number: Int) -> TablePermissions {
         switch access {

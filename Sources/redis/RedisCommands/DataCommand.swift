@@ -7,7 +7,7 @@ import KVBase
 import RESP
 
 public struct DataCommand: Sendable {
-    /// What the positions in a request refer to.
+    /// Whether a command's arguments name Redis keys, fields of a hash, or records of a table.
     public enum Target: Sendable {
         case keys
         /// Fields of the hash that argument 1 names, whether it is inline or a table.
@@ -17,14 +17,14 @@ public struct DataCommand: Sendable {
         case records
     }
 
-    /// Some arguments make a command behave as another one, whose permissions it then needs too.
+    /// A command that this one behaves as when `applies` holds for its arguments. Its permissions are then needed too.
     public struct Variant: Sendable {
         public let command: DataCommand
         public let applies: @Sendable (ParsedCommand) -> Bool
     }
 
     public private(set) var spec: CommandSpec
-    /// The name of the original, if this is an alias.
+    /// The command's name or, for an alias such as `unlink`, the name of the original.
     public let canonicalName: String
     public let operation: StoreOperation
     /// The format of the reply; nil for a scan, whose request has the format.

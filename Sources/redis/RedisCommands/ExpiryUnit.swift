@@ -1,17 +1,15 @@
-// The expiry arguments that commands on keys and on fields share.
-
 import KVBase
 import RESP
 import ValueCore
 
-/// How a number expresses an expiry time.
+/// The unit of an expiry argument: seconds or milliseconds, as a TTL or as a Unix time.
 struct ExpiryUnit: Equatable {
     static let seconds = ExpiryUnit(isPointInTime: false, inSeconds: true)
     static let milliseconds = ExpiryUnit(isPointInTime: false, inSeconds: false)
     static let unixSeconds = ExpiryUnit(isPointInTime: true, inSeconds: true)
     static let unixMilliseconds = ExpiryUnit(isPointInTime: true, inSeconds: false)
 
-    /// Later than any clock, in Unix milliseconds. A TTL must not overflow when it is added.
+    /// An upper bound on the current time, in Unix milliseconds, for checking that adding a TTL cannot overflow.
     private static let clockMax: Int64 = 1 << 42
 
     /// Counts from 1970, not from now.
@@ -20,7 +18,7 @@ struct ExpiryUnit: Equatable {
 
     var argumentName: String { inSeconds ? "seconds" : "milliseconds" }
 
-    /// Converts an argument to a lifetime. `latest` is the last expiry time allowed, in Unix milliseconds.
+    /// Converts `count` to a lifetime. Throws if it is below `least`, or could end after `latest` (Unix ms).
     func lifetime(
         _ count: Int64, least: Int64 = .min, latest: Int64 = .max, command name: String
     ) throws(DatabaseError) -> Lifetime {

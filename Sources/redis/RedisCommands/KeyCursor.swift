@@ -6,14 +6,14 @@ enum KeyCursor {
     /// The longest key that is written in hexadecimal, so that its digits still fit into one argument.
     private static let hexKeyBytesMax = 512 << 10
 
-    /// `k` and the key in hexadecimal, or `b` and the key itself when it is long. The letter keeps the
-    /// cursor of an empty key non-empty.
+    /// Encodes a key as a cursor: `k` and the key in hexadecimal, or `b` and the key itself when it is long. The letter
+    /// keeps the cursor of an empty key non-empty.
     static func text(of key: Bytes) -> Bytes {
         if key.count > hexKeyBytesMax { return [UInt8(ascii: "b")] + key }
         return HexText.ascii(key, prefix: [UInt8(ascii: "k")])
     }
 
-    /// Returns nil if `text` is not a cursor.
+    /// Decodes the key of a cursor; nil if `text` is not one.
     static func key(of text: UnsafeRawBufferPointer) -> Bytes? {
         if text.first == UInt8(ascii: "b") { return Bytes(text.dropFirst()) }
         guard text.first == UInt8(ascii: "k"), text.count % 2 == 1 else { return nil }

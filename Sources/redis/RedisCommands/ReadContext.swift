@@ -1,9 +1,7 @@
-// What a client brings back from a read of a table that keeps conflicts.
-
 import KVBase
 
-/// The versions that a client has read of one key. It names the key, because its marks would
-/// otherwise supersede unread values of another.
+/// The versions of one key that a client has read from a `CONFLICTS KEEP` table, and that its next write replaces. It
+/// includes a hash of the key, so that it cannot supersede unread values of another key.
 public struct ReadContext: Hashable, Sendable {
     /// The versions that were read, as in `QuorumRecord.marks`.
     public let marks: [Sequencer]

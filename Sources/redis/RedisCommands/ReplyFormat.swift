@@ -1,26 +1,24 @@
-// How the results of a command become its reply.
-
 import KVBase
 import RESP
 import ValueCore
 
-/// How results become a reply. They arrive in any order and are handled one at a time.
+/// How a command's results, one per key or field, become its reply. They arrive in any order, one at a time.
 public enum ReplyFormat: Sendable {
     /// Writes the reply for one result. If it throws, it must do so before it writes anything.
     public typealias Element =
         @Sendable (StoreResult, inout RESPWriter) throws(DatabaseError) -> Void
 
     case ok
-    /// The number of results whose `exists` has this value.
+    /// Replies with the number of results whose `exists` equals `existing`.
     case count(existing: Bool)
     /// Formats the only result, or any of several equal ones.
     case one(Element)
-    /// Like `one`, but depends on the arguments. Costs an allocation per request.
+    /// Like `one`, but the formatter is built from the command's arguments. Costs an allocation per request.
     case parameterized(ArgumentParser<Element>)
     /// An array with an element per result.
     case each(Element)
 
-    /// Writes the reply when all `count` results are at hand. Precondition: the format is `bound`.
+    /// Writes the reply from `count` results. Precondition: the format is not `parameterized`; see `bound(to:)`.
     public func write(count: Int, into writer: inout RESPWriter, result: (Int) -> StoreResult) {
         func write(_ element: Element, _ result: StoreResult) {
             do throws(DatabaseError) { try element(result, &writer) } catch { writer.error(error) }
@@ -37,14 +35,14 @@ public enum ReplyFormat: Sendable {
         }
     }
 
-    /// An equivalent format that no longer needs the arguments.
+    /// Resolves a `parameterized` format with the command's arguments. Any other format is returned as it is.
     public func bound(to command: ParsedCommand) throws(DatabaseError) -> ReplyFormat {
         guard case .parameterized(let parse) = self else { return self }
         return .one(try parse(command))
     }
 }
 
-/// Elements that several commands share.
+/// Reply formatters that several commands share.
 enum Replies {
     static let value: ReplyFormat.Element = { result, writer in
         if let value = result.value { writer.bulk(value) } else { writer.null() }
@@ -52,7 +50,7 @@ enum Replies {
 
     static let length: ReplyFormat.Element = { $1.integer(Int64($0.value?.count ?? 0)) }
 
-    /// The counter or length that an update returned as text.
+    /// Replies with an integer, parsed from the counter or length that an update returned as text.
     static let number: ReplyFormat.Element = { result, writer in
         writer.integer(result.value.flatMap { Int64(canonical: $0) } ?? 0)
     }

@@ -16,14 +16,14 @@ public struct ScanRequest {
         case page(cursor: UInt64, ScanOptions)
         /// Selects a range of fields. It applies only to hashes.
         case range(ScanRange)
-        /// A negative count allows repeats.
+        /// Selects `abs(count)` random entries. A negative count allows repeats.
         case sample(count: Int, hasValues: Bool)
     }
 
     public var selection: Selection
     public var reply: ScanReply
 
-    /// Replies from all fields of a hash, which are sorted and share its sequencer. `sample` draws from them.
+    /// Writes the reply for an inline hash from all its sorted `fields`. `sample` draws random ones.
     public func writeReply(
         fields: [InlineHash.Field], sequencer: Sequencer, into writer: inout RESPWriter,
         sample: (_ count: Int) throws(DatabaseError) -> [ListedRecord]
@@ -56,7 +56,7 @@ public struct ScanRequest {
 public struct ScanRange {
     public var from: Bytes = []
     public var isFromExclusive = false
-    /// Exclusive; nil for no end.
+    /// The exclusive upper bound; nil for no end.
     public var to: Bytes?
     public var limit = Limits.listPageDefault
     public var isQuorum = false
@@ -74,7 +74,7 @@ public struct ScanSummary {
     public var count: Int
     /// The cursor of the next `page`, or 0 at the end.
     public var cursor: UInt64
-    /// Set if a `range` has more entries after this key.
+    /// The last key returned, if a `range` scan has more entries after it.
     public var lastKey: Bytes?
 
     public init(count: Int, cursor: UInt64 = 0, lastKey: Bytes? = nil) {
@@ -114,7 +114,7 @@ public struct ScanReply: Sendable {
         header: { if $0.count == 0 { $1.null() } }, entry: { $1.bulk($0.key) })
 }
 
-/// The most that one reply holds.
+/// The most records and bytes in one reply to a client.
 public enum ReplyLimits {
     @inlinable public static var recordsMax: Int { 1_000_000 }
     @inlinable public static var bytesMax: Int { 64 << 20 }

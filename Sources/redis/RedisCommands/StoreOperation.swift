@@ -8,7 +8,7 @@ import RESP
 import ShardCore
 import ValueCore
 
-/// Validates arguments whose number the command's arity accepts. Pure: a store may call it again to retry or to reply.
+/// Parses the arguments of a command, whose number the arity accepts. It is pure: a store may call it again.
 public typealias ArgumentParser<Request> =
     @Sendable (ParsedCommand) throws(DatabaseError) -> Request
 
@@ -16,12 +16,12 @@ public typealias ArgumentParser<Request> =
 public enum StoreOperation: Sendable {
     case get(Projection, ArgumentParser<GetRequest>)
     case scan(ArgumentParser<ScanRequest>)
-    /// `ifAbsent`: writes nothing if any of the keys exists. For fields, the request must have only one.
+    /// Sets keys or fields. With `ifAbsent`, writes nothing if any exists; a request on fields must then have only one.
     case put(ifAbsent: Bool, ArgumentParser<PutRequest>)
     case delete(ArgumentParser<DeleteRequest>)
     /// An atomic read-modify-write of one key, or of each field.
     case update(UpdateKind, ArgumentParser<UpdateRequest>)
-    /// From the key in argument 1 to that in argument 2, with its type and TTL. Yields one result.
+    /// Copies or renames the key in argument 1 to argument 2, with its type and TTL. Yields one result.
     case copy(ArgumentParser<CopyRequest>)
 }
 
@@ -35,7 +35,7 @@ public enum Projection: Sendable {
     case content
     /// Existence and type.
     case metadata
-    /// What `TTLQuery` needs, and `StoreResult.now`.
+    /// Reads the expiry time for TTL and related commands. The result also has the store's time, `StoreResult.now`.
     case expiry
 
     @inlinable
@@ -52,14 +52,14 @@ public enum UpdateKind: Sendable {
 
 public struct GetRequest {
     public var positions: Range<Int>
-    /// Records only: confirm leadership with a majority instead of the lease.
+    /// Whether the leader confirms its leadership with a majority instead of using its lease. Only for KV.GET.
     public var isQuorum = false
-    /// Records only: any replica may respond that is at most this far behind.
+    /// If set, any replica that is at most this far behind may respond. Only for KV.GET.
     public var stalenessMax: Nanoseconds?
 }
 
 public struct PutRequest {
-    /// Keys or fields, each followed by its value.
+    /// The argument positions of the keys or fields, each followed by its value.
     public var pairs: Range<Int>
     /// The reply depends on `StoreResult.exists`, which costs the store a read.
     public var needsExistence = false
@@ -90,7 +90,7 @@ public struct UpdateRequest {
     public var update: ValueUpdate
     /// Each field is followed by a value to set, in place of `update.change`.
     public var hasValues = false
-    /// Must hold for all fields, or none is changed.
+    /// A condition, such as `.ifAbsent`, that must hold for all fields, or none is changed.
     public var condition: UpdateOptions = []
     /// A key that names a table counts as missing instead of being an error.
     public var skipsTables = false
@@ -115,7 +115,7 @@ public struct UpdateRequest {
 }
 
 public struct CopyRequest {
-    /// A missing source is then the error `noSuchKey`.
+    /// Whether the source is deleted, as by RENAME. A missing source is then the error `noSuchKey`.
     public var removesSource: Bool
     public var replacesDestination: Bool
     /// The destination's database, if the command names one. It may be the connection's own.

@@ -1,5 +1,3 @@
-// What a store reports about one key or field, in the same form for every representation.
-
 import KVBase
 import ShardCore
 import ValueCore

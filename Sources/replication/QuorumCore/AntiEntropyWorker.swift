@@ -67,7 +67,7 @@ public struct AntiEntropyWorker: Sendable {
         let purpose: Purpose
         var progressAt: Instant
         var round: RangeRound?
-        /// The bulk copy that precedes the first comparison with a joining owner.
+        /// The bulk copy to a joining owner, which precedes the first comparison with it.
         var copy: RangeCopy?
         var comparison: RangeComparison?
         var pendingRequests: [PendingRequest] = []
@@ -95,16 +95,16 @@ public struct AntiEntropyWorker: Sendable {
     private var placement: QuorumPlacement
     private var job: Job?
     private var lastNumber: UInt64 = 0
-    /// The hint replicas that accept new writes in this epoch.
+    /// The hint replicas that this worker has enabled to accept new writes in this epoch.
     private var opened: [ReplicaID] = []
     private var hintsAt = Instant.origin
     private var rounds: RoundSchedule
     /// The placement's hint replicas, starting with the one that has waited longest for a job.
     private var hintReplicaQueue: [ReplicaID]
-    /// Counts the jobs that choose among owners, so that each retry starts with another owner.
+    /// A counter that rotates the choice of source owners, so that each retry of a job starts with another one.
     private var turn = 0
-    /// The sequencer of the newest tombstone at the latest sample, and at a sample at least
-    /// `deleteAge` earlier.
+    /// The time of the latest sample, and the newest tombstone's sequencer then. `oldDelete` is the previous sample's,
+    /// at least `deleteAge` older, up to which tombstones may be purged.
     private var sampled: (at: Instant, delete: Sequencer)
     private var oldDelete = Sequencer.zero
     /// Without `resumesCopies`, the range still to copy to the joining owner. It outlives a failed
@@ -180,8 +180,8 @@ public struct AntiEntropyWorker: Sendable {
         if case .compare(let owners) = job?.purpose { owners } else { nil }
     }
 
-    /// Starts the jobs that are due, and retries requests. `newestDelete` is the newest tombstone
-    /// that some owner has not purged.
+    /// Starts the jobs that are due, and retries requests. `newestDelete` is the sequencer of the newest tombstone that
+    /// some owner has not purged.
     public mutating func tick(
         newestDelete: Sequencer, now: Instant, into effects: inout [Effect]
     ) {
@@ -355,7 +355,7 @@ public struct AntiEntropyWorker: Sendable {
         }
     }
 
-    /// Whether the worker may continue now. Client requests take priority.
+    /// Whether the rate limit, which gives clients priority, allows work now. If not, records when the pause began.
     private mutating func mayContinue(now: Instant) -> Bool {
         guard now < throttledUntil else { return true }
         throttledSince = throttledSince ?? now

@@ -58,8 +58,8 @@ public struct KeyParts: Sendable {
 
     private var isFull: Bool { parts.count >= Self.countMax || byteCount >= Self.bytesMax }
 
-    /// Whether adding more keys is pointless: single keys are listed, the response is full, and its
-    /// last part already shows that there are more.
+    /// Whether the caller may stop adding keys: each key gets its own part (`bits` is 0), the response is full, and its
+    /// last part has several keys, which tells the reader that the list is incomplete.
     public var isDone: Bool { compared.bits == 0 && isFull && parts[parts.count - 1].count > 1 }
 
     public mutating func add(_ key: Bytes, sum: UInt64, count: Int = 1) {
@@ -91,7 +91,7 @@ public struct KeySums: Sendable {
     public private(set) var leaves: [KeyPart]
     /// The number of records in all leaves.
     public private(set) var recordCount: Int
-    /// The one pending split. Others that arise meanwhile are skipped, which only costs detail.
+    /// The pending split of a leaf. Only one is pending at a time; skipping others just leaves leaves larger.
     public private(set) var cut: Cut?
 
     /// `leaves` comes from a checkpoint, and is empty for an empty range.
@@ -118,8 +118,8 @@ public struct KeySums: Sendable {
         }
     }
 
-    /// Restarts the pending split's count from the current records, rather than those at its
-    /// creation.
+    /// Records that counting the records of the pending split's range starts now, so that earlier changes to the range
+    /// are not added twice.
     public mutating func beginCount() {
         if let start = cut?.range.start { cut?.since = KeyPart(start: start) }
     }

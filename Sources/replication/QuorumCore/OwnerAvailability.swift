@@ -1,10 +1,7 @@
-// Decides when hint nodes may count towards a sloppy quorum.
-
 import KVBase
 
-/// Tracks which owners have failed to respond to one operation in one epoch. Hint replicas hold
-/// almost none of a table's records, so they must not win a race against an owner that is about to
-/// respond.
+/// Tracks which owners have failed to respond to one operation in one epoch. Hint replicas hold almost none of a
+/// table's records, so they may count toward a quorum only once each owner has responded or is unavailable.
 struct OwnerAvailability: Sendable {
     private struct Pending {
         let replica: ReplicaID
@@ -52,7 +49,7 @@ struct OwnerAvailability: Sendable {
         }
     }
 
-    /// The requests sent so far have timed out. Returns whether that made one of `owners` unavailable.
+    /// Marks the replicas that have not responded as unavailable. Returns whether one of `owners` is newly so.
     mutating func didTimeOut(owners: [ReplicaID]) -> Bool {
         var isChanged = false
         for index in pending.indices

@@ -1,5 +1,3 @@
-// The coordinator's side of a list: one page of one virtual range, from a read quorum.
-
 import KVBase
 
 /// Lists one page of a quorum table's records from a read quorum of owners. It repairs nothing, and
@@ -7,7 +5,7 @@ import KVBase
 public struct QuorumListing: Sendable {
     public enum Effect: Hashable, Sendable {
         case send(PageRequest, to: ReplicaID)
-        /// The records up to `end`, after which there may be more. Nil means the end of the range.
+        /// The listed records up to the key `end`, after which there may be more. A nil `end` means there are none.
         case found([RecordPage.Entry], end: Bytes?)
         /// Too few owners responded before the deadline.
         case unavailable

@@ -62,17 +62,17 @@ public struct QuorumRequest: Hashable, Sendable {
     public enum Content: Hashable, Sendable {
         /// A request about one routed key.
         case key(Bytes, KeyRequest)
-        /// A step of a `RangeRound`, except `.compare`, which the round's coordinator performs
-        /// itself.
+        /// One step of a round, such as sealing the replica against old writes. It is never `.compare`, which the
+        /// round's coordinator performs itself.
         case step(RangeRound.Step)
         case compare(ComparedRange)
         /// Asks a hint replica for the keys that it holds after this routed key.
         case kept(after: Bytes?)
         case page(PageRequest)
-        /// To a new owner: a batch of records, each to be stored as by `KeyRequest.store`.
+        /// Sends a batch of records to a new owner, which merges each into its own as for `KeyRequest.store`.
         case copies([RecordPage.Entry])
-        /// From format version 6: `copies` that cover the keys from `from` up to `to` (nil: the end
-        /// of the shard), and advance the new owner's cursor. An empty span only reads the cursor.
+        /// Like `copies`, for all keys from `from` up to `to` (nil: the end of the shard), and advances the new owner's
+        /// stored copy progress. An empty span only reads that progress. From format version 6.
         case fill([RecordPage.Entry], from: Bytes, to: Bytes?)
         /// From format version 6: `copies` for a shard that is restored from a backup, with the
         /// progress of the restore before these records.
@@ -120,8 +120,8 @@ public struct QuorumReply: Hashable, Sendable {
     public var number: UInt64
     /// The replica's latest epoch. A requester with a lower one must refresh its map.
     public var epoch: Epoch
-    /// How loaded the replica's node is: its request latency, in percent of the limit that copies
-    /// may cause.
+    /// How loaded the replica's node is: its request latency, as a percentage of the highest latency that background
+    /// copies may cause.
     public var strain: UInt8
     public var content: Content
 

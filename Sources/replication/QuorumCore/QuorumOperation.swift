@@ -19,8 +19,8 @@ public struct QuorumOperation: Sendable {
     }
 
     public enum Outcome: Hashable, Sendable {
-        /// A read's result. It has no record if none exists, or all deletes are at or below the
-        /// floor.
+        /// A read's result. It has no record if the key was never written, or if its tombstone is old enough to be
+        /// purged.
         case read(KeyState)
         case written(Sequencer)
         case repaired
@@ -50,7 +50,7 @@ public struct QuorumOperation: Sendable {
     private enum Phase {
         /// Asks owners for the current record. A put first asks one owner to apply it.
         case asking
-        /// Stores `record`, which is set in this phase.
+        /// Sends `record`, which is non-nil in this phase, to the replicas that lack it.
         case storing
         case over
     }
@@ -63,7 +63,7 @@ public struct QuorumOperation: Sendable {
     }
 
     public let goal: Goal
-    /// The number of sequencers that a write reserves; it uses the last of them.
+    /// The number of consecutive writes that this one stands for. It reserves that many sequencers, and uses the last.
     private let count: UInt32
     private let policy: QuorumPolicy
     private let patience: Nanoseconds
@@ -88,7 +88,7 @@ public struct QuorumOperation: Sendable {
     /// The replicas that have `record`, or a newer version, on disk in this epoch.
     private var holders: [ReplicaID] = []
     private var hasResponded = false
-    /// The replicas that have no space for the record, and the error from one of them.
+    /// The replicas that have no disk space for the record.
     private var full: [ReplicaID] = []
     public private(set) var lackOfSpace: DatabaseError?
 
@@ -381,7 +381,7 @@ public struct QuorumOperation: Sendable {
         return placement.owners
     }
 
-    /// Whether the put replaces existing values.
+    /// Whether the operation is a put with a nonempty context, which means that the client has read earlier versions.
     private var knewValues: Bool {
         if case .put(_, let context) = goal { !context.isEmpty } else { false }
     }

@@ -1,5 +1,3 @@
-// The guarantees of a quorum table, and the replica set of each virtual range.
-
 import KVBase
 
 /// How two concurrent writes of one key are resolved.
@@ -91,11 +89,10 @@ extension QuorumPolicy {
     }
 }
 
-/// The replica set of a virtual range. Each change raises the epoch, and replicas serve only
-/// requests with their own epoch.
+/// The replicas of a quorum shard. Each change raises the epoch, and replicas serve only requests with their own epoch.
 ///
-/// An owner is replaced in three steps: `filling` adds the new one, `switched` lets it serve reads,
-/// and `finished` drops the old one.
+/// An owner is replaced in three steps: `filling` adds the new one, `switched` lets it serve reads, and `finished`
+/// drops the old one.
 public struct QuorumPlacement: Hashable, Sendable {
     public private(set) var epoch: Epoch
     /// The owners that serve reads, nearest first. They always form one of `sets`.
@@ -187,13 +184,13 @@ public struct QuorumPlacement: Hashable, Sendable {
         return next
     }
 
-    /// Whether enough replicas have stored this epoch to rule out reads from the old set alone.
+    /// Whether the old owners may be dropped: those that have not `stored` this epoch are no read quorum.
     public func mayFinish(stored: [ReplicaID], _ policy: QuorumPolicy) -> Bool {
         let policy = policy.among(sets[0].count)
         return sets[0].count { stored.contains($0) } >= policy.copies - policy.reads + 1
     }
 
-    /// Whether the members other than `stored` are too few to complete a read or a write in an earlier epoch.
+    /// Whether the members that have not `stored` this epoch are too few to complete a read or write in an earlier one.
     public func fencesEarlierEpochs(stored: [ReplicaID], _ policy: QuorumPolicy) -> Bool {
         let others = (policy.isSloppy ? members : owners).count { !stored.contains($0) }
         let policy = policy.among(sets[0].count)

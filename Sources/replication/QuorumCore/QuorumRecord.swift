@@ -1,5 +1,3 @@
-// The versioned records of quorum tables, and how two versions are merged.
-
 import KVBase
 
 /// A value with the sequencer of the write that stored it.
@@ -163,6 +161,6 @@ public struct KeyState: Hashable, Sendable {
 }
 
 extension QuorumRecord {
-    /// Whether this is a tombstone that can be purged, as all owners are equal up to `floor`.
+    /// Whether this is a tombstone that can be purged, given that all owners are equal up to the sequencer `floor`.
     public func isOver(at floor: Sequencer) -> Bool { values.isEmpty && newest <= floor }
 }

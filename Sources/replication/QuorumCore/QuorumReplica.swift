@@ -1,5 +1,3 @@
-// The replica's side of quorum operations: which writes an owner or hint replica accepts.
-
 import KVBase
 
 /// A request to a replica about one key.
@@ -55,7 +53,7 @@ public struct QuorumReplica: Hashable, Sendable {
     /// backup.
     public private(set) var restoreProgress: QuorumRestoreProgress?
 
-    /// `isFirst` means that the replica was created with the table, and so lacks nothing.
+    /// Creates a replica's state. If `isFirst`, it was created with the table, and so accepts writes at once.
     public init(id: ReplicaID, epoch: Epoch, isFirst: Bool) {
         self.id = id
         self.epoch = epoch
@@ -70,8 +68,8 @@ public struct QuorumReplica: Hashable, Sendable {
         copyCursor = []
     }
 
-    /// Records that a new owner has stored the copied records from `start` to `end` of the shard
-    /// `range`, and returns the response. The cursor never passes a gap.
+    /// Records that this new owner has stored the copied records from `start` to `end` of the shard `range`. Returns
+    /// the response, with the key at which the copy continues. That key never passes a gap.
     public mutating func didCopy(
         from start: Bytes, to end: Bytes?, of range: KeyRange, epoch: Epoch
     ) -> QuorumReply.Content {

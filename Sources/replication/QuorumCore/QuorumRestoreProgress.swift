@@ -1,5 +1,3 @@
-// The durable progress of a quorum shard's restore.
-
 import KVBase
 
 /// The progress of a quorum shard's restore. All records below `cursor` are on a write quorum. It

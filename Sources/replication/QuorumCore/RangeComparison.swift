@@ -1,14 +1,10 @@
-// Finds the keys in which the replicas of a virtual range differ, with traffic proportional to the
-// differences.
-
 import KVBase
 
-/// Compares the members' checksums of the same ranges, narrows down differences, and has each
-/// differing key repaired. Nothing is examined twice, so it terminates under any load.
+/// Finds the keys in which replicas differ, with traffic proportional to the differences: it compares checksums of ever
+/// smaller ranges, and has each differing key repaired. Nothing is examined twice, so it terminates under any load.
 ///
-/// Afterwards each member holds everything that any of them held at the start, or a newer version.
-/// This requires one placement throughout, so the comparison restarts if an owner refuses the epoch
-/// or its coordinator dies.
+/// Afterwards each member holds everything that any of them held at the start, or a newer version. This requires one
+/// placement throughout, so the comparison restarts if an owner refuses the epoch or its coordinator dies.
 public struct RangeComparison: Sendable {
     /// A range with fewer records than this is compared key by key.
     static let listedMax = 64
@@ -77,8 +73,8 @@ public struct RangeComparison: Sendable {
         }
     }
 
-    /// Chooses a granularity that gives about 16 to 32 parts in the next response, or 0 to list
-    /// every key.
+    /// Chooses `ComparedRange.bits` for a range in which the members have `counts` records, to get about 16 to 32
+    /// parts. It is below `bits`, the previous value, or 0 to list every key.
     private static func bits(below bits: Int, _ counts: [Int]) -> Int {
         // Where a member has nothing there is nothing to narrow.
         guard let most = counts.max(), let least = counts.min(), least > 0, most > listedMax else {
@@ -87,7 +83,7 @@ public struct RangeComparison: Sendable {
         return max(0, min(bits - 1, Int.bitWidth - 1 - most.leadingZeroBitCount - 4))
     }
 
-    /// Compares single keys, up to the point where the first response was full.
+    /// Adds the keys that differ between the responses to `repairing`. Queues the rest if a response was cut off.
     private mutating func list(_ range: KeyRange) {
         var end = range.end
         for response in responses {

@@ -1,5 +1,3 @@
-// Gives a new owner the records of a virtual range, a page at a time.
-
 import KVBase
 
 /// Copies the merged records of some sources to a joining owner. It verifies nothing and does not

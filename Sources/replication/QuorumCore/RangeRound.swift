@@ -20,7 +20,7 @@ public struct Floors: Hashable, Sendable {
 /// stuck or outdated can simply be dropped.
 public struct RangeRound: Sendable {
     public enum Step: Hashable, Sendable {
-        /// Asks the replica to report its floors.
+        /// Asks the replica to report its `sealed` and `agreed` sequencers (`Floors`).
         case tell
         /// The replica accepts new writes above this sequencer from now on.
         case open(above: Sequencer)
@@ -43,12 +43,11 @@ public struct RangeRound: Sendable {
         waiting = self.steps[0].members
     }
 
-    /// Creates a round that purges the tombstones up to `floor`, ideally the highest sequencer that
-    /// an owner had some time ago, so that writes in flight are above it. Precondition: no change
-    /// of owners is in progress.
+    /// Creates a round that purges the tombstones up to `floor`, ideally the highest sequencer that an owner had some
+    /// time ago, so that writes in flight are above it. Precondition: no change of owners is in progress.
     ///
-    /// Owners are sealed and hint replicas drained before the comparison, so that no write up to
-    /// the floor can later reach an owner that lacks it.
+    /// Before the comparison, owners stop accepting new writes up to `floor` and hint replicas deliver all hints, so
+    /// that no such write can later reach an owner that lacks it.
     public init(raising floor: Sequencer, in placement: QuorumPlacement) {
         precondition(placement.isSettled)
         self.init([
@@ -100,8 +99,8 @@ public struct RangeRound: Sendable {
         waiting = members
     }
 
-    /// Raises the floors that later steps give to a joining owner to the highest of its sources:
-    /// what it lacks below them was deleted.
+    /// Raises the sequencers of the later `open` and `agree` steps to a source's `floors`, so that the new replica also
+    /// treats what it lacks below them as deleted.
     private mutating func raise(to floors: Floors) {
         for index in steps.indices {
             switch steps[index].step {

@@ -1,5 +1,3 @@
-// When the owners of a shard are compared next, and which of them.
-
 import KVBase
 
 /// Schedules comparisons. An owner that was unavailable may lack writes that no hint replica has,

@@ -1,5 +1,3 @@
-// Appends batches to the newest log segment.
-
 import Checksum
 import Glibc
 import KVBase
@@ -8,8 +6,8 @@ import StorageAPI
 /// Appends batches to the log's segment files, on one thread, and owns them until `close`. After an
 /// error the newest segment's state is unknown, and nothing more may be written.
 final class BatchAppender {
-    /// The number of zeros written after a small batch in untouched space. A file system journals
-    /// the first write to reserved space, so it then does that once instead of at every sync.
+    /// The number of zeros written after a small batch that reaches never-written space. A file system journals the
+    /// first write to reserved space, so it then does that once instead of at every sync.
     static let aheadBytes = 256 << 10
     /// Only batches up to this size are followed by zeros. Larger ones amortize the cost.
     private static let smallBatchBytes = 64 << 10

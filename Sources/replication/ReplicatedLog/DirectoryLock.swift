@@ -1,5 +1,3 @@
-// One process per data directory.
-
 import Glibc
 import KVBase
 

@@ -1,5 +1,3 @@
-// Small files that are replaced whole: after a crash either the old or the new content is there.
-
 import Glibc
 import KVBase
 

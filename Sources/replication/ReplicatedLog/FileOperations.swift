@@ -1,11 +1,9 @@
-// The system calls that change files, behind one seam, so that tests can make each of them fail.
-
 import Glibc
 import KVBase
 import StorageAPI
 
-/// Calls that change the log's directory. Each returns 0 or the errno of the failure; `write`
-/// returns the bytes written or the negative errno.
+/// The system calls that change the log's files, replaceable so that tests can make each fail. Each returns 0 or an
+/// errno, except `create` and `write`, which return a descriptor or a byte count, or the negative errno.
 public struct FileOperations: Sendable {
     /// Creates a file that must not exist, and opens it for reading and writing. Returns the
     /// descriptor, or the negative errno.

@@ -1,5 +1,3 @@
-// Rebuilds the state of one group from its log records.
-
 import KVBase
 import ReplicationCore
 

@@ -1,7 +1,5 @@
-// Keeps the segment files that a restart would need open.
-//
-// A tool that cleans up `*.log` does so on all machines at once, and writes to a deleted file
-// succeed. While a file is open, it can be restored.
+// Segment files stay open because an open file can be restored after its deletion. A tool that cleans up `*.log` does
+// so on all machines at once, and writes to a deleted file succeed.
 
 import Glibc
 import KVBase
@@ -39,7 +37,7 @@ struct HeldSegments {
         }
     }
 
-    /// The descriptor of the newest segment, whose `number` and `end` follow.
+    /// The file descriptor of the newest segment.
     var file: Int32 { held[held.count - 1].file }
     var number: UInt64 { held[held.count - 1].number }
     var end: Int {

@@ -1,5 +1,3 @@
-// Records to be written, encoded once, directly into the buffer that goes to disk.
-
 import Glibc
 import KVBase
 import ReplicationCore

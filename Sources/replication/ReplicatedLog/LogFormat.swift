@@ -139,7 +139,7 @@ struct BatchHeader: Hashable {
                 == logID
     }
 
-    /// Whether the header of that batch is at `offset`, with at most one of its identifying fields damaged.
+    /// Whether `offset` holds this batch's possibly damaged header: two of `number`, `logID` and `segment` match.
     static func resembles(
         _ bytes: UnsafeRawBufferPointer, at offset: Int, number: UInt64, logID: UInt64,
         segment: UInt64

@@ -160,7 +160,8 @@ struct LogRecovery {
         return header
     }
 
-    /// Handles what follows the last whole batch: nothing, a torn batch, stale bytes, or damage.
+    /// Truncates a torn batch or stale bytes after `end`, where the last whole batch ends. Throws if the bytes there
+    /// show that a durable batch is damaged, or have a newer format.
     private mutating func cut(
         _ file: Int32, _ bytes: UnsafeRawBufferPointer, at end: Int, segment: UInt64, _ path: String
     ) throws(DatabaseError) {

@@ -1,8 +1,6 @@
-// Statistics of the log writer thread.
-
 import KVBase
 
-/// The counters of the log's writer. All but the last two only increase.
+/// The statistics of the log's writer thread. All but `writeStartedAt` and `queuedBytes` are cumulative.
 public struct LogStatistics: Hashable, Sendable {
     /// The number of batches written, each with one write and one fdatasync.
     public var batches: UInt64 = 0
@@ -32,11 +30,11 @@ public struct LogWriteLatency: Hashable, Sendable {
     public var startedAt: Instant?
     /// The transient error, such as a full disk, after which the running write is being retried.
     public var obstacle: DatabaseError?
-    /// Whether the marker that proves the last batch synced is itself durable.
+    /// Whether the last write was a synced empty batch (a probe), which proves that the batch before is durable.
     var endsWithProbe = false
 
-    /// The idle time after a batch before its marker is synced. It is long enough that a client
-    /// which writes in a loop causes no probes.
+    /// The idle time after a batch before an empty batch (a probe) is written and synced after it. It is long enough
+    /// that a client which writes in a loop causes no probes.
     private static let markerSyncDelay = Nanoseconds.milliseconds(100)
 
     /// Whether a probe write is due. An idle log is probed once per `interval`, and sooner after a

@@ -1,5 +1,3 @@
-// Detects a log from a later release before anything opens it.
-
 import KVBase
 
 extension ReplicatedLog {

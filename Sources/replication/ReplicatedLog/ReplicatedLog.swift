@@ -273,7 +273,7 @@ public final class ReplicatedLog {
         segments.reduce(UInt64(pending.count)) { $0 + UInt64($1.bytes) }
     }
 
-    /// The bytes from the oldest segment that a group still needs to the end, which a restart would
+    /// The bytes of the log from the start of the oldest segment that a group still needs, which a restart would
     /// replay.
     public var bytesSinceOldestNeeded: UInt64 {
         let needed = segments.firstIndex { !isFree($0) } ?? segments.count - 1

@@ -1,17 +1,15 @@
-// Segment files: listing, creating, reusing, removing.
-
 import Glibc
 import KVBase
 import StorageAPI
 
-/// The directory of a log's segments.
+/// Lists, creates, reuses and removes the segment files in a log's directory.
 struct SegmentDirectory: Sendable {
     var path: String
     var operations: FileOperations
 
     func path(of segment: UInt64) -> String { path + "/" + LogFormat.segmentName(segment) }
 
-    /// The file of a former segment, kept for reuse. Every release deletes this name at startup.
+    /// The path at which an obsolete segment's file is kept for reuse. All versions delete that file at startup.
     var sparePath: String { path + "/spare.log.tmp" }
 
     /// Returns all segment numbers in order, and removes what an interrupted creation left.

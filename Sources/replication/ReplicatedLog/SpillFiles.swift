@@ -1,11 +1,11 @@
-// The files of spilled log entries in one data directory. docs/internals/catch-up.md describes their names.
+// See docs/internals/catch-up.md for the names of the files.
 
 import Glibc
 import KVBase
 import ReplicationCore
 
-/// Reads and writes spilled log entries. Calls block, and a file's name says what it holds. Use it
-/// from one thread at a time.
+/// Reads and writes the files of log entries that are kept for lagging members after compaction (spilled entries).
+/// Calls block, and a file's name says what it holds. Use it from one thread at a time.
 public struct SpillFiles: Sendable {
     public struct Owner: Hashable, Sendable {
         public let group: GroupID
@@ -23,7 +23,7 @@ public struct SpillFiles: Sendable {
     private let directory: String
     private let operations: FileOperations
 
-    /// The directory is created by the first write.
+    /// Uses the spill files in `directory`, which the first write creates.
     public init(directory: String, operations: FileOperations = .system) {
         self.directory = directory
         self.operations = operations
@@ -51,7 +51,8 @@ public struct SpillFiles: Sendable {
         return found
     }
 
-    /// Carries out `SpillTask.write`. After a failure the file is gone.
+    /// Durably writes `entries` to a new file for `segment`, or appends them to the file of `former` and renames that.
+    /// After a failure the file is gone.
     public func write(
         _ entries: [LogEntry], to segment: SpillSegment, extending former: SpillSegment?,
         of owner: Owner
@@ -85,7 +86,7 @@ public struct SpillFiles: Sendable {
         }
     }
 
-    /// Carries out `SpillTask.read`. Throws if the file is missing or damaged.
+    /// Reads one file's entries from `request.first` on, within the limits. Throws if it is missing or damaged.
     public func read(_ request: SpillRead, of owner: Owner) throws(DatabaseError) -> [LogEntry] {
         let path = self.path(of: request.segment, owner)
         let file = open(path, O_RDONLY | O_CLOEXEC)

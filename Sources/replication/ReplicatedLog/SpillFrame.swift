@@ -1,5 +1,3 @@
-// The unit of checksums in a file of spilled entries.
-
 import Checksum
 import KVBase
 import ReplicationCore

@@ -1,5 +1,3 @@
-// The disk as a peer: what was asked of it, what it has answered, and the messages that wait for it.
-
 import KVBase
 
 /// Tracks which of a replica's state is on disk. Invariant: a message that depends on state which
@@ -17,7 +15,7 @@ struct Durability: Sendable {
     /// The lowest entry appended in this step.
     var firstNew: LogIndex?
     var snapshot: LogPosition?
-    /// This step's messages that depend on everything persisted so far, including in this step.
+    /// This step's outgoing messages that may be sent only once all state so far, including this step's, is durable.
     var waiting: [(to: ReplicaID, message: Message)] = []
 
     private var outstanding: [(ticket: PersistTicket, term: Term, last: LogIndex)] = []
@@ -126,7 +124,7 @@ extension Replica {
         }
     }
 
-    /// Sends a message that promises something about durable state.
+    /// Sends a message once all of the replica's state so far is durable, as votes and acknowledgements require.
     mutating func sendWhenDurable(_ message: Message, to replica: ReplicaID) {
         durability.waiting.append((replica, message))
     }

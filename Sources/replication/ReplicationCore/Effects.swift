@@ -35,7 +35,7 @@ public enum ReadRefusal: Hashable, Sendable {
 public enum LeadershipReason: UInt8, CaseIterable, Sendable {
     /// The leadership began because the controller nominated this replica.
     case nominated
-    /// The leadership began because neither a leader nor the controller was heard from for a long
+    /// The leadership began with a timeout election: neither a leader nor the controller was heard from for a long
     /// time.
     case silence
     /// The leadership began or ended with a transfer, on request or because the leader left.
@@ -65,7 +65,7 @@ public struct Effects: Sendable {
     /// The followers whose next entry is compacted. The runtime sends each a snapshot, and then
     /// `Event.snapshotSent`.
     public var snapshotsNeeded: [ReplicaID] = []
-    /// File operations for spilled entries. Empty unless the replica was given an `Event.spill`.
+    /// File operations for compacted entries that lagging members need. Empty unless `Event.spill` enabled them.
     public var spills: [SpillTask] = []
     /// Whether the role, the term or the known leader changed.
     public var roleChanged = false

@@ -1,11 +1,9 @@
-// The part of a group's log that a replica holds in memory.
-
 import KVBase
 
-/// Contiguous entries above a compaction point.
+/// The part of a group's log that a replica holds in memory: contiguous entries above a compaction point.
 ///
-/// Invariants: the first entry has index `compacted.index + 1`, indexes rise by one, terms never
-/// fall, `payloadBytes` is the sum of all payload lengths.
+/// Invariants: the first entry has index `compacted.index + 1`, indexes rise by one, terms never fall, `payloadBytes`
+/// is the sum of all payload lengths.
 @usableFromInline struct EntryLog: Sendable {
     /// The position before the first entry held. Its payload is gone, but its term is still known.
     private(set) var compacted: LogPosition
@@ -28,11 +26,11 @@ import KVBase
         return entries[offset(of: index)].term
     }
 
-    /// The entry at `index`, which must be in `firstIndex...lastIndex`.
+    /// The entry at `index`, which must be above `compacted.index` and at most `lastIndex`.
     subscript(index: LogIndex) -> LogEntry { entries[offset(of: index)] }
 
-    /// Returns the entries from `first` on that fit both bounds, but at least one if any exists.
-    /// Precondition: `first >= firstIndex`.
+    /// Returns the entries from `first` on that fit both bounds, but at least one if any exists. Precondition: `first >
+    /// compacted.index`.
     func slice(from first: LogIndex, countMax: Int = .max, bytesMax: Int = .max) -> [LogEntry] {
         guard first <= lastIndex else { return [] }
         let start = offset(of: first)

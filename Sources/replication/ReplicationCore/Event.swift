@@ -25,11 +25,11 @@ public enum Event: Sendable {
     /// above the replica's term.
     case nominate(Term)
     case transferLeadership(to: ReplicaID)
-    /// The majority is permanently lost, so these members, including this replica, become the whole
-    /// group. The replica campaigns above the term.
+    /// Unsafe quorum recovery: the majority is permanently lost, so these members, including this replica, become the
+    /// whole group. The replica campaigns in the term after the given one.
     case reform([Member], Term)
-    /// The restarted process begins to receive messages. Its disk may be an older copy, which the
-    /// event `reminded` would reveal.
+    /// The restarted process begins to receive messages. Its disk may be an older copy, so the replica stays out of
+    /// elections until `reminded` arrives or a timeout passes.
     case restarted
     /// A controller admitted the node, and remembers that this replica had this committed entry.
     /// The position is the initial one if it remembers nothing.

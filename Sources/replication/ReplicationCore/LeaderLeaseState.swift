@@ -1,11 +1,9 @@
-// The leadership state that each request checks.
-
 import KVBase
 
-/// A summary of the lease as of the replica's last step. Querying the replica itself would copy its
-/// whole state for every request.
+/// The leadership and lease state that each request checks, as of the replica's last step. Querying the replica itself
+/// would copy its whole state for every request.
 public struct LeaderLeaseState: Sendable {
-    /// Whether a proposal would be accepted now, and the reads that it depends on are safe.
+    /// Whether this replica leads, has applied an entry of its own term, and would accept a proposal now.
     public let canPropose: Bool
     /// When the heartbeats that support the lease were sent. Nil while no read may be served.
     private let leaseBasis: Instant?

@@ -1,5 +1,3 @@
-// The Raft state that only a leader has.
-
 import KVBase
 
 /// The state of one leadership in one term. It is dropped as a whole when the leadership ends, so
@@ -22,7 +20,7 @@ struct Leadership: Sendable {
     var awaitedByAll = LogIndex.none
     /// The token to respond to once the membership change that this leader appended is committed.
     var pendingChange: UInt64?
-    /// The last slice sent in this step, which followers at the same index and the disk share.
+    /// The last run of entries sent in this step, cached so that other followers and the log write can share the array.
     var sharedSlice: (first: LogIndex, last: LogIndex, entries: [LogEntry])?
 
     /// Starts a leadership whose first entry follows all of `log`.
@@ -86,8 +84,8 @@ struct Leadership: Sendable {
 
     // MARK: Heartbeats
 
-    /// Sends a heartbeat to each follower. `returnsStamps` means that no other leader can exist,
-    /// and that `commit` covers everything that earlier leaders acknowledged.
+    /// Sends a heartbeat to each follower. With `returnsStamps`, it echoes the follower's last clock reading, which
+    /// bounds that follower's staleness. That requires a valid lease, and that `commit` covers all acknowledged writes.
     mutating func sendHeartbeats(
         commit: LogIndex, returnsStamps: Bool, tuning: Tuning, now: Instant,
         into effects: inout Effects
@@ -172,8 +170,8 @@ struct Leadership: Sendable {
         effects.snapshotsNeeded.append(followers[index].member.replica)
     }
 
-    /// Follows appends that have long been unanswered with an empty one. The follower refuses it if they were lost.
-    /// If its disk is only slow, nothing is sent twice.
+    /// Sends an empty append to `followers[index]` if its appends have been unanswered for four heartbeat intervals.
+    /// The follower refuses it if they were lost. If its disk is only slow, nothing is sent twice.
     mutating func checkDelivery(
         to index: Int, of log: EntryLog, _ spilled: SpilledLog, commit: LogIndex, tuning: Tuning,
         now: Instant, into effects: inout Effects

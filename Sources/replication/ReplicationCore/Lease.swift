@@ -19,7 +19,7 @@ struct Lease: Sendable {
     var isForfeited = false
     /// When the newest heartbeat that asked for a brief lease was sent, or nil.
     private var briefAt: Instant?
-    /// When the term began, or when a lease renewal was last late.
+    /// When the term began, or when a lease renewal was last late. Brief leases start `briefLeaseDelay` after this.
     private var troubledAt: Instant
 
     init(since: Instant) { troubledAt = since }
@@ -31,8 +31,8 @@ struct Lease: Sendable {
         return tuning.leaseLength(isBrief: basis <= briefAt)
     }
 
-    /// Records a late renewal; call it before `basis` is renewed or requested again. A renewal is
-    /// late halfway between the heartbeat's due time and the end of a brief lease.
+    /// Sets `troubledAt` if the lease's renewal is late: `basis` is unset, or older than the mean of the heartbeat
+    /// interval and the brief lease duration. Call it before `basis` is renewed or requested again.
     mutating func recordLateness(at now: Instant, _ tuning: Tuning) {
         let patience = (tuning.heartbeatInterval + tuning.briefLeaseDuration).count / 2
         if basis.map({ $0 < now && (now - $0).count > patience }) ?? true { troubledAt = now }

@@ -1,5 +1,3 @@
-// What a group's replicated log consists of.
-
 import KVBase
 
 /// One entry of a group's log.

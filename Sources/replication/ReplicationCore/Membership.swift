@@ -1,5 +1,3 @@
-// The members of a group, and what counts as a majority (Ongaro 2014, section 4.3).
-
 import KVBase
 
 /// One replica of a group and the node that hosts it.
@@ -88,7 +86,7 @@ extension Membership {
     }
 }
 
-/// A change of membership that an operator or the controller asks for. One at a time per group.
+/// A change of membership that an operator or the controller asks for, one at a time per group (Ongaro 2014, 4.3).
 public enum MembershipChange: Hashable, Sendable {
     /// Adds a replica that receives the log but does not vote.
     case addLearner(Member)

@@ -1,5 +1,3 @@
-// The memberships that a replica's log holds, by the index from which each is in force.
-
 import KVBase
 
 /// The memberships in the log, by index. Invariants: it is never empty, indexes increase, and the

@@ -18,10 +18,9 @@ public enum Message: Hashable, Sendable {
     /// and known to equal the leader's. After a refusal, `hint` is where the leader should try
     /// next: the follower's last position with a term not above the leader's.
     case appendResponse(term: Term, accepted: Bool, match: LogIndex, hint: LogPosition)
-    /// Renews the lease, for all groups of a node at once. `sentAt` is the leader's own clock,
-    /// which the response echoes. `round` counts quorum-read rounds. `heard` is the follower's
-    /// newest `stamp`, returned by a leader that may serve reads (`StateAge`). `isBrief` asks for
-    /// only a brief promise (`Lease`).
+    /// Renews the leader's lease. `sentAt` is the leader's clock, and `round` numbers quorum reads; the response echoes
+    /// both. `heard` is the follower's newest `stamp`, returned by a leader that may serve reads so that the follower
+    /// can bound its staleness (`StateAge`). `isBrief` asks for a shorter promise not to vote (`Lease`).
     case heartbeat(
         term: Term, commit: LogIndex, sentAt: Instant, round: UInt64, heard: UInt64? = nil,
         isBrief: Bool = false)
@@ -35,7 +34,7 @@ public enum Message: Hashable, Sendable {
     case timeoutNow(term: Term)
     /// A snapshot as of `position` is complete and durable at the sender, a follower.
     case snapshotInstalled(term: Term, position: LogPosition)
-    /// From the leader: a member may still need the entries above this committed index, and none needs the others.
+    /// From the leader: members may need the entries after the committed index `above`, but no earlier ones.
     case retain(term: Term, above: LogIndex)
 
     public var term: Term {

@@ -1,5 +1,3 @@
-// What a leader knows about one follower.
-
 import KVBase
 
 /// The replication progress of one follower, as its leader sees it.
@@ -31,7 +29,7 @@ public struct FollowerProgress: Sendable {
     var activeAt: Instant
     /// The send time, by the leader's clock, of the latest heartbeat that the follower accepted.
     public internal(set) var acknowledgedAt: Instant?
-    /// Since when the follower has responded to heartbeats but accepted no missing entry.
+    /// Since when the follower has lagged and answered heartbeats without its `match` advancing; otherwise nil.
     private(set) var stalledSince: Instant?
     /// Entries above this index are retained for the follower while it receives a snapshot and
     /// catches up after it. Nil means normal retention.
@@ -43,7 +41,7 @@ public struct FollowerProgress: Sendable {
     var reading: LogIndex?
     /// The last `Message.retain` that was sent to the follower.
     var announced: (floor: LogIndex, at: Instant)?
-    /// The follower's clock, from its latest heartbeat response; see `StateAge`.
+    /// The follower's clock in its latest heartbeat response, which is echoed so that it can bound its staleness.
     var stamp: UInt64?
     /// The newest quorum-read round that came back in an accepted heartbeat.
     var acknowledgedRound: UInt64 = 0
@@ -115,7 +113,8 @@ public struct FollowerProgress: Sendable {
         return true
     }
 
-    /// Handles an accepted heartbeat. `match` is the follower's index, and `last` the leader's.
+    /// Handles a heartbeat response that reports `match`, and probes the follower again if appends have stalled. `last`
+    /// is the leader's last index, and `interval` the heartbeat interval.
     mutating func heard(match: LogIndex, last: LogIndex, interval: Nanoseconds, now: Instant) {
         matched(match, now: now)
         stalledSince = self.match < last ? stalledSince ?? now : nil
@@ -164,7 +163,7 @@ public struct FollowerProgress: Sendable {
         retreated(below: start)
         probe(from: start)
         if next < before { return true }
-        // Late: no faster than heartbeats.
+        // The refusal is outdated, so probe no more often than heartbeats are sent.
         isProbing = true
         activeAt = now
         return false

@@ -134,7 +134,7 @@ extension Replica {
             ballots[index].state = .granted
             maybeWin(now: now, into: &effects)
         } else if response.retryAfter > .zero {
-            // The voter's term may be lower: bound by its promise it did not take up ours.
+            // The voter's term may be lower, since its lease promise kept it from adopting ours.
             if ballots[index].state == .open {
                 ballots[index].requestAt = now + response.retryAfter
             }
@@ -172,7 +172,7 @@ extension Replica {
     mutating func receive(
         _ request: VoteRequest, from: ReplicaID, now: Instant, into effects: inout Effects
     ) {
-        // The candidate asks again.
+        // Ignore the request until the controller has confirmed this replica's log. The candidate asks again.
         guard now >= reminderDue else { return }
         let left = promiseLeft(against: from, leaseReleased: request.leaseReleased, now: now)
         let isUpToDate = request.last.isUpToDate(with: electionFloor)

@@ -166,7 +166,7 @@ extension Replica {
             var keptBytes = log.payloadBytes(from: floor.next(), through: limit)
             let promised = retainedForSnapshots(now)
             while floor < limit, keptBytes > tuning.retainedBytesMax {
-                // Or the next snapshot would be needed as soon as this one has arrived.
+                // Keep a snapshot's later entries, or another snapshot would be needed as soon as it has arrived.
                 if let promised, floor >= promised, keptBytes <= tuning.restoreBytesMax { break }
                 floor = floor.next()
                 keptBytes -= log[floor].payload.count

@@ -119,8 +119,8 @@ extension Replica {
         guard let index = leadership?.position(of: from) else { return nil }
         if term > hardState.term {
             becomeFollower(term: term, leader: .none, now: now, into: &effects)
-            // Perhaps no one leads that term: its candidate lost, being bound to lose. The promises
-            // of the others name this replica, so it asks them soon.
+            // That term may have no leader, if its candidate lost. The other voters' lease promises still allow a vote
+            // for this replica, so it campaigns soon.
             let interval = tuning.heartbeatInterval
             fallbackDeadline = now + interval + Nanoseconds(jitter.below(max(1, interval.count)))
             return nil

@@ -12,7 +12,7 @@ extension Replica {
     /// The log position that a candidate must have reached to get this replica's vote.
     var electionFloor: LogPosition { hasLostEntries ? owed ?? log.last : log.last }
 
-    /// Discards the log without a restart, as `Restart.engineBehind` does with one.
+    /// Empties the log of a running replica whose records were dropped, and keeps its former end in `owed`.
     mutating func dropLog(keeping membership: Membership, now: Instant, into effects: inout Effects)
     {
         owed = electionFloor
@@ -27,16 +27,16 @@ extension Replica {
         stateAge = StateAge(seed: jitter.next(), now: now)
     }
 
-    /// Keeps the replica out of elections until the controller confirms its log position
-    /// (`Event.reminded`), at most as long as a nomination may take.
+    /// Keeps the restarted replica out of elections until the controller confirms its log position (`Event.reminded`),
+    /// or for at most `fallbackElectionTimeout`.
     mutating func awaitReminder(now: Instant) {
         reminderDue = now + tuning.fallbackElectionTimeout
         resetFallback(now)
     }
 
-    /// Handles the committed position `held` that the controller remembers for this replica, since
-    /// a disk cannot itself reveal that it is an old copy. Requiring a committed position of
-    /// candidates excludes no legitimate leader.
+    /// Handles the committed position `held` that the controller remembers for this replica, since a disk cannot itself
+    /// reveal that it is an old copy. If the log ends before it, the replica does not campaign, and votes only for
+    /// candidates that have it. That excludes no legitimate leader.
     mutating func remind(of held: LogPosition, now: Instant, into effects: inout Effects) {
         reminderDue = .origin
         guard !electionFloor.isUpToDate(with: held) else { return }

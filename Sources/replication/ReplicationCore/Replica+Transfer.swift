@@ -55,7 +55,7 @@ extension Replica {
         effects.messages.append((target, .timeoutNow(term: term)))
     }
 
-    /// Whether every proposal has been responded to.
+    /// Whether all entries are applied, and all voters have those for which an `ACKS ALL` client waits.
     private var isDrained: Bool {
         applied == log.lastIndex && storedByAll >= leadership?.awaitedByAll ?? .none
     }
@@ -81,7 +81,7 @@ extension Replica {
             return
         }
         leadership?.transfer = nil
-        // Without a lease this term is of little use, and no promise stands in the way of the next.
+        // The lease is forfeited for this term, so start the next one; no lease promise prevents that election.
         if leadership?.lease.isForfeited ?? false {
             campaign(term: term.next(), because: .transfer, now: now, into: &effects)
         }

@@ -47,8 +47,8 @@ public struct Replica: Sendable {
     var matched: LogIndex
     /// Until this time, the replica votes only for `promisedTo`; see `Lease`.
     var promiseUntil: Instant
-    /// The time until which a leader may rely on this replica's promise not to vote. Invariant: not
-    /// above `promiseUntil`.
+    /// The time until which a leader may rely on this replica's promise not to vote. Brief promises make it earlier
+    /// than `promiseUntil`, which falls back to it if the connection to the leader breaks.
     var boundUntil: Instant
     var promisedTo: ReplicaID = .none
     /// When the replica nominates itself unless it hears from a leader or a controller.
@@ -71,7 +71,7 @@ public struct Replica: Sendable {
     /// When `tick` is needed next; `distantFuture` for a replica that only responds to messages.
     public private(set) var deadline = Instant.distantFuture
 
-    /// Starts a replica from its recovered state. Precondition: `Restart` says that it may start.
+    /// Starts a replica from its recovered state, which the caller must first have checked with `Restart`.
     public init(
         group: GroupID, id: ReplicaID, tuning: Tuning, restored: RestoredState, seed: UInt64,
         now: Instant

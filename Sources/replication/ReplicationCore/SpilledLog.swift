@@ -1,8 +1,6 @@
-// The index of the committed entries that a replica keeps in files for members that lack them.
-
 import KVBase
 
-/// One file of spilled entries. They all have the term of `last`, so the segments alone give the term at each index.
+/// One file of compacted log entries that are kept for lagging members. All its entries have the term of `last`.
 public struct SpillSegment: Hashable, Sendable {
     /// The entry before the first one.
     public var previous: LogPosition
@@ -49,7 +47,7 @@ public enum SpillTask: Sendable {
 public enum SpillEvent: Sendable {
     /// The files found at startup, in any order. Precondition: nothing has been spilled since.
     case recovered([SpillSegment])
-    /// The most bytes to keep from now on. A replica that never gets a limit neither spills nor sends `Message.retain`.
+    /// The most bytes of spill files from now on. A replica without a limit neither spills nor sends `Message.retain`.
     case limit(bytes: Int)
     /// The result of a read; no entries if it should be retried.
     case read(SpillRead, [LogEntry])
@@ -57,8 +55,8 @@ public enum SpillEvent: Sendable {
     case failed
 }
 
-/// Log entries spilled to files. The segments are contiguous, and the last ends at a position of
-/// the log in memory.
+/// The index of the committed entries that a replica keeps in files for members that lack them. The segments are
+/// contiguous, and the last ends at a position of the log in memory.
 struct SpilledLog: Sendable {
     private static let entryOverhead = 8
 

@@ -29,7 +29,7 @@ struct StateAge: Sendable {
     /// Encodes this replica's clock for the leader.
     func stamp(_ now: Instant) -> UInt64 { now.nanoseconds &+ salt }
 
-    /// Handles a stamp returned by the leader: `index` covers all writes acknowledged by then.
+    /// Handles this replica's clock `stamp`, echoed by the leader. `index` covers all writes acknowledged by then.
     mutating func hear(_ stamp: UInt64, upTo index: LogIndex, applied: LogIndex, now: Instant) {
         let time = Instant(nanoseconds: stamp &- salt)
         guard time >= began, time <= now else { return }

@@ -1,5 +1,3 @@
-// The timing and the bounds of a replica.
-
 import KVBase
 
 /// Raft timeouts and limits, which all replicas of a cluster must share. Lease reads are safe only

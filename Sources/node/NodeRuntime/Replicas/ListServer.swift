@@ -1,5 +1,3 @@
-// Pages of sorted lists, and counts of records.
-
 import EventLoop
 import KVBase
 import Metrics
@@ -9,15 +7,15 @@ import ShardCore
 import StorageAPI
 import WireProtocol
 
-/// Serves the `list` requests of one leader. Small pages are read on the event loop, and wide ones on the disk's
-/// list thread.
+/// Serves the `list` requests of one leader: pages of sorted records, and record counts. Pages over few key ranges are
+/// read on the event loop, and the others on the disk's list thread.
 final class ListServer {
-    /// A page over more ranges is read off the loop. A seek takes a millisecond beside long keys or on a cold disk,
-    /// and a HASH table has thousands of ranges: the group would lose its leader meanwhile.
+    /// A page over more key ranges than this is read off the event loop. A seek takes a millisecond beside long keys or
+    /// on a cold disk, and a HASH table has thousands of ranges: the group would lose its leader meanwhile.
     private static let loopRangesMax = 32
     /// The most pages that are read off the loop at a time on one disk. Each holds a view of an engine.
     private static let widePagesMax = 64
-    /// A page that has waited longer for the thread is not read, since its router has given up or will retry.
+    /// A page that has waited this long for the list thread is refused, since its router has given up or will retry.
     private static let widePatience = Nanoseconds.seconds(5)
 
     private let raft: RaftDriver
@@ -40,8 +38,8 @@ final class ListServer {
         (self.records, self.importer, self.intake) = (records, importer, intake)
     }
 
-    /// Serves a page, or returns false if it must be retried. `overlays` has the records of the former owners of importing
-    /// shards, once they have arrived; the result is then always true.
+    /// Serves a page of a list, or returns false if it must be retried. For shards that are still being copied here,
+    /// `overlays` has the records read from their former owners; with it, the result is always true.
     func serveList(
         _ operation: ClientOperation, overlays: [Bytes: ShardRecords]? = nil, waiter: Waiter
     ) throws(DatabaseError) -> Bool {
@@ -70,7 +68,7 @@ final class ListServer {
         }
         context.metrics.lists.increment()
         let timer = PageTimer(intake.vitals.threadClock)
-        // Views may be used up.
+        // If the engine has no view left, the page is read on the event loop.
         let view = isWide ? try? store.engine.snapshot() : nil
         let merge = ListMerge(
             engine: view ?? store.engine, store: store.id, parts: parts, request: request,
@@ -86,7 +84,7 @@ final class ListServer {
         return true
     }
 
-    /// Serves a page for which all former owners have sent their records.
+    /// Serves a page of shards that are still being copied here, once all their former owners have sent records for it.
     func finish(_ page: ShardCopies.Page) {
         guard raft.core.canServeReads(at: context.now) else {
             return raft.respondNotLeader(page.waiter)
@@ -123,7 +121,7 @@ final class ListServer {
         let timer = PageTimer(intake.vitals.threadClock)
         let page = CountPage(parts, from: request.from, in: store, time: listTime(for: waiter))
         let small = raft.disk.widePages > 0 ? try page.runIfSmall(store.engine) : nil
-        // Views may be used up.
+        // If the engine has no view left, the page is read on the event loop.
         if small == nil, page.readsRecords, let view = try? store.engine.snapshot() {
             runOffLoop(view, all, Bytes(operation.bytes), waiter) { () throws(DatabaseError) in
                 try page.run(view)
@@ -136,7 +134,7 @@ final class ListServer {
         return true
     }
 
-    /// Counts a page of the first shard by merging its records with those of its former owner.
+    /// Counts one page of `parts[0]`, a shard that is being copied here, merged with its former owner's records.
     private func countImporting(
         _ operation: ClientOperation, _ request: ListRequest, _ parts: [OwnedShard],
         overlays: [Bytes: ShardRecords]?, waiter: Waiter
@@ -164,7 +162,8 @@ final class ListServer {
         try reply(outcome, of: parts, Bytes(operation.bytes), waiter, timer)
     }
 
-    /// The time at which the list arrived. With the current time, records that keep expiring would repeat it for ever.
+    /// The time for a list's expiry checks: its arrival. With the current time, records that keep expiring would make
+    /// the list restart forever.
     private func listTime(for waiter: Waiter) -> ReadTime {
         let clock = context.versionTime
         let arrival = clock - min(clock, waiter.age(at: context.now).count)
@@ -232,7 +231,8 @@ final class ListServer {
         }
     }
 
-    /// Repeats the list after the next entry, whose time has passed all deadlines that the list met.
+    /// Logs the expiry of the record at `routedKey`, unless a write to it is pending, and retries `list` after the next
+    /// applied batch.
     private func waitForExpiry(
         of routedKey: Bytes, in owned: OwnedShard, _ list: Bytes, _ waiter: Waiter
     ) throws(DatabaseError) {

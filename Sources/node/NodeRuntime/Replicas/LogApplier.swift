@@ -1,13 +1,11 @@
-// Applying committed entries: every replica decides alike, and only the one that proposed them responds.
-
 import KVBase
 import NodeCore
 import ReplicationCore
 import ShardCore
 import StorageAPI
 
-/// Turns the entries of a replica's backlog into batches of changes to its store, and serves the reads that are queued
-/// between their operations.
+/// Applies a replica's committed entries (its backlog) to its store in batches, and serves the reads that are queued
+/// between their operations. Every replica gets the same outcomes, but only the leader responds.
 final class LogApplier {
     /// The highest sequencer of the applied entries. After a restart or a snapshot it is `.zero` until one is applied.
     @exclusivity(unchecked) var mark = Sequencer.zero
@@ -24,11 +22,12 @@ final class LogApplier {
         (self.writes, self.records, self.intake) = (writes, records, intake)
     }
 
-    /// Adds entries of the backlog to the store's open batch, and counts them in `count`, including one that throws.
+    /// Adds committed entries to the store's open batch, and counts them in `count`, including one that throws.
     ///
-    /// The batch ends at `end`, or when it has used `budget`: bytes of entries or, if more, of the records that they read
-    /// and write. It also ends behind an entry that asks for digests, so that a view of the engine holds nothing later.
-    /// A large transaction begins a batch. So does a step of a handover, which also ends it if it takes records.
+    /// The batch ends at the time `end`, or when it has used `budget`: bytes of entries or, if more, of the records
+    /// that they read and write. It also ends after an entry that asks for digests, so that a view of the engine holds
+    /// nothing later. A large transaction begins a batch. So does a step of a handover, which also ends it if it takes
+    /// records.
     func applyEntries(
         _ count: inout Int, within budget: inout Int, until end: Instant, handovers: Handovers,
         readAhead: (_ index: Int) -> Void
@@ -84,7 +83,7 @@ final class LogApplier {
                     "each step of an entry has one waiter")
                 intake.costs.didApply(
                     writes: Int(batch.count), bytes: payload.count, isQuorum: !store.isRaftGroup)
-                // No router waits for what a restart replays.
+                // Outcomes are kept only for recent entries: no router waits for the old ones that a restart replays.
                 let isAsked =
                     isInherited
                     && batch.base.time + SettledWrites.ageInterval.count > context.versionTime
@@ -127,7 +126,7 @@ final class LogApplier {
         }
     }
 
-    /// Writes the open batch to the engine, after checking what must hold between two states of a group.
+    /// Checks the invariants between the group's old and new state, and writes the open batch to the engine.
     func commit() throws(DatabaseError) {
         let next = store.changes.contents.state
         raft.invariant(next.floor >= store.state.floor, "the sequencer floor never falls")
@@ -152,7 +151,7 @@ final class LogApplier {
 
     // MARK: Reading ahead
 
-    /// Adds the keys that the backlog's entries from `index` on will read, as far as `budget` allows.
+    /// Adds to `wanted` the keys that the entries from `backlog.entries[index]` on will read, within `budget`.
     func gather(
         from index: Int, into wanted: inout WantedKeys, _ budget: inout ReadAheadBudget
     ) {
@@ -175,7 +174,7 @@ final class LogApplier {
         }
     }
 
-    /// Whether the records of a large transaction are being looked up, which ends without outside help.
+    /// Whether a large transaction awaits applying, and nothing prevents the lookup of its records from finishing.
     var isFetching: Bool {
         raft.backlog.entries.contains(where: \.isLargeTransaction) && !raft.isFailed
             && !store.isSwitching
@@ -205,8 +204,8 @@ final class LogApplier {
         return fetched.wanted.isEmpty
     }
 
-    /// Whether a sample suggests that all lookups fit in a turn. Fetching records that are in memory would cost a quarter of
-    /// the throughput.
+    /// Times the lookups of a 1-in-16 sample of the transaction's keys, and returns whether all would fit in one turn.
+    /// Prefetching records that are in memory would cost a quarter of the throughput.
     private func isReadQuickly(_ transaction: Transaction) -> Bool {
         // A checkpoint evicts recent writes from memory when it ends, which may be right after the sample.
         guard !raft.disk.schedule.isUnderWay else { return false }

@@ -1,4 +1,4 @@
-// Measures what a page of a list costs, across the threads that work on it.
+// Measures the CPU time and duration of serving one page of a list, across the threads that work on it.
 
 import EventLoop
 import KVBase
@@ -14,7 +14,7 @@ struct PageTimer: Sendable {
         start = (clock(), EventLoop.monotonicNow())
     }
 
-    /// Call on the thread that started or resumed it.
+    /// Adds the time since the start or `resume`. Call it on the thread that started or resumed the timer.
     mutating func pause() {
         call.cpuTime = call.cpuTime + (clock() - start.cpuTime)
         call.duration = call.duration + (EventLoop.monotonicNow() - start.at)

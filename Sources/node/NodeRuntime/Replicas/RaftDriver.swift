@@ -1,5 +1,3 @@
-// A replica's Raft core, connected to the disk's log and to the network.
-
 import KVBase
 import NodeCore
 import ReplicationCore
@@ -9,8 +7,8 @@ import WireProtocol
 /// Steps the Raft core of one replica, persists and sends its effects, and collects the committed entries in
 /// `backlog`. The other parts of a replica read the Raft state here. Confined to the node's event loop.
 final class RaftDriver {
-    /// A follower applies once it has this many bytes of entries, or with the next heartbeat or tick: one batch costs
-    /// much less than many.
+    /// A follower applies committed entries once they total this many bytes, or else with the next heartbeat or tick:
+    /// one batch costs much less than many.
     private static let followerBatchBytes = 16 << 10
     private static let knownNodesMax = 256
 
@@ -18,10 +16,10 @@ final class RaftDriver {
     let disk: Disk
     let context: NodeContext
     @exclusivity(unchecked) private(set) var core: Replica
-    /// What the last step has asked for. It is empty again after `finishEffects`.
+    /// The effects that the Raft core's last step has emitted. `finishEffects` clears them.
     @exclusivity(unchecked) var effects = Effects()
     @exclusivity(unchecked) var backlog = Backlog()
-    /// Whether the replica is queued for the end of this turn.
+    /// Whether the replica is queued to propose and apply entries at the end of this event loop turn.
     @exclusivity(unchecked) var isDirty = false
     /// Why the replica has stopped for good, such as a failed disk or an unknown entry. Nil while it runs.
     @exclusivity(unchecked) var failure: DatabaseError?
@@ -74,11 +72,11 @@ final class RaftDriver {
 
     // MARK: Stepping
 
-    /// The caller must follow this with `persistAndSend` and `finishEffects`.
+    /// Passes an event to the Raft core. The caller must then call `persistAndSend` and `finishEffects`.
     func step(_ event: Event, at now: Instant) { core.step(event, now: now, into: &effects) }
 
-    /// Stages the log records, sends the messages, and adds the committed entries to the backlog. Unless a request may
-    /// wait for those entries (`isAwaited`), a few of them are left for a later turn.
+    /// Stages the log records, sends the messages, and queues the committed entries for applying. They are applied in
+    /// this turn if a request may wait for them (`isAwaited`) or `followerBatchBytes` have accumulated.
     func persistAndSend(isAwaited: Bool) {
         for persist in effects.persists { disk.stage(persist, of: store.replica, in: store.group) }
         for (to, message) in effects.messages {
@@ -142,7 +140,8 @@ final class RaftDriver {
 
     // MARK: Incoming messages
 
-    /// Whether the core may see a message that has passed `isPlausible` and `acceptSender`.
+    /// Whether to pass a validated message to the Raft core; false for an append that `isUnwanted` drops. A stopped
+    /// replica also records the commit index of a heartbeat.
     func accepts(_ message: Message) -> Bool {
         if isFailed, case .heartbeat(_, let commit, _, _, _, _) = message {
             committedElsewhere = max(committedElsewhere, commit)
@@ -160,7 +159,7 @@ final class RaftDriver {
             && !(holdsDroppedTable && disk.space.canReachDrop(through: entries, commit: commit))
         guard isBehind || lacksSpace else { return false }
         if context.now < silentUntil { return true }
-        // A new leader's first entry and changes of members are always welcome.
+        // Other entries, such as a new leader's first one and membership changes, are accepted.
         guard entries.contains(where: { isBehind ? $0.kind == .command : $0.addsRecords })
         else { return false }
         silentUntil = context.now + .seconds(disk.isSpent ? 10 : 1)
@@ -175,7 +174,7 @@ final class RaftDriver {
         }
     }
 
-    /// Whether elections can have led from the current term to `term`. A broken sender could otherwise use up all terms.
+    /// Whether `term` is less than 2^32 above the current one. A broken sender could otherwise use up all terms.
     func isPlausible(_ term: Term) -> Bool {
         term <= core.term || term.rawValue - core.term.rawValue < 1 << 32
     }
@@ -224,8 +223,8 @@ final class RaftDriver {
         }.map(\.member.replica)
     }
 
-    /// Whether the other voters can elect and commit without this one: enough of them answer its
-    /// appends.
+    /// Whether the other voters can elect a leader and commit without this leader: the followers that are in the
+    /// `replicate` state form a majority.
     var othersCanLead: Bool {
         let answering = core.progress.filter { $0.state == .replicate }.map(\.member.replica)
         func isMajority(of voters: [Member]) -> Bool {

@@ -1,17 +1,15 @@
-// What a get or look makes of the bytes that the engine has for its key.
-
 import KVBase
 import NodeCore
 import ShardCore
 import ValueCore
 import WireProtocol
 
-/// What a read finds in a record's bytes between two entries of the log. It is valid only as long as those bytes.
+/// The outcome of reading one stored record without logging an entry. It is valid only as long as the record's bytes.
 enum ReadFinding {
-    /// `presentBytes`: what it counts as, for load and for limits.
+    /// The read can be answered. `presentBytes` is the size that it counts as in load statistics and response limits.
     case response(ReadResponse, presentBytes: Int)
-    /// The record or a requested field has expired by this node's clock alone. `recordBytes` is the size of the hash that may
-    /// remain.
+    /// The record or a requested field has expired by this node's clock, but not yet by the log's time, so the expiry
+    /// must be logged first. `recordBytes` is the record's size if it is an inline hash, and otherwise 0.
     case ending(recordBytes: Int)
     case damaged
 
@@ -45,12 +43,12 @@ enum ReadFinding {
 struct ReadResponse {
     /// The record; nil if there is none or it has expired.
     var record: StoredRecord?
-    /// The fields that are wanted of an inline hash.
+    /// The requested fields, if the record is an inline hash.
     var excerpt: HashExcerpt?
 
     var isMissing: Bool { record?.isTombstone ?? true }
 
-    /// Lends what the response to `operation` says.
+    /// Calls `respond` with the response's flags, sequencer and payload, which is valid only during the call.
     @inline(__always)
     func respond(
         _ operation: ClientOperation,

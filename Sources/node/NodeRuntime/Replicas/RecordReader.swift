@@ -1,5 +1,3 @@
-// Reads of single records and of several keys, which need no log entry.
-
 import KVBase
 import Metrics
 import NodeCore
@@ -11,7 +9,7 @@ import WireProtocol
 /// Serves the reads of one replica from its store: at once, or in order with the pending writes of their keys.
 /// Methods that return false have not admitted the read, which must be retried when its router is less busy.
 final class RecordReader {
-    /// What `read` decides while the engine lends it the record.
+    /// The outcome that `read` determines inside the engine's callback, and acts on after that has returned.
     private enum Step {
         /// The read has its response, or is queued behind the writes of its key.
         case admitted
@@ -20,8 +18,8 @@ final class RecordReader {
         case damaged
     }
 
-    /// The router repeats the read as a transaction, which can wait for a former owner, expire records and spread
-    /// slow lookups over several turns.
+    /// The error that makes the router repeat a multi-key read as a transaction, which can wait for a shard's former
+    /// owner, expire records and spread slow lookups over several turns.
     private static let needsLog = DatabaseError(
         .refused, "this multi-key read must be retried as a transaction to be consistent")
 
@@ -56,8 +54,8 @@ final class RecordReader {
 
     // MARK: One key
 
-    /// Responds to a `get` or `look`. If `isOrdered`, it first waits for the pending writes of its key.
-    /// Precondition: `store.key` holds its key.
+    /// Responds to a read of one key, or returns false if it must be retried. If `isOrdered`, it first waits for the
+    /// pending writes of the key. Precondition: `store.key` holds the operation's storage key.
     func read(
         _ operation: ClientOperation, _ owned: OwnedShard, _ waiter: Waiter, isOrdered: Bool
     ) throws(DatabaseError) -> Bool {
@@ -211,7 +209,7 @@ final class RecordReader {
         respond(to: waiter, with: responses)
     }
 
-    /// Leaves the storage key in `store.key`.
+    /// Appends the response for one key of a multi-key read to `responses`. Leaves its storage key in `store.key`.
     private func read(
         _ look: ClientOperation, at time: ReadTime, into responses: inout ByteWriter
     ) throws(DatabaseError) {
@@ -243,8 +241,8 @@ final class RecordReader {
 
     // MARK: Stale reads
 
-    /// Responds with what is applied here and how old that may be, regardless of pending writes. A replica that is too
-    /// far behind responds as if it did not lead, and the router asks another one.
+    /// Responds with the locally applied record and a bound on its staleness, regardless of pending writes. A replica
+    /// that is too far behind refuses, and the router asks another one. Returns false if the read must be retried.
     func readStale(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
         do throws(DatabaseError) {
             let ageMax = try operation.ageMax()

@@ -1,8 +1,6 @@
-// Creating and removing replicas.
-//
-// Removal: tombstone instead of catalog entry, in one batch -> engine durable -> removal in the log
-// -> records deleted piece by piece. A crash before the engine was durable leaves the replica whole, and
-// the controller repeats; a crash behind it leaves a log without catalog entry, which recovery removes.
+// Removal: replace the catalog entry with a tombstone in one batch, checkpoint the engine, log the removal, and delete
+// the records in pieces. A crash before the checkpoint leaves the replica whole, and the controller repeats the
+// command; a crash after it leaves a log without a catalog entry, which recovery removes.
 
 import KVBase
 import NodeCore
@@ -45,20 +43,20 @@ final class ReplicaLifecycle {
         guard let placement = group.placements.first(where: { $0.replica == id }) else {
             throw DatabaseError(.refused, "replica \(id) is not assigned to this node")
         }
-        // To log and engine a replica that follows no leader is a group of its own.
+        // A replica of a quorum table is the only member of its own log.
         let members = group.isRaftGroup ? group.placements : [placement]
         try create(group, placement, Membership(voters: members.map { Member($0) }), waiter)
     }
 
-    /// Engine first, then log, each durable, then the replica exists. A crash in between leaves
-    /// something that recovery discards and the controller's repetition replaces.
+    /// Creates a replica: durably in the engine first, then in the log, and only then starts it. After a crash in
+    /// between, recovery discards the partial replica and the controller repeats the command.
     func create(
         _ group: Group, _ placement: Placement, _ membership: Membership, _ waiter: Waiter
     ) throws(DatabaseError) {
         let id = placement.replica
         if let present = replicas[group.id] {
             guard present.id == id || !present.isFailed else {
-                // The new one takes its place; the controller repeats.
+                // Remove the stopped replica. The controller's next attempt creates the new one.
                 return removeStopped(present)
             }
             guard present.id == id else {
@@ -121,7 +119,7 @@ final class ReplicaLifecycle {
         // The controller repeats the command, and gets its response once the earlier one has ended.
         guard !creating.contains(group) else { return }
         guard let replica = replicas[group], replica.id == id else {
-            // Never created, or removed before: that stays so.
+            // The replica was never created or is already removed. Tombstones prevent a late creation.
             return try writeTombstones(group, id, waiter)
         }
         guard replica.disk.failure == nil else {
@@ -129,8 +127,8 @@ final class ReplicaLifecycle {
                 .storageFailed,
                 "cannot remove the replica: its disk \(replica.disk.path) failed")
         }
-        // It is about to hand over, or to lose the majority of a group that is dissolved: what it took
-        // is still to be answered. The controller repeats. A sole member has no successor to wait for.
+        // A leader is about to hand over, or to lose the majority of a dissolved group, and must first answer the
+        // requests that it accepted. The controller retries. A sole member has no successor to wait for.
         guard !replica.isLeader || replica.isFailed || replica.core.membership.all.count == 1
         else {
             throw DatabaseError(
@@ -177,8 +175,8 @@ final class ReplicaLifecycle {
         context.reportSoon()
     }
 
-    /// The group went on without it, but may still need its data: it stays as it is and takes no part in
-    /// anything, until the node is restarted. Only the controller knows why, and says so in `reason`.
+    /// Stops a replica that its group has replaced, but keeps its data, which may still be needed. It stays stopped
+    /// until the node restarts. `reason` is the controller's explanation, for the log.
     func setAside(
         _ group: GroupID, _ id: ReplicaID, because reason: String, _ waiter: Waiter
     ) {
@@ -199,14 +197,14 @@ final class ReplicaLifecycle {
                 replica.group, replica.id, because: "the replica is being recreated", .noOne)
             return
         }
-        // Should its disk come back after a restart.
+        // Tombstones on the other disks keep it removed if its disk works again after a restart.
         replicas.remove(replica)
         backup.didRemove(replica)
         try? writeTombstones(replica.group, replica.id, .noOne)
     }
 
-    /// Puts tombstones for a replica that is not here, so that a late command does not create it. On every
-    /// disk: any of them may be away when the one that the replica is on comes back.
+    /// Writes tombstones for a replica that is not running here, so that a late command does not create it. Every
+    /// healthy disk gets one, because any of them may be unavailable when the replica's own disk comes back.
     private func writeTombstones(_ group: GroupID, _ id: ReplicaID, _ waiter: Waiter)
         throws(DatabaseError)
     {
@@ -234,12 +232,12 @@ final class ReplicaLifecycle {
         }
     }
 
-    /// Whether a tombstone of the replica stands on any disk.
+    /// Whether any healthy disk has a tombstone for the replica.
     private func wasRemoved(_ group: GroupID, _ id: ReplicaID) -> Bool {
         disks.contains { $0.failure == nil && $0.hasTombstone(group, id) }
     }
 
-    /// Takes up deletions that an earlier process did not finish.
+    /// Resumes deleting the records of removed replicas, where an earlier process did not finish.
     private func recoverRemoved(on disk: Disk) throws(DatabaseError) {
         for kind in EngineKind.allCases {
             for (group, replica, left) in try StoreCatalog(engine: disk.engine(kind)).removed() {
@@ -251,8 +249,6 @@ final class ReplicaLifecycle {
             }
         }
     }
-
-    // What a node finds on its disks when it starts.
 
     /// Brings back every replica that both the log and an engine's catalog know. A replica known to
     /// one alone was being created or removed when the node died; the controller repeats that.
@@ -326,7 +322,7 @@ final class ReplicaLifecycle {
                 continue
             }
             guard !wasRemoved(recovered.group, recovered.replica) else {
-                // While this disk was away: another one has the tombstone.
+                // It was removed while this disk was unavailable, so the tombstone is on another disk.
                 let held = [entry.store, snapshots[entry.store]?.store].compactMap { $0 }
                 let rest = RemovedReplica(
                     disk: disk, engineKind: entry.kind, group: recovered.group,
@@ -347,9 +343,9 @@ final class ReplicaLifecycle {
         }
     }
 
-    /// A replica that the log has and no engine: it was being removed. Without a tombstone the engine is
-    /// older than the log and does not know it yet. One that has promised nothing is created again by the
-    /// controller; another must not be, since nothing here tells any more what it promised.
+    /// Removes from the log a replica that no engine has. Usually it was being removed, and has a tombstone. Otherwise
+    /// the engine is older than the log: a replica without votes or entries may be created again by the controller, and
+    /// any other gets a tombstone, since its votes and acknowledgements are lost.
     private func forget(_ recovered: RecoveredGroup, on disk: Disk) throws(DatabaseError) {
         disk.log.stageRemoval(group: recovered.group)
         guard recovered.hardState != HardState() || recovered.last != LogPosition(),
@@ -366,9 +362,8 @@ final class ReplicaLifecycle {
         try rest.engine.checkpoint()
     }
 
-    /// Empties the stores that no replica has: of interrupted snapshots that cannot be
-    /// resumed. Their numbers may be handed out again after the next start, so nothing may be left in
-    /// them.
+    /// Deletes the records of all stores except `known`; they are left by snapshots that cannot be resumed. Their ids
+    /// may be allocated again after the next start, so nothing may be left in them.
     private func clearStores(
         of catalog: StoreCatalog, on disk: Disk, but known: [StoreID]
     ) throws(DatabaseError) {
@@ -406,7 +401,7 @@ final class ReplicaLifecycle {
         let snapshot = try store.snapshotPosition()
         let restart = Restart(of: restored, snapshot: snapshot ?? applied)
         if snapshot == nil {
-            // There may have been one. From now on it is known.
+            // The store has no snapshot position recorded, but may have begun with a snapshot. Record one now.
             try store.recordSnapshot(at: restart == .snapshotTaken ? applied : LogPosition())
         }
         switch restart {
@@ -458,7 +453,7 @@ extension Disk {
         allEngines.contains { StoreCatalog(engine: $0).hasTombstone(group, replica) }
     }
 
-    /// The store of a range that waits for its deletion is not handed out again.
+    /// Prevents reuse of the id of the store that contains `range`, whose records are still to be deleted.
     func reserveStores(of range: KeyRange) {
         if let store = range.start.withUnsafeBytes({ StorageLayout.store(of: $0) }) {
             reserveStores(through: store)

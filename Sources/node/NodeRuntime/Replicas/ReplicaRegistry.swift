@@ -1,11 +1,9 @@
-// The replicas that run on a node.
-
 import KVBase
 import ShardCore
 
 /// Lets background work find replicas, but not add or remove them.
 protocol ReplicaLookup: AnyObject {
-    /// The replicas are in order of their groups.
+    /// The node's replicas, in order of their group ids.
     var all: [any HostedReplica] { get }
     func replica(of group: GroupID) -> (any HostedReplica)?
 }
@@ -15,7 +13,7 @@ typealias GroupReplicas = ReplicaRegistry<GroupReplica>
 /// Finds a node's replicas by group, and those of quorum tables also by their own id. A node has at most one replica
 /// of a group.
 final class ReplicaRegistry<Element: HostedReplica>: ReplicaLookup {
-    /// Read lanes use this on their threads, while the loop waits for them.
+    /// The replicas by group. Read threads also use this, but only while the event loop waits for them.
     @exclusivity(unchecked) private var byGroup = SortedRecords<GroupID, Element>()
     private var ownersByID: [ReplicaID: Element] = [:]
 

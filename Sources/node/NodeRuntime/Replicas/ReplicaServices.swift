@@ -1,5 +1,3 @@
-// What replicas need of their node.
-
 import KVBase
 import NodeCore
 import ShardCore
@@ -57,7 +55,7 @@ struct ReplicaServices {
         }
     }
 
-    /// Starts the digest that a command asks for, if any. If that fails, the controller asks again.
+    /// Starts the shard digest that an applied command asks for, if any. On failure the controller asks again.
     func startDigest(for applied: EngineChanges.Applied, at replica: GroupReplica) {
         guard let owned = applied.effect.verified else { return }
         let inspects = if case .shard(.inspect) = applied.command { true } else { false }

@@ -1,5 +1,5 @@
-// What a committed entry does to the batch under construction: writes to records, commands of the controller
-// to shards, members. Decided alike on every replica.
+// Applies committed record writes, shard commands and membership changes to the open batch. Every replica gets the same
+// outcomes.
 
 import BackupCore
 import KVBase
@@ -11,8 +11,8 @@ import ValueCore
 extension ReplicaStore {
     // MARK: Records
 
-    /// `waiter`: the request that is to hear of the outcome, if it is answered here. `inherited`: the operation's number, when a
-    /// former leader had logged it.
+    /// Applies a client's write to the open batch. `waiter` gets the outcome, if this replica responds. `inherited` is
+    /// the request number if a former leader logged the write; the outcome is then kept for the router to ask for.
     func apply(
         _ operation: ClientOperation, _ sequencer: Sequencer, _ waiter: Waiter?,
         inherited: RequestNumber? = nil
@@ -35,7 +35,7 @@ extension ReplicaStore {
                 key.bytes, hash: hash, sequencer,
                 UnsafeRawBufferPointer(rebasing: operation.value[1...]), flags: operation.value[0])
         }
-        // A shard that is being copied may have it in its former group.
+        // Only for owned shards: while a shard is being copied, the previous record may be in its former group.
         let previous =
             inherited != nil && owned.phase == .owned
             ? try previousRecord(hash, at: time(of: sequencer)) : nil
@@ -43,7 +43,7 @@ extension ReplicaStore {
             operation, in: owned, sequencer, hash,
             asksPrevious: (waiter != nil || inherited != nil)
                 && operation.flags.contains(.wantsPrevious))
-        // Only a claim ends so.
+        // Only a table's claim on a name fails with this code.
         if decision.error?.code == .tableExists {
             try grow(operation, in: owned, sequencer, hash, &decision)
         }
@@ -55,7 +55,8 @@ extension ReplicaStore {
             previous: previous)
     }
 
-    /// The program's effects name the same shard and epoch in the same entry, so they took effect unless this fails.
+    /// Applies a program's logged result, and responds with it unless the shard's owner or epoch has changed. The
+    /// program's effects name the same shard and epoch in the same entry, so they took effect exactly if this succeeds.
     private func applyResult(
         _ operation: ClientOperation, _ sequencer: Sequencer, _ waiter: Waiter?,
         inherited: RequestNumber?
@@ -66,7 +67,7 @@ extension ReplicaStore {
         end(waiter, nil, sequencer, response: Bytes(operation.value), inherited: inherited)
     }
 
-    /// Whether the batch so far leaves the operation's shard here, with that epoch.
+    /// Whether the group owns the operation's shard in the operation's epoch, counting the open batch's changes.
     func owns(_ operation: ClientOperation) -> Bool {
         (try? changes.contents.state.shards.owned(operation.shard, operation.epoch)) != nil
     }
@@ -94,9 +95,8 @@ extension ReplicaStore {
         changes.importing { carryOut(decision, record.value, hash, flags: record.flags) }
     }
 
-    /// Calls `body` with the record that a read finds at this place in the batch, between
-    /// operations of the entry that begins with `sequencer`, and with the fields that it wants of
-    /// an inline hash.
+    /// Calls `body` with the record that a read finds, including the open batch's changes, and with the requested
+    /// fields of an inline hash. `sequencer` is the first one of the current entry, and sets the time for expiry.
     func read(
         _ operation: ClientOperation, _ sequencer: Sequencer,
         _ body: (StoredRecord?, HashExcerpt?) -> Void
@@ -118,10 +118,10 @@ extension ReplicaStore {
         DatabaseError(.staleEpoch, "shard \(shard) changed before the write was applied")
     }
 
-    /// The time by which an operation with this sequencer judges deadlines.
+    /// The group time that an operation with this sequencer uses to decide whether records have expired.
     func time(of sequencer: Sequencer) -> Timestamp { changes.contents.state.time(of: sequencer) }
 
-    /// As `locate`, with the shards as the batch leaves them so far.
+    /// Returns the shard that holds the key `bytes`, as of the open batch, and sets `key` to its storage key.
     func locateInBatch(
         _ shard: ShardID, _ epoch: Epoch, _ bytes: UnsafeRawBufferPointer
     ) throws(DatabaseError) -> OwnedShard {
@@ -130,7 +130,7 @@ extension ReplicaStore {
         return owned
     }
 
-    /// Calls `body` with the record of `key`, nil when there is none or it is over.
+    /// Calls `body` with the record at `self.key`, whose hash is `hash`; nil if it is missing, deleted or expired.
     func withRecord<R>(
         _ hash: UInt64, at time: Timestamp, _ body: (StoredRecord?) -> R
     ) throws(DatabaseError) -> R {
@@ -143,7 +143,8 @@ extension ReplicaStore {
         try changes.withRecord(of: key.bytes, hash: hash, in: engine) { $0?.version }
     }
 
-    /// The record before a write, for `SettledWrites`; nil if the batch has no space left for it.
+    /// Copies the record at `self.key` before a write, so that a router can still ask for it after a leader change. Nil
+    /// once the batch's copies exceed their size limit.
     private func previousRecord(
         _ hash: UInt64, at time: Timestamp
     ) throws(DatabaseError) -> SettledWrites.PreviousRecord? {
@@ -163,7 +164,7 @@ extension ReplicaStore {
         }.get()
     }
 
-    /// What a write does to the record of `key`.
+    /// Determines a write's effect on the record at `self.key`, and its response, without changing anything.
     func decide(
         _ operation: ClientOperation, in owned: OwnedShard, _ sequencer: Sequencer, _ hash: UInt64,
         asksPrevious: Bool
@@ -184,7 +185,7 @@ extension ReplicaStore {
         }.get()
     }
 
-    /// Does to the record of `key` what was decided. `flags`: of `value`.
+    /// Adds the decided change of the record at `self.key` to the batch. `flags` is the record flags byte for `value`.
     func carryOut(
         _ decision: WriteDecision, _ value: UnsafeRawBufferPointer, _ hash: UInt64, flags: UInt8 = 0
     ) {
@@ -227,8 +228,8 @@ extension ReplicaStore {
 
     // MARK: Shards and members
 
-    /// Throws if `command` would move a cursor past a slice that the engine has lost, as it has when its files were
-    /// put back to an earlier state. The log cannot restore those records.
+    /// Throws if `command` would advance a shard copy past a slice of records that the engine lacks, which happens when
+    /// its files were reverted to an earlier state. The log cannot restore those records.
     func checkIngested(_ command: LogCommand) throws(DatabaseError) {
         guard case .ingested(let range) = command, let witness = range.witness,
             let owned = changes.contents.state.shards.importing(range.shard, range.epoch),
@@ -245,8 +246,8 @@ extension ReplicaStore {
         }
     }
 
-    /// Call before `apply`. If `command` is a valid flush, deletes the shard's records with one range deletion, and writes
-    /// the claims that it keeps again.
+    /// If `command` is a valid flush of a shard, deletes its records with one range deletion, and writes back the
+    /// records that reserve the table names listed in the command. Call it before `apply`.
     func deleteFlushed(by command: LogCommand, _ sequencer: Sequencer) throws(DatabaseError) {
         guard case .shard(.flush(let id, let epoch, _, let names)) = command,
             let owned = try? changes.contents.state.flushable(id, epoch)
@@ -274,7 +275,7 @@ extension ReplicaStore {
                 table: owned.shard.table, range: owned.shard.range, kind: .flushed))
     }
 
-    /// A command that is refused changes nothing, here or on any other replica.
+    /// Applies a shard command to the open batch. A refused command changes nothing, here or on any other replica.
     func apply(_ command: LogCommand, _ sequencer: Sequencer, _ waiter: Waiter?) {
         if command.endsSpan { changes.endsSpan = true }
         let shardCount = changes.contents.state.shards.count
@@ -319,7 +320,7 @@ extension ReplicaStore {
         }
     }
 
-    /// For a backup: what became of the keys of the shard, which was `before`.
+    /// Records for backups how `command` changed the ownership of a shard's keys. `before` is the shard's prior state.
     func recordEvent(_ command: LogCommand, _ sequencer: Sequencer, _ before: OwnedShard?) {
         let state = changes.contents.state
         let event = RangeEvent(
@@ -332,8 +333,8 @@ extension ReplicaStore {
         StorageLayout.range(changes.contents.id, owned.shard.table, owned.shard.range)
     }
 
-    /// A shard comes back to a store that may still hold records of an earlier stay: they go at once, and
-    /// the collection of garbage must not reach the new ones.
+    /// Deletes all records in `range` at once, such as those left from an earlier ownership of a shard. It also removes
+    /// the range from the garbage list, so that garbage collection does not delete new records.
     func clear(_ range: KeyRange) {
         changes.clear(range)
         changes.contents.garbage = changes.contents.garbage.flatMap { $0.without([range]) }
@@ -346,7 +347,7 @@ extension ReplicaStore {
 
     // MARK: Entries
 
-    /// Everything of the entry at `position` is in the batch. `last`: its highest sequencer.
+    /// Marks the entry at `position` as applied in the open batch. `last` is its highest sequencer.
     func endEntry(at position: LogPosition, last: Sequencer = .zero) {
         changes.contents.state.floor = max(changes.contents.state.floor, last)
         changes.mark = max(changes.mark, last)

@@ -1,4 +1,4 @@
-// Deleting what a store holds no more, a bounded piece at a time.
+// Deletes a store's obsolete records and tombstones, a bounded piece at a time.
 
 import KVBase
 import NodeCore
@@ -6,11 +6,11 @@ import ShardCore
 import StorageAPI
 
 extension ReplicaStore {
-    /// Ranges deleted in one go from an LSM tree.
+    /// The most key ranges that one batch deletes from an LSM engine.
     private static let garbageRanges = 256
 
-    /// Deletes a bounded piece of the garbage. Returns the ranges that are done with: their space can be
-    /// given back.
+    /// Deletes a bounded part of the ranges in `garbage`. Returns those that are now completely deleted, whose disk
+    /// space can be reclaimed.
     func collectGarbage() throws(DatabaseError) -> [KeyRange] {
         guard let first = garbage.first else { return [] }
         begin()
@@ -37,8 +37,8 @@ extension ReplicaStore {
         return done
     }
 
-    /// Deletes those of `keys` that are still tombstones of owned shards; the first sweep goes on from
-    /// `next`, or is done when that is nil.
+    /// Deletes those of `keys` that are still tombstones in owned shards. Then advances the start of `sweeps[0]`, the
+    /// range being cleared of tombstones, to `next`, or removes that range if `next` is nil.
     func forgetTombstones(_ keys: [Bytes], next: Bytes?) throws(DatabaseError) {
         begin()
         let piece = KeyRange(start: sweeps[0].start, end: next ?? sweeps[0].end)
@@ -58,14 +58,14 @@ extension ReplicaStore {
                 changes.batch.delete(key: key)
             }
         }
-        // Where it stands is not worth a batch of its own.
+        // Progress alone is not worth a write.
         changes.changedSweeps = !keys.isEmpty || next == nil
         try commit()
     }
 }
 
 extension EngineReader {
-    /// As much of the range as is deleted in one go from a B+ tree, whose checkpoint pays for each key.
+    /// The prefix of `range` with at most 5,000 keys, to delete in one batch: a B+ tree's checkpoint pays for each key.
     func firstPiece(of range: KeyRange) throws(DatabaseError) -> KeyRange {
         var count = 0
         var piece = range

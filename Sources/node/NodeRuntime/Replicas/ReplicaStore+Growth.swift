@@ -1,5 +1,5 @@
-// An inline hash that becomes a table: one operation of the log takes its fields out of the record
-// of its name, writes them as records of the table, and leaves the claim.
+// Converts an inline hash to a table. One log operation writes its fields as records of the table, and replaces the
+// hash with the record that reserves the table's name (the claim).
 
 import KVBase
 import NodeCore
@@ -7,8 +7,8 @@ import ShardCore
 import ValueCore
 
 extension ReplicaStore {
-    /// Continues a claim that met an inline hash by moving its fields into a table. `decision` is the claim's outcome so far.
-    /// `key` must hold the hash's storage key in `owned`, and does so again afterwards.
+    /// If `claim`, a table's reservation of a name, finds an inline hash there, moves its fields into the table and
+    /// updates `decision`. `self.key` must hold the hash's storage key in `owned`, and does so again afterwards.
     func grow(
         _ claim: ClientOperation, in owned: OwnedShard, _ sequencer: Sequencer, _ hash: UInt64,
         _ decision: inout WriteDecision

@@ -1,6 +1,6 @@
-// Which records requests and entries are going to read, by their storage keys.
+// Predicts the storage keys that requests and entries will read, so that they can be prefetched.
 //
-// A key too many or too few costs time and changes no result. So what cannot be decoded or located has none here:
+// A wrong prediction costs time but changes no result. So an operation that cannot be decoded or located adds no keys:
 // executing it reports the error.
 
 import KVBase
@@ -24,7 +24,8 @@ extension ReplicaStore {
         if !request.content.mayChange { addKey(request.content, in: request.shard, to: &wanted) }
     }
 
-    /// `isAwaited`: a client hears from this replica whether there was a record before.
+    /// Adds the keys that applying `step` reads. `isAwaited` means that this replica responds to clients, so plain puts
+    /// and deletes may also read the previous record.
     func addKeysRead(applying step: LoggedStep, isAwaited: Bool, to wanted: inout WantedKeys) {
         switch step {
         case .write(let operation) where operation.code == .transact:

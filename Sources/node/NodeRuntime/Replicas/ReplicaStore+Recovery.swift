@@ -1,4 +1,4 @@
-// What a start reads of a store, and what it notes there.
+// Reads and writes the store metadata that a restart needs.
 
 import KVBase
 import NodeCore
@@ -7,7 +7,7 @@ import ShardCore
 import StorageAPI
 
 extension ReplicaStore {
-    /// Nil when the engine lacks the group's state.
+    /// Loads a store's state from the engine at startup. Nil if the engine lacks it.
     convenience init?(
         _ group: GroupID, _ replica: ReplicaID, recovering id: StoreID,
         in engine: RemappedEngine, _ engineKind: EngineKind, changes: EngineChanges
@@ -47,8 +47,8 @@ extension ReplicaStore {
         journal = try ChangeJournal(recovering: id, at: position.index, in: engine)
     }
 
-    /// The position of the snapshot that the store began with, the first one for none. Nil: 0.1 made the
-    /// store and noted nothing.
+    /// The log position of the snapshot from which the store was created; index 0 if there was none. Nil for a store
+    /// made by release 0.1, which did not record it.
     func snapshotPosition() throws(DatabaseError) -> LogPosition? {
         try position(StorageLayout.snapshotKey(id))
     }
@@ -57,7 +57,7 @@ extension ReplicaStore {
         try store(position, at: StorageLayout.snapshotKey(id))
     }
 
-    /// Reads the stored value of `RestoredState.owed`.
+    /// Reads the stored position at which the replica's log ended before it was lost (`RestoredState.owed`), if any.
     func owedPosition() throws(DatabaseError) -> LogPosition? {
         try position(StorageLayout.owedKey(group, replica))
     }

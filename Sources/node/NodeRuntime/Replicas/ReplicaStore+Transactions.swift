@@ -6,7 +6,7 @@ import ShardCore
 import ValueCore
 
 extension ReplicaStore {
-    /// Most bytes of values that one transaction reads and writes: some milliseconds of the loop, on every replica.
+    /// The most bytes of values that one transaction may read and write. That takes milliseconds on every replica.
     static let transactionWorkMax = 16 << 20
     static let transactionIsTooLarge = DatabaseError(
         .tooLarge,
@@ -35,7 +35,7 @@ extension ReplicaStore {
             response: error == nil ? responses.take() : [], inherited: inherited)
     }
 
-    /// Returns why the transaction is aborted, or nil if it may run.
+    /// Returns the error that aborts the transaction, or nil if it may run. `whole` is the operation that encodes it.
     private func objection(
         to transaction: Transaction, _ whole: ClientOperation, _ sequencer: Sequencer
     ) throws(DatabaseError) -> DatabaseError? {
@@ -49,7 +49,7 @@ extension ReplicaStore {
             // Reads only what has to be known.
             guard watched != nil || owned.isImporting else { return nil }
             let hash = stableHash(key.bytes)
-            // The batch has changed nothing yet where something was fetched.
+            // A prefetched version is current, because the batch has changed nothing before this transaction.
             let version =
                 if let finding = changes.fetched?.finding(of: key.bytes, hash: hash) {
                     finding.version
@@ -102,8 +102,8 @@ extension ReplicaStore {
         return nil
     }
 
-    /// Executes joined updates and returns their responses by index. If one fails, nothing is done or returned, and they run
-    /// one by one.
+    /// Executes several updates of one hash as a single one, and returns their responses by index in the transaction.
+    /// On failure it changes nothing and returns no responses, and the caller runs them one by one.
     private func carryOut(
         _ updates: JoinedUpdates, _ first: ClientOperation, _ sequencer: Sequencer
     ) throws(DatabaseError) -> [Int: Bytes] {

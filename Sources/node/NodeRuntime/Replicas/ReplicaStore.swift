@@ -1,31 +1,29 @@
-// One replica's place in the engine of its disk.
-
 import KVBase
 import NodeCore
 import ReplicationCore
 import ShardCore
 import StorageAPI
 
-/// What a store holds beside records.
+/// A replica's stored metadata: everything in its store except the records.
 struct StoreContents {
     /// The store's id. A snapshot is received into a new store, which then replaces this one.
     var id: StoreID
     var state: GroupState
     /// Ranges whose records are still to be deleted, oldest first.
     var garbage: [KeyRange] = []
-    /// Ranges whose tombstones are still to be forgotten, where shards are owned.
+    /// The key ranges whose tombstones, left by shard copies, are still to be deleted.
     var sweeps: [KeyRange] = []
-    /// Its records may differ from those of the other replicas (Resync.swift).
+    /// Whether the records may differ from those of the other replicas, after an unsafe quorum recovery.
     var isSuspect = false
-    /// Hints for running imports.
+    /// Facts that let shard copies into this store skip work.
     var importHints = ImportHints()
 }
 
-/// The records of one replica and the state of its group. No other type writes to them, and what is said of
-/// them here is what the engine holds: changes are made to `EngineChanges`, and count once that is written.
+/// The records of one replica and the state of its group. No other type writes to them. Its properties reflect what the
+/// engine holds: changes collect in `changes`, and become visible with `commit`.
 ///
-/// It calls only its `readers`, and returns outcomes to the caller. A class, for a read that hands out what the engine
-/// holds would otherwise copy all of this.
+/// It calls back only its `readers`, and returns outcomes to the caller. It is a class, because a read that lends the
+/// engine's bytes would otherwise copy all of it.
 final class ReplicaStore {
     let group: GroupID
     let replica: ReplicaID
@@ -35,19 +33,19 @@ final class ReplicaStore {
     @exclusivity(unchecked) private(set) var contents: StoreContents
     /// Shards that are being copied here.
     private(set) var imports: [ShardID]
-    /// The `byteCount` of the state.
+    /// The cached value of `state.byteCount`.
     private(set) var stateBytes: Int
     /// Nil unless the replica belongs to a quorum table.
     let ranges: RangeStore?
     var readers = SnapshotReaders()
     /// The journal of changed keys, kept while another replica pulls a snapshot.
     @exclusivity(unchecked) var journal: ChangeJournal?
-    /// `install` has switched to another store, which is not durable yet.
+    /// Whether `install` has switched to another store, and the switch is not durable yet.
     @exclusivity(unchecked) var isSwitching = false
     @exclusivity(unchecked) var absenceWatches = AbsenceWatches()
     var sizes = StoreSizes()
 
-    /// A store as it is in the engine, or is to be made by `create`.
+    /// Wraps a store that exists in the engine, or that `create` is about to write. It does not access the engine.
     init(
         _ group: GroupID, _ replica: ReplicaID, _ contents: StoreContents,
         in engine: RemappedEngine, _ engineKind: EngineKind, changes: EngineChanges,
@@ -79,10 +77,10 @@ final class ReplicaStore {
 
     // MARK: Reading
 
-    /// The storage key that was put together last.
+    /// A reused buffer with the storage key that was built last, as by `locate`.
     var key: StorageKey { changes.key }
 
-    /// The shard that holds the operation's key, which `key` has afterwards.
+    /// Returns the shard that holds the operation's key, and sets `self.key` to its storage key.
     func locate(_ operation: ClientOperation) throws(DatabaseError) -> OwnedShard {
         try locate(operation.shard, operation.epoch, operation.key)
     }
@@ -95,7 +93,6 @@ final class ReplicaStore {
         return owned
     }
 
-    /// The version of a storage key.
     func version(of key: UnsafeRawBufferPointer) throws(DatabaseError) -> RecordVersion? {
         try engine.get(key) { $0.flatMap { StoredRecord($0) }?.version }
     }
@@ -168,9 +165,9 @@ final class ReplicaStore {
         changes.batch.put(key, writer.bytes)
     }
 
-    // MARK: Coming into being
+    // MARK: Creating and replacing
 
-    /// Enters a new replica. Whatever an earlier, unfinished use left in the store is deleted.
+    /// Writes a new replica's state and catalog entry. Whatever an unfinished earlier use left in the store is deleted.
     func create() throws(DatabaseError) {
         begin()
         changes.batch.delete(StorageLayout.range(id))
@@ -179,21 +176,22 @@ final class ReplicaStore {
         try commit()
     }
 
-    /// A snapshot that lies whole in its store replaces everything, except for the records of `frozen`.
+    /// Switches to the store of a completely received snapshot. The old store's records become garbage, except those of
+    /// `frozen`, a shard that is being handed over.
     func install(_ snapshot: StoreContents, keeping frozen: Shard? = nil) throws(DatabaseError) {
         // The snapshot skips writes.
         absenceWatches = AbsenceWatches()
         begin()
         changes.contents = snapshot
         changes.contents.garbage = garbage + [StorageLayout.range(id)] + snapshot.garbage
-        // Should the log not hear of it before the process ends.
+        // The position is recorded in case the process ends before the log records the snapshot.
         enterCatalog(after: snapshot.state.applied)
         if let frozen { keepFrozenRecords(of: frozen) }
         try commit()
         journal = nil
     }
 
-    /// `snapshot`: the position of the one that the store began with, the first position for none.
+    /// Makes the batch write the catalog entry, and the position of the store's initial snapshot (index 0 for none).
     private func enterCatalog(after snapshot: LogPosition) {
         changes.changedState = true
         changes.entersCatalog = true
@@ -201,8 +199,8 @@ final class ReplicaStore {
             StorageLayout.snapshotKey(changes.contents.id), StorageLayout.encode(snapshot))
     }
 
-    /// A store that was filled is not wanted any more. Should the process end before this is written, the
-    /// next one finds that no replica has it.
+    /// Schedules the deletion of the store `id`, which holds an unwanted snapshot. If the process ends before this is
+    /// written, the next start deletes the store, since no replica has it.
     func discard(_ id: StoreID) { contents.garbage.append(StorageLayout.range(id)) }
 }
 
@@ -213,7 +211,7 @@ extension GroupState {
 }
 
 extension StorageKey {
-    /// Puts the key of a record together; throws when the shard does not hold it.
+    /// Builds the storage key of a record. Throws if the key is outside the shard's range.
     func set(
         _ store: StoreID, _ owned: OwnedShard, _ key: UnsafeRawBufferPointer
     ) throws(DatabaseError) {

@@ -1,5 +1,3 @@
-// Which replicas an engine holds, and which were removed from it.
-
 import KVBase
 import NodeCore
 import ShardCore
@@ -97,7 +95,7 @@ final class RemovedReplica {
         self.garbage = garbage
     }
 
-    /// Puts the tombstone in the place of the catalog's entry.
+    /// Replaces the replica's catalog entry with a tombstone that lists the key ranges still to be deleted.
     func writeTombstone() throws(DatabaseError) {
         var batch = EngineBatch()
         batch.delete(StorageLayout.catalogKey(group, replica))
@@ -106,7 +104,7 @@ final class RemovedReplica {
         try engine.apply(batch)
     }
 
-    /// Deletes a bounded piece of the records. Returns the range that is done with, if one is.
+    /// Deletes a bounded part of the first range in `garbage`. Returns that range once it is completely deleted.
     func collectGarbage() throws(DatabaseError) -> KeyRange? {
         guard let first = garbage.first else { return nil }
         let piece = engineKind == .lsm ? first : try engine.firstPiece(of: first)

@@ -1,5 +1,3 @@
-// The path of a write through a leader: admission, batching, proposing and completion.
-
 import KVBase
 import Metrics
 import NodeCore
@@ -14,7 +12,7 @@ final class WritePipeline {
     /// How long a former leader keeps the requests that it logged. The next leader commits or replaces them within a
     /// few round trips, and the routers' deadline is much longer.
     private static let orphansKept = Nanoseconds.seconds(1)
-    /// The response to the requests in an entry that this leader may not see committed.
+    /// The error for requests whose entry was logged before a leader change, and may or may not be committed.
     private static let leadershipLost = DatabaseError(
         .unknownOutcome, "the leader changed before the request completed")
 
@@ -25,7 +23,7 @@ final class WritePipeline {
     @exclusivity(unchecked) var settledWrites: SettledWrites
     @exclusivity(unchecked) var clock: SequencerClock
     @exclusivity(unchecked) private(set) var fullAcks = PendingFullAcks()
-    /// When a former leader gives up on the requests that it logged.
+    /// The time at which a former leader fails its still unresolved logged requests with an unknown outcome.
     private(set) var orphansUntil = Instant.distantFuture
 
     private let raft: RaftDriver
@@ -61,7 +59,7 @@ final class WritePipeline {
             && raft.disk.allowance.isUsedUp(unstaged: requests.unloggedBytes, at: context.now)
     }
 
-    /// Throws if a write that asks for all acknowledgements would wait in vain, so that its client need not time out.
+    /// Throws if a voter is silent or lagging, so that a write with `ACKS ALL` fails at once instead of timing out.
     func checkVoters() throws(DatabaseError) {
         guard let straggler = raft.core.straggler(at: context.now) else { return }
         fullAcks.recordRefusal()
@@ -104,8 +102,8 @@ final class WritePipeline {
         return transaction
     }
 
-    /// Queues a transaction, or returns false like `admitUpdate`. Records that are not looked up by `end` count with the
-    /// largest possible size. `programKeys` are the keys that the transaction's program has used.
+    /// Queues a transaction, or returns false if it must be retried. Records whose size is not looked up by the time
+    /// `end` count as the largest possible. `programKeys` are the keys used by the program that produced it, if any.
     func log(
         _ operation: ClientOperation, _ transaction: Transaction, _ waiter: Waiter,
         lookingUntil end: Instant, programKeys: [RequestQueue.Subject] = []
@@ -131,7 +129,8 @@ final class WritePipeline {
         return true
     }
 
-    /// Returns the bytes of `operation`, with `.zero` in place of each valid token of `AbsenceWatches`.
+    /// Returns the encoded `operation`. For each key that WATCH found missing and that is still unwritten, the
+    /// `AbsenceWatches` token is replaced with the sequencer `.zero`.
     private func resolvingAbsences(
         in transaction: Transaction, _ operation: ClientOperation
     ) throws(DatabaseError) -> Bytes {
@@ -165,7 +164,8 @@ final class WritePipeline {
         )
     }
 
-    /// Describes the record under `store.key` on which the operation depends. Throws if the operation is malformed.
+    /// Returns the key hash, stored size and write demand of the record at `store.key`, for the request queue. Without
+    /// `looksUp`, the size is the largest possible. Throws if the operation is malformed.
     private func subject(_ operation: ClientOperation, looksUp: Bool = true) throws(DatabaseError)
         -> RequestQueue.Subject
     {
@@ -286,7 +286,7 @@ final class WritePipeline {
         try enqueue(unawaited: writer.bytes, keyHash: hash)
     }
 
-    /// Queues the command that ends a slice of an import, and returns the index of its entry.
+    /// Queues the encoded command that records a copied slice of a shard as ingested, and returns its entry's index.
     func enqueueSlice(_ command: Bytes) throws(DatabaseError) -> LogIndex {
         // Counting as a full entry keeps it alone in one, where followers look for it.
         let isQueued = command.withUnsafeBytes {
@@ -357,7 +357,7 @@ final class WritePipeline {
             if let oldest = requests.unlogged[index].waiters.first, oldest.slot >= 0 {
                 context.metrics.proposeWait.observe(oldest.age(at: now))
             }
-            // An empty one is a mark, which has a sequencer too.
+            // An empty batch, from `logMark`, gets a sequencer too.
             let base = clock.issue(max(1, count), wallClock: wallClock)
             raft.invariant(base > store.state.floor, "new sequencers are above all applied ones")
             payloads.append(requests.takePayload(of: index, base: base))
@@ -370,7 +370,7 @@ final class WritePipeline {
         return payloads
     }
 
-    /// The core has appended the `count` entries of `makePayloads`, the first of them at `position`.
+    /// Records that the Raft core has appended the `count` entries of `makePayloads`, the first at `position`.
     func didLog(_ count: Int, from position: LogPosition) {
         precondition(count == requests.unlogged.count)
         requests.didLog(from: position, at: context.now)
@@ -403,7 +403,7 @@ final class WritePipeline {
         return applied
     }
 
-    /// Responds to the writes of the batch that the store has just committed, whose application began at `applying`.
+    /// Responds to the writes of the just committed batch, which was applied from time `applying` to `applied`.
     func complete(_ changes: EngineChanges, applying: Instant, applied: Instant) {
         let slowBound = context.times.slowBound
         for outcome in changes.outcomes where outcome.waiter.slot >= 0 {
@@ -439,8 +439,8 @@ final class WritePipeline {
         }
     }
 
-    /// Responds to the writes that need only the leader's disk, once that has them. A leader without its lease may have a
-    /// successor that lacks them. Unconfirmed reads may precede them, and must get their responses first.
+    /// Responds to `ACKS LEADER` writes that are durable on this leader. It waits while the leader has no lease, since
+    /// a successor may lack them, and while reads await a majority, since those may precede them.
     func respondAlone() {
         guard requests.hasAlone else { return }
         let now = context.now
@@ -486,7 +486,7 @@ final class WritePipeline {
         }
     }
 
-    /// Without `.byAll` in `flags`, the router reports that not every replica has confirmed the write.
+    /// Sends a held `ACKS ALL` response. Without `.byAll`, the router reports that not all replicas confirmed.
     private func send(_ response: PendingFullAcks.Outcome, _ flags: ResponseFlags) {
         response.payload.withUnsafeBytes {
             responder.reply(

@@ -1,15 +1,13 @@
-// Records which keys a store's batches change, while another replica is being filled.
-
 import KVBase
 import NodeCore
 import ReplicationCore
 import ShardCore
 import StorageAPI
 
-/// Each record is written in the batch that it describes, so every view and every recovered engine has a journal
-/// without gaps that ends at its applied position.
+/// Records which keys a store's batches change, while another replica pulls a snapshot. Each journal record is written
+/// in the batch that it describes, so every view and recovered engine has a gapless journal up to its applied position.
 ///
-/// It names only what the log changes. Garbage collection and sweeps differ between replicas, and are left out.
+/// It lists only what the log changes. Garbage collection and sweeps differ between replicas, and are left out.
 final class ChangeJournal {
     private let store: StoreID
     private let engine: any StorageEngine
@@ -27,7 +25,7 @@ final class ChangeJournal {
         try engine.apply(batch)
     }
 
-    /// Nil if the store keeps no journal.
+    /// Reopens the store's journal after a restart at the applied index `applied`. Nil if the store has none.
     init?(
         recovering store: StoreID, at applied: LogIndex, in engine: any StorageEngine
     ) throws(DatabaseError) {
@@ -43,7 +41,8 @@ final class ChangeJournal {
         }
     }
 
-    /// Adds the batch's record to it. Precondition: so far it changes only records of tables.
+    /// Adds to `changes` a journal record of the keys that it changes. `before` is the applied position before the
+    /// batch. Precondition: so far the batch changes only records of tables.
     func append(to changes: EngineChanges, after before: LogPosition) {
         let after = changes.contents.state.applied
         let written = writtenBytes..<writtenBytes + UInt64(changes.batch.byteCount)
@@ -75,7 +74,7 @@ final class ChangeJournal {
         untrimmedBytes += UInt64(record.count)
     }
 
-    /// Deletes the records of batches that end before `index`. Precondition: it is applied.
+    /// Deletes the journal records of batches that end before `index`, which must already be applied.
     func trim(before index: LogIndex) throws(DatabaseError) {
         guard index > trimmedBefore else { return }
         try delete(

@@ -1,5 +1,3 @@
-// How a snapshot starts, ends and is installed, whether it is pulled (`SnapshotTransfers`) or pushed (`PushedSnapshots`).
-
 import KVBase
 import Metrics
 import NodeCore
@@ -68,7 +66,8 @@ extension GroupReplica: SnapshotSending, SnapshotReceiving {
 
     // MARK: Follower
 
-    /// Not if the log reaches beyond the snapshot: those entries would stay, and may rely on slices in the old store.
+    /// Whether a snapshot at `position` may be installed: it must advance the replica or resynchronize it. From format
+    /// version 6 the log must not reach beyond it, as those entries would stay and may rely on slices in the old store.
     func canInstallSnapshot(at position: LogPosition) -> Bool {
         let last = core.lastPosition
         if needsResync, position == last { return true }
@@ -77,7 +76,7 @@ extension GroupReplica: SnapshotSending, SnapshotReceiving {
             && !(keepsEntries && context.formatVersion >= .bulkTransfers)
     }
 
-    /// Precondition: the store was never installed, and no progress file names it.
+    /// Deletes an abandoned snapshot's store, which must not have been installed or be named by a progress file.
     func discardSnapshot(in id: StoreID) {
         store.discard(id)
         services.maintenance.garbage.add(self)
@@ -116,11 +115,11 @@ extension GroupReplica: SnapshotSending, SnapshotReceiving {
         }
     }
 
-    /// `completion` runs once the switch is durable, unless the replica has ended.
+    /// Replaces the replica's store. `completion` runs once that is durable, unless the replica has stopped.
     private func switchStore(
         to contents: StoreContents, then completion: @escaping () -> Void
     ) throws(DatabaseError) {
-        // It may have been elected meanwhile: what it sends is of the store that goes.
+        // This replica may have been elected meanwhile, and be sending snapshots of the old store.
         pushedSnapshots?.willSwitchStore()
         snapshots.willSwitchStore()
         shardTransfers.reset()

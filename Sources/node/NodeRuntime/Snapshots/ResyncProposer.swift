@@ -1,11 +1,11 @@
-// Logs `resync` for a leader that is suspect.
+// Proposes `resync` on a leader whose records may differ from its followers', so that they copy its records.
 
 import KVBase
 import NodeCore
 import SystemdSupport
 
 final class ResyncProposer {
-    /// The interval at which the proposal is repeated, since it may be lost. A second one only repeats work.
+    /// The interval at which `resync` is proposed again, since it may be lost. A duplicate only repeats work.
     private static let retryInterval = Nanoseconds.seconds(5)
 
     private unowned let replica: any HostedReplica

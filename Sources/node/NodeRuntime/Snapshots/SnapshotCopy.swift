@@ -13,7 +13,7 @@ final class SnapshotCopy {
         case failed(reason: String)
     }
 
-    /// What the copy may do at present.
+    /// The current parameters for pulling: the leader's term, the oldest acceptable log index, and the sources.
     struct Allowance {
         /// The term of the leader.
         var term: Term
@@ -22,7 +22,7 @@ final class SnapshotCopy {
         var sources: [NodeID]
         /// Whether the leader is a last resort, because it is slow or is being replaced.
         var avoidsLeader: Bool
-        /// Snapshot transfers on this disk share the memory for slices.
+        /// The number of snapshots being received on this disk, which share the memory for slices.
         var snapshotCount: Int
     }
 
@@ -36,10 +36,10 @@ final class SnapshotCopy {
     /// The store that the replica uses until this one is installed.
     private let current: ReplicaStore
     private let disk: Disk
-    /// Asked before each pull. Nil pauses the copy until `proceed`.
+    /// Returns the parameters for the next pull. Nil pauses the copy until `proceed` is called again.
     private let allowance: () -> Allowance?
     private let didEnd: (Outcome) -> Void
-    /// What was missing when this process took the copy up.
+    /// The key ranges that were still to be copied when this process began or resumed the copy.
     private let resumedWithout: KeyRangeSet
     private var sources = SnapshotSources()
     private var request: IORequest?
@@ -75,7 +75,7 @@ final class SnapshotCopy {
         step?.cancel()
     }
 
-    /// Starts what can be started. Whatever has failed is retried by the next call.
+    /// Starts the next pull and the next write step, unless they are running. Each call retries what has failed.
     func proceed() {
         guard !isStopped else { return }
         if request == nil, pull == nil, plan.wantsPull {
@@ -139,7 +139,7 @@ final class SnapshotCopy {
         }
     }
 
-    /// Nil if there is no valid answer.
+    /// Passes a pull's records to the plan, and returns the kind of the response; nil if it failed or is invalid.
     private func receive(
         _ result: Result<Pulled, DatabaseError>, from source: NodeID, sliceBytesMax: Int
     ) -> SnapshotResponse.Kind? {
@@ -212,7 +212,7 @@ final class SnapshotCopy {
                 })
         case .install(let state, let sweeps):
             guard let allowed = allowance() else { return }
-            // A leader may have let go of the entries that follow, or lead a revived group.
+            // The leader may have compacted the entries after the snapshot, or lead the group after an unsafe recovery.
             guard allowed.term == term, state.applied.index >= allowed.floor else {
                 plan.reopen()
                 return proceed()

@@ -143,7 +143,8 @@ final class SnapshotLeader {
             memoryStart: replica.core.compacted.index)
     }
 
-    /// The lower of two estimates: the size scan ignores compression, and the engine counts overwritten records.
+    /// The group's size in bytes, and whether that covers all shards. It is the lower of two overestimates, if both
+    /// exist: the size scan ignores compression, and the engine counts overwritten records.
     private var groupSize: (UInt64, isComplete: Bool) {
         let shards = replica.store.state.shards.elements
         let counted = shards.compactMap { sizes.reports[$0.shard.id]?.bytes }

@@ -11,14 +11,14 @@ import ShardCore
 import StorageAPI
 import Synchronization
 
-/// The file that lets a snapshot resume. It lies in the engine's directory, so that an older copy of that brings its own
-/// progress. All calls block.
+/// The file that lets a snapshot transfer resume. It is in the engine's directory, so that restoring an older copy of
+/// the engine also restores the matching progress. All calls block.
 final class SnapshotProgressFile: Sendable {
     private static let magic = Bytes("RKFILL01".utf8)
 
     private let directory: String
     private let path: String
-    /// Held during a write, so that none follows the removal.
+    /// Whether `remove` was called. The mutex is held during a write, so that none can follow the removal.
     private let isRemoved = Mutex(false)
 
     init(_ group: GroupID, _ replica: ReplicaID, disk: String, engine: EngineKind) {
@@ -26,7 +26,8 @@ final class SnapshotProgressFile: Sendable {
         path = "\(directory)/fill-\(group)-\(replica)"
     }
 
-    /// Nil if there is none. A file that is damaged, or whose store was installed as `current`, is removed.
+    /// Reads the snapshot's store and progress; nil if there is no file. A file that is damaged, or that names the
+    /// replica's `current` store, is removed and also gives nil.
     func recover(
         besides current: StoreID
     ) throws(DatabaseError) -> (store: StoreID, progress: SnapshotPullProgress)? {

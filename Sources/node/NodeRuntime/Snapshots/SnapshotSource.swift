@@ -8,7 +8,7 @@ import Synchronization
 import SystemdSupport
 
 final class SnapshotSource {
-    /// A snapshot transfer that takes longer is worth a checkpoint, after which the journal survives a crash.
+    /// How long after starting a journal the engine is checkpointed, so that a long snapshot transfer survives a crash.
     private static let checkpointAfter = Nanoseconds.seconds(1)
 
     private final class Revocation: Sendable {
@@ -24,7 +24,7 @@ final class SnapshotSource {
         func read(into writer: BlockWriter) throws(DatabaseError) -> Bytes {
             let response = try SnapshotPullReader(view, into: writer).respond(query)
             sentBytes.increment(by: UInt64(writer.byteCount))
-            // The files of a store that is given up are dropped whatever views there are.
+            // An abandoned store's files are deleted even under open views, so the response may lack records.
             if revocation.isRevoked.load(ordering: .sequentiallyConsistent) {
                 throw DatabaseError(
                     .unavailable,
@@ -38,7 +38,7 @@ final class SnapshotSource {
     private let store: ReplicaStore
     private let disk: Disk
     private var readers = JournalReaders()
-    /// The views of targets that are settling.
+    /// The engine view kept for each target that has finished its first scan, so that its transfer ends despite writes.
     private var kept: [ReplicaID: (view: StoreView, usedAt: Instant)] = [:]
     private var revocation = Revocation()
     private var checkpointAt = Instant.distantFuture
@@ -76,7 +76,7 @@ final class SnapshotSource {
         kept[target] = nil
     }
 
-    /// Ends all views of the store, which is about to be replaced or removed.
+    /// Fails the running pulls and drops the kept views, because the store is about to be replaced or removed.
     func revokeViews() {
         revocation.isRevoked.store(true, ordering: .sequentiallyConsistent)
         revocation = Revocation()

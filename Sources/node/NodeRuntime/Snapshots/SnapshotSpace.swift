@@ -10,13 +10,13 @@ import SystemdSupport
 final class SnapshotSpace {
     private unowned let replica: any SnapshotReceiving
     private let context: NodeContext
-    /// Returns the `claimedBytes` of the other replicas on the disk.
+    /// Returns the disk space, in bytes, that each other replica on the disk has reserved for an incoming snapshot.
     private let otherClaims: () -> [UInt64]
     private var admission = SnapshotAdmission()
     private var measurement: StoreMeasurement?
-    /// Copies that have room on this disk, including this one.
+    /// The number of incoming snapshots that have reserved space on this disk, including this one.
     private(set) var snapshotCount = 1
-    /// The replica must take no entries and no votes meanwhile.
+    /// Whether the old records are being dropped to make room. The replica must not take entries or vote meanwhile.
     private(set) var isDroppingRecords = false
 
     init(
@@ -26,17 +26,18 @@ final class SnapshotSpace {
         (self.replica, self.context, self.otherClaims) = (replica, context, otherClaims)
     }
 
-    /// While the copy does not fit.
+    /// The needed and available bytes while the snapshot does not fit on the disk; otherwise nil.
     var shortage: SpaceShortage? { admission.shortage }
 
-    /// Between two reviews a fast copy can use up a small disk.
+    /// Whether the snapshot has reserved space and some is still free. A fast copy can fill a disk between reviews.
     var allowsPull: Bool { admission.claimedBytes > 0 && room.availableBytes > 0 }
 
     var claimedBytes: UInt64 { admission.claimedBytes }
 
     func release() { (admission, measurement) = (SnapshotAdmission(), nil) }
 
-    /// Decides whether the copy has enough disk space. It is called with each lease, whose `hasMajority` is then fresh.
+    /// Decides whether the copy has enough disk space, and frees some if it may. Call it for each received lease, so
+    /// that `lease.hasMajority` is current.
     func review(_ lease: SnapshotLease, for copy: SnapshotCopy) {
         let disk = replica.disk
         let claims = otherClaims().filter { $0 > 0 }
@@ -75,7 +76,8 @@ final class SnapshotSpace {
         return room
     }
 
-    /// 0 while garbage or log segments are being deleted, which may make room by itself.
+    /// Estimates the bytes that dropping the replica's records would free. Returns 0 while garbage or log segments are
+    /// being deleted, which may make room by itself.
     private func measureOldRecords() -> UInt64 {
         let store = replica.store
         guard store.state.shards.count > 0, store.garbage.isEmpty, !replica.disk.logTrims.isAwaited

@@ -10,12 +10,12 @@ import SystemdSupport
 final class SnapshotTarget {
     private enum Phase {
         case copying, installing
-        /// The progress file goes first: it must never name a store whose records are being deleted.
+        /// The progress file is being removed. That comes first, as it must never name a store that is being deleted.
         case removingFile(isInstalled: Bool, isUnderWay: Bool)
     }
 
     let space: SnapshotSpace
-    /// See `SnapshotSources.candidates`.
+    /// The nodes that the controller has named as snapshot sources for this new replica.
     var trusted: [NodeID] = []
     private unowned let replica: any SnapshotReceiving
     private let context: NodeContext
@@ -60,17 +60,17 @@ final class SnapshotTarget {
             })
     }
 
-    /// The replica has ended. The progress stays for the next process.
+    /// Stops copying, because the replica has stopped. The progress file stays, so that the next process can resume.
     func stop() {
         copy?.stop()
         order.drop()
     }
 
-    /// The replica was removed, with the copy's store.
+    /// Deletes the snapshot's progress file, after the replica was removed together with the partly copied store.
     func didRemoveReplica() {
         guard let file = copy?.file else { return }
         context.jobs.run(on: replica.disk.transferThreads.reader) {
-            // No start reads the file of a removed replica.
+            // A failure is harmless, since the file of a removed replica is never read.
             try? file.remove()
         } then: {
         }
@@ -78,7 +78,7 @@ final class SnapshotTarget {
 
     // MARK: The lease
 
-    /// See `SnapshotOrder.receive`.
+    /// The replica's applied position; nil while its records are being replaced or may differ from the other replicas'.
     private var usable: LogPosition? {
         replica.isInstallingSnapshot || replica.store.isSuspect ? nil : replica.store.state.applied
     }

@@ -1,5 +1,3 @@
-// A replica's three roles in the pulled snapshots of format version 6: leader, source and target.
-
 import EventLoop
 import KVBase
 import NodeCore
@@ -12,7 +10,8 @@ protocol SnapshotNoticeSender: AnyObject {
     func sendToMembers(_ notice: SnapshotNotice, about member: ReplicaID)
 }
 
-/// Routes notices and time to the roles. Its timer runs only while one of them has work.
+/// Dispatches snapshot messages and timer ticks to a replica's three roles in pulled snapshots (format version 6):
+/// leader, source and target. Its timer runs only while one of them has work.
 final class SnapshotTransfers: TransferEndpoint, SnapshotNoticeSender {
     let space: SnapshotSpace
     private unowned let replica: any SnapshotSending & SnapshotReceiving
@@ -27,7 +26,7 @@ final class SnapshotTransfers: TransferEndpoint, SnapshotNoticeSender {
     private var timer: LoopTimer?
     private var requestDue = Instant.origin
 
-    /// See `SnapshotSpace` for `otherClaims`.
+    /// `otherClaims` returns the bytes that each other replica on the disk has reserved for an incoming snapshot.
     init(
         _ replica: any SnapshotSending & SnapshotReceiving, _ context: NodeContext,
         transfers: Transfers, sizes: SizeScanner, otherClaims: @escaping () -> [UInt64]
@@ -42,7 +41,7 @@ final class SnapshotTransfers: TransferEndpoint, SnapshotNoticeSender {
 
     deinit { timer?.cancel() }
 
-    /// Takes up the journal and the copy that an earlier process left.
+    /// Resumes the change journal and the partial snapshot copy, if any, that an earlier process left.
     func recover(_ copy: (store: StoreID, progress: SnapshotPullProgress)?) {
         if let copy { target.begin(into: copy.store, from: copy.progress) }
         if !isIdle { startTimer() }
@@ -82,17 +81,18 @@ final class SnapshotTransfers: TransferEndpoint, SnapshotNoticeSender {
 
     /// Whether a pulled or a pushed snapshot is being received.
     var isReceiving: Bool { orderedIn != nil || replica.pushedSnapshots?.store != nil }
-    /// The term of the leader that has ordered a snapshot transfer.
+    /// The term of the leader that ordered the snapshot which this replica is pulling; nil if none is ordered.
     var orderedIn: Term? { target.orderedIn }
-    /// The store that is being filled.
+    /// The store into which a snapshot is being copied, if any.
     var store: StoreID? { target.store }
 
     var shortage: SpaceShortage? { space.shortage }
 
-    /// The nodes that the controller has named as sources for this new replica.
+    /// Sets the nodes that the controller has named as snapshot sources for this new replica.
     func trust(_ sources: [NodeID]) { target.trusted = sources }
 
-    /// For a follower that cannot use the log. The request may be lost: repeat it as often as convenient.
+    /// Asks the leader for a snapshot, at most once a second, because this follower cannot use the log. The request may
+    /// be lost, so call this repeatedly.
     func requestSnapshot() {
         let now = context.now
         guard requestDue <= now, !isReceiving, !replica.isLeader else { return }
@@ -102,7 +102,7 @@ final class SnapshotTransfers: TransferEndpoint, SnapshotNoticeSender {
 
     // MARK: Messages
 
-    /// A node that reaches the format version later than its peers joins in when they repeat themselves.
+    /// Whether this replica handles pulled snapshots. Peers repeat their notices if it sees the upgrade late.
     private var takesPart: Bool { replica.isRaftGroup && context.formatVersion >= .bulkTransfers }
 
     func open(_ query: Bytes, for requester: NodeID) throws(DatabaseError) -> any BlockSource {

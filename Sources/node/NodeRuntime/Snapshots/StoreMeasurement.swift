@@ -1,5 +1,3 @@
-// Adds up the records of a store in the background, for an engine that cannot estimate their size.
-
 import KVBase
 import NodeCore
 
@@ -42,7 +40,7 @@ final class StoreMeasurement {
         }
     }
 
-    /// Returns the bytes, and the last key unless the range has ended.
+    /// Scans about `bytesMax` of `range`. Returns the bytes read, and the last key visited unless the range has ended.
     private static func read(
         _ range: KeyRange, of view: StoreView, _ bytesMax: Int
     ) throws(DatabaseError) -> (Int, Bytes?) {

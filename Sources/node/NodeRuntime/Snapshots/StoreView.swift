@@ -1,13 +1,11 @@
-// A view of a store from which pulls of a snapshot transfer are answered.
-
 import KVBase
 import NodeCore
 import ReplicationCore
 import StorageAPI
 
-/// Read by one thread at a time. The engine's view ends with the last reference.
+/// A read-only view of a store that answers snapshot pulls, on one thread at a time. It is released on deinit.
 final class StoreView: SnapshotView, Sendable {
-    /// Keeps a pull through deleted records well below the puller's timeout.
+    /// The most deleted records that one scan skips, which keeps a pull well below the puller's timeout.
     private static let deletedMax = 200_000
 
     let store: StoreID
@@ -22,7 +20,8 @@ final class StoreView: SnapshotView, Sendable {
 
     deinit { snapshot.release() }
 
-    /// A snapshot transfer that is settling stays with the view that was `kept` for it, unless that has become too old.
+    /// Returns the view that answers `query`: `kept` if the target has finished its first scan and `kept` is not older
+    /// than it accepts, and otherwise a new one.
     static func answering(
         _ query: SnapshotQuery, from store: ReplicaStore, kept: StoreView?
     ) throws(DatabaseError) -> StoreView {

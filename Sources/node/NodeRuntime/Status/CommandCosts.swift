@@ -1,5 +1,3 @@
-// The CPU time, calls and failures of each command and script that this node evaluates.
-
 import KVBase
 import LeaderCommands
 import NodeCore
@@ -8,7 +6,7 @@ import TelemetryCore
 /// The calls and CPU time of each command, in the current period and the previous one.
 struct CommandCosts {
     struct Call {
-        /// Consists of the product's own command names and hexadecimal digits, so JSON needs no escapes.
+        /// The command's name, with the hex digest for a script. It is never client text, so JSON needs no escapes.
         var name: String
         var outcome = CommandRun.Outcome.succeeded
         var cpuTime: Nanoseconds
@@ -58,9 +56,9 @@ struct CommandCosts {
 
     private var current: [String: Line] = [:]
     private var previous: [String: Line] = [:]
-    /// Cumulative. A counter is named without a script's digest, so that generated scripts do not create ever new series.
+    /// Cumulative CPU time by command. Scripts share one counter, so generated ones create no new metric series.
     private var cpuTimes = CPUCounters<String>()
-    /// What `cpuTimes` has yet to count. Hashing a name for each frame would cost 0.5 % of the CPU time.
+    /// CPU time of shared work that is not in `cpuTimes` yet. Adding it per frame would cost 0.5 % of the CPU.
     private var shared = (requests: Nanoseconds.zero, replication: Nanoseconds.zero)
 
     mutating func add(_ time: Nanoseconds, for work: SharedWork) {

@@ -1,12 +1,11 @@
-// The large keys and the growth of tables that a node publishes for `kvctl load who`.
-
 import CollectionCore
 import KVBase
 import NodeCore
 import ShardCore
 import ValueCore
 
-/// Ranks large keys and growing tables. It uses what the size scans of led shards have found, so writes pay nothing for it.
+/// Ranks large keys and growing tables for `kvctl load who`. It uses the results of the size scans of the shards that
+/// this node leads, so it adds no cost to writes.
 final class KeySizeReporter {
     private struct ShardVersion: Hashable {
         let shard: ShardID
@@ -35,7 +34,7 @@ final class KeySizeReporter {
         (self.context, self.replicas, self.sizes) = (context, replicas, sizes)
     }
 
-    /// Call after `SizeScanner.tick`, which makes each `StoreSizes` track its current shards.
+    /// Refreshes `report` every 5 seconds. Call it after `SizeScanner.tick`, which updates the shards of `StoreSizes`.
     func step() {
         guard context.now - refreshedAt >= Self.refreshInterval else { return }
         refreshedAt = context.now
@@ -80,7 +79,7 @@ final class KeySizeReporter {
         }
     }
 
-    /// The tables whose size changes fastest come first.
+    /// Returns each table's growth over `shards` in bytes per second, the largest absolute change first.
     private func growth(of shards: [Shard]) -> [(table: TableID, growth: Int)] {
         let counted = shards.compactMap { shard -> (shard: Shard, bytes: Int)? in
             guard let size = sizes.reports[shard.id], size.epoch == shard.epoch else {
@@ -100,10 +99,10 @@ final class KeySizeReporter {
     }
 }
 
-/// A part of the page `/debug/who`. Growth is in bytes per second.
+/// The largest keys and the growth of tables, for the page `/debug/who`. Growth is in bytes per second.
 struct KeySizeReport: Sendable {
     var keys: [(database: DatabaseID, line: KeyRanking.Line)] = []
-    /// The growth of the shards that this node leads.
+    /// Each table's growth in bytes per second, summed over the shards that this node leads.
     var tables: [(table: TableID, growth: Int)] = []
 
     /// The fields of a JSON object, without its braces.

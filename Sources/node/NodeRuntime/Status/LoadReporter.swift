@@ -1,5 +1,3 @@
-// The load reports that a node sends to the controller.
-
 import KVBase
 import NodeCore
 import ShardCore
@@ -11,7 +9,7 @@ final class LoadReporter {
     private let costs: RequestCosts
     private let vitals: any VitalsSource
     private(set) var latest = LoadReport(groups: [], shards: [])
-    /// It rises with each report, so that each controller gets a report only once.
+    /// The sequence number of `latest`, by which each controller is sent a report only once.
     private(set) var number: UInt64 = 0
 
     init(
@@ -21,7 +19,7 @@ final class LoadReporter {
         (self.context, self.replicas, self.costs, self.vitals) = (context, replicas, costs, vitals)
     }
 
-    /// The totals of the groups that are led here, or have no leader, in order of their ids.
+    /// The read and write totals of the groups that this node leads, and of its quorum table replicas, by group id.
     var groupTotals: [LoadMeter.GroupTotals] {
         replicas.elements.filter { $0.isLeader && !$0.isFailed }.map {
             LoadMeter.GroupTotals(
@@ -31,7 +29,7 @@ final class LoadReporter {
         }
     }
 
-    /// Call every second. `canReport` says whether a controller would receive the result.
+    /// Builds the next load report; call it every second. `canReport` says whether a controller would receive it.
     func measure(canReport: Bool) {
         let measured = vitals.take()
         var report = costs.load.report(

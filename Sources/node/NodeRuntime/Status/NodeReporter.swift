@@ -1,5 +1,3 @@
-// What a node reports about itself.
-
 import Daemon
 import EventLoop
 import KVBase
@@ -41,8 +39,8 @@ final class NodeReporter {
         (self.lostDisks, self.usage, self.incarnation) = (lostDisks, usage, incarnation)
     }
 
-    /// `loadNumber` is that of the last load report that the controller has, and is updated.
-    /// `isFirst`: the controller has heard nothing of this node yet.
+    /// Builds a heartbeat for one controller. `loadNumber` is the number of the last load report sent to it, and is
+    /// updated. `isFirst` means that the controller has had no heartbeat from this node yet.
     func heartbeat(
         sequence: UInt64, shards: [ShardReport], loadNumber: inout UInt64, isFirst: Bool
     ) -> NodeHeartbeat {
@@ -71,7 +69,7 @@ final class NodeReporter {
             datedAhead: datedAhead, backup: services.backup.capture?.uploader.current.report)
     }
 
-    /// Groups led here whose newest versions are dated further ahead than any clock may be, the furthest first.
+    /// The groups led here whose sequencer time is further in the future than clocks may differ, the furthest first.
     private var datedAhead: [DatedAhead] {
         let wallClock = EventLoop.wallClockNanoseconds()
         let present = Instant(
@@ -100,7 +98,7 @@ final class NodeReporter {
         }
     }
 
-    /// Empty until the cluster map has this node's address.
+    /// The space usage of each healthy disk's file system. Empty until the cluster map has this node's address.
     private var fileSystems: [FileSystemUsage] {
         guard let address = context.cluster.map.nodes[context.cluster.node]?.rpcAddress else {
             return []

@@ -1,4 +1,4 @@
-// `/console` of a node: the way to the active controller, or else what this node knows.
+// A node's `/console` page. It leads to the active controller's console, or else shows what this node knows.
 
 import AdminHTTP
 import Daemon
@@ -25,8 +25,8 @@ extension NodeStatus {
 
 private struct NodePage {
     static let path = "/console/"
-    /// The active controller answers a ping every second, and the loop publishes that a second
-    /// later.
+    /// The age at which a controller's last response, or the published status, counts as stale. The active controller
+    /// answers a ping every second, and the event loop publishes that a second later.
     private static let silenceMax = Nanoseconds.seconds(5)
 
     let name: String

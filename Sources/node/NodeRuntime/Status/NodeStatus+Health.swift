@@ -3,8 +3,8 @@
 import ReplicatedLog
 
 extension NodeStatus {
-    /// A counter that rises while a disk's log writer makes progress; nil while it is idle or waits for the disk. A restart by
-    /// the watchdog would not make a slow disk faster.
+    /// The number of batches that the log writer of disk `index` has written, for the watchdog. Nil while it is idle,
+    /// has failed or waits for the disk, since a restart would not make a slow disk faster.
     func logProgress(_ index: Int) -> UInt64? {
         guard let disk = read().disks.first(where: { $0.index == index }), !disk.isFailed else {
             return nil
@@ -62,7 +62,7 @@ extension NodeStatus {
         "\(count) \(noun)\(count == 1 ? "" : "s")"
     }
 
-    /// In binary units, rounded down: a status line changes only when there is something to tell.
+    /// Formats a size in whole GiB, or MiB below 1 GiB, rounded down so that the status line rarely changes.
     static func amount(_ bytes: UInt64) -> String {
         bytes >= 1 << 30 ? "\(bytes >> 30) GiB" : "\(bytes >> 20) MiB"
     }

@@ -1,11 +1,9 @@
-// The metrics of the load: few series, whatever the number of groups and shards.
-
 import KVBase
 import Metrics
 import NodeCore
 import ShardCore
 
-/// The series of one metric of CPU time.
+/// Cumulative CPU times by label value, such as a table id or command name, for one metric.
 struct CPUSeries: Sendable {
     private static let otherName = "(other)"
 
@@ -13,7 +11,7 @@ struct CPUSeries: Sendable {
 
     init() {}
 
-    /// Keys without a name, such as dropped tables, are left out.
+    /// Labels each counter with `name(key)`. Keys for which that is nil, such as dropped tables, are left out.
     init<Key>(_ counters: CPUCounters<Key>, name: (Key) -> String?) {
         nanoseconds[Self.otherName] = counters.other.count
         for (key, time) in counters.totals {
@@ -29,7 +27,7 @@ struct CPUSeries: Sendable {
 }
 
 extension NodeStatus {
-    /// Series of single groups and shards are those of the busiest, so that a scrape stays small.
+    /// Only this many of the busiest groups and shards get metric series of their own, so that a scrape stays small.
     private static let groupsMax = 64
     private static let shardsMax = 16
 

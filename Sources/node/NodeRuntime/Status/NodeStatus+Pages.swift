@@ -1,4 +1,4 @@
-// What a node shows of its inside: replicas and queues, as the loop published them last.
+// The debug pages of a node's replicas and queues, from the status that the event loop published last.
 
 import AdminHTTP
 import Daemon

@@ -36,7 +36,7 @@ extension NodeStatus {
         }
     }
 
-    /// A counter that rises while a scrub computes; nil otherwise.
+    /// A progress counter of the scrub of disk `index`, for the watchdog; nil unless the scrub is computing.
     func scrubProgress(_ index: Int) -> UInt64? {
         read().disks.first { $0.index == index }?.scrub.progress
     }

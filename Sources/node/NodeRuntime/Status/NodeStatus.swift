@@ -1,5 +1,3 @@
-// A picture of the node for other threads: metrics and readiness.
-
 import EventLoop
 import KVBase
 import LSMEngine
@@ -18,7 +16,7 @@ final class NodeStatus: Sendable {
         var isAdmitted = false
         /// Why the controllers reject this node; nil if it is registered, or none has rejected it.
         var refusal: String?
-        /// Why it has no certificate, which its cluster wants; nil when all is well.
+        /// Why the node has not obtained the certificate that its cluster requires; nil if it has one or needs none.
         var admissionProblem: String?
         /// Why the node's certificate, which is still valid, cannot be renewed.
         var renewalProblem: String?
@@ -32,9 +30,9 @@ final class NodeStatus: Sendable {
         /// Replicas that know no leader.
         var leaderless = 0
         var failed = 0
-        /// Entries committed and not applied, at most over all replicas.
+        /// The largest number of committed but unapplied entries of any replica.
         var applyLag: UInt64 = 0
-        /// Entries that the slowest follower of a led group lacks, at most over those groups.
+        /// The largest number of entries that any follower lacks, among the groups that this node leads.
         var replicationLag: UInt64 = 0
         var snapshotsInFlight = 0
         /// Payload bytes of log entries held in memory.
@@ -43,20 +41,19 @@ final class NodeStatus: Sendable {
         /// Data directories that could not be opened.
         var lostDisks: [String] = []
         var load = LoadReport(groups: [], shards: [])
-        /// The totals of the groups led here that are asked most.
+        /// The request totals of the busiest groups that this node leads.
         var groups: [LoadMeter.GroupTotals] = []
         var tableTimes = CPUSeries()
         var commandTimes = CPUSeries()
-        /// Keys that were too long to be sampled.
+        /// The number of requests left out of hot-key sampling because their key is too long.
         var keysSkipped: UInt64 = 0
         var tables = TableReport()
-        /// When this was published, by the clock of the disks.
+        /// When this was published, on the monotonic clock that stops while the machine is suspended.
         var time = Instant.origin
         var replicas: [ReplicaStatus] = []
         var peers: [PeerStatus] = []
         var controllersConnected = 0
         var controllers: [ControllerStatus] = []
-        /// This node's id.
         var node = NodeID.none
         var nodes: [Node] = []
         var routers = 0
@@ -80,7 +77,7 @@ final class NodeStatus: Sendable {
         var applied: LogIndex
         var disk: Int
         var shards: Int
-        /// Writes and reads that wait, and the bytes of those not yet logged.
+        /// The number of queued writes. `pendingBytes` is the size of those that are not logged yet.
         var writesWaiting: Int
         var readsWaiting: Int
         var pendingBytes: Int

@@ -36,7 +36,7 @@ struct TableLoads {
         cpuTimes.turn()
     }
 
-    /// Covers the current period and the previous one.
+    /// The usage of the `count` busiest tables and the sum of the rest, over the current and the previous period.
     mutating func busiest(_ count: Int) -> (lines: [UsageTotals<TableID>.Line], rest: Usage) {
         use(recent.table)
         return totals.busiest(count)

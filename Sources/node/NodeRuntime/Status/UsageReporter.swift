@@ -8,14 +8,15 @@ struct UsageReporter {
     private static let refreshInterval = Nanoseconds.seconds(5)
 
     private var span: UsageSpan
-    /// The same periods as `span`, measured in untimed CPU time.
+    /// The same periods as `span`, for the estimated CPU time of requests that are counted but not timed.
     private var untimedSpan: UsageSpan
     private var refreshedAt = Instant.origin
     private(set) var report = TableReport()
 
     init(now: Instant) { (span, untimedSpan) = (UsageSpan(now: now), UsageSpan(now: now)) }
 
-    /// `busy`, the loop's working time in nanoseconds, and `untimed` are cumulative.
+    /// Refreshes `report` every 5 seconds. Both `busy`, the event loop's working time in nanoseconds, and `untimed`,
+    /// the estimated CPU time of requests that are not timed, are cumulative.
     mutating func advance(
         to now: Instant, busy: UInt64, untimed: Nanoseconds, _ tables: inout TableLoads,
         _ commands: inout CommandCosts
@@ -34,7 +35,7 @@ struct UsageReporter {
     }
 }
 
-/// The page `/debug/who`.
+/// A node's recent usage by table and command, and its large keys, shown by the page `/debug/who`.
 struct TableReport: Sendable {
     var span = Nanoseconds.zero
     /// The part of the span in which the loop was working.

@@ -1,5 +1,3 @@
-// The interface between bulk transfers and the protocols that use them.
-
 import KVBase
 import NodeCore
 import StorageAPI
@@ -13,15 +11,16 @@ enum TransferKind: UInt8 {
     case replica = 1
 }
 
-/// A replica's side of one kind of transfer. Called on the loop.
+/// Answers a replica's pulls and receives its notices, for one kind of bulk transfer. Called on the event loop.
 protocol TransferEndpoint: AnyObject {
-    /// Takes the view that answers a pull. An error goes back to the puller.
+    /// Opens an engine view from which the encoded `query` will be answered. An error is sent to `requester`.
     func open(_ query: Bytes, for requester: NodeID) throws(DatabaseError) -> any BlockSource
     func receive(notice: Bytes, from sender: NodeID) throws(DatabaseError)
 }
 
 protocol BlockSource: Sendable {
-    /// Returns a summary for the puller, and releases the view. Called at most once, off the loop.
+    /// Writes a pull's records to `writer`, releases the engine view, and returns an encoded summary for the puller.
+    /// Called at most once, off the event loop.
     func read(into writer: BlockWriter) throws(DatabaseError) -> Bytes
 }
 
@@ -38,7 +37,8 @@ struct Pulled: Sendable {
 
 /// Packs the records of one pull into blocks, and hands each over as soon as it is full.
 final class BlockWriter {
-    /// Other pulls wait for the thread, and point reads on a slow disk take long to add up to `bytesMax`.
+    /// The time limit for reading one pull. Other pulls wait for the thread, and point reads on a slow disk take long
+    /// to add up to `bytesMax`.
     private static let readTimeMax = Nanoseconds.seconds(1)
     private static let recordsPerClockCheck = 32
 
@@ -56,10 +56,10 @@ final class BlockWriter {
         self.emit = emit
     }
 
-    /// The source should stop. Further records are still sent.
+    /// Whether the pull has reached its size or time limit, so the source should stop. Further records are still sent.
     var isFull: Bool { byteCount >= bytesMax || isLate }
 
-    /// Keys must ascend. A nil value deletes the key.
+    /// Appends a record, or a deletion if `value` is nil. Keys must ascend.
     func append(key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer?) {
         block.append(key: key, value: value)
         pass(bytes: key.count + (value?.count ?? 0))
@@ -87,7 +87,7 @@ final class TransferTask {
 
     init(permit: IngestPermit? = nil) { self.permit = permit }
 
-    /// No callback follows. A slice that is still written ends up below every later batch.
+    /// Cancels the task; no callback follows. Later writes take precedence over a slice that is still being written.
     func cancel() {
         isCancelled = true
         permit?.revoke()

@@ -1,5 +1,3 @@
-// The connection on which a node pulls from another one. It is separate, so replication never queues behind blocks.
-
 import EventLoop
 import KVBase
 import NodeCore
@@ -20,14 +18,15 @@ struct UnverifiedResponse: Sendable {
     }
 }
 
-/// The connection on which a node pulls from one source. Any failure ends all its pulls.
+/// The connection on which a node pulls records from one other node. It is separate, so that replication never queues
+/// behind blocks. Any failure ends all its pulls.
 final class PullLink {
     typealias Completion = (Result<UnverifiedResponse, DatabaseError>) -> Void
 
     private static let silenceMax = Nanoseconds.seconds(5)
     /// The time limit for one pull from a source that still responds to pings, since a disk there may hang.
     private static let stallMax = Nanoseconds.seconds(30)
-    /// A source may exceed the requested size by framing, a few records and the summary.
+    /// The most bytes accepted for one pull. A response may exceed the request by framing, records and a summary.
     private static let responseBytesMax = 4 * PullRequest.bytesMax
 
     private struct Pull {
@@ -55,7 +54,7 @@ final class PullLink {
 
     var isClosed: Bool { client == nil }
 
-    /// Precondition: not closed.
+    /// Requests about `bytesMax` of records, and calls `completion` with the response. The link must be open.
     func pull(_ query: TransferMessage, bytesMax: Int, then completion: @escaping Completion) {
         nextToken += 1
         let request = PullRequest(
@@ -65,7 +64,7 @@ final class PullLink {
         client?.connection?.send(.pullRequest) { request.encode(into: &$0) }
     }
 
-    /// Also closes a link that is no longer used.
+    /// Closes the link if its source is silent, a pull has stalled or the link is idle. Pings the source during pulls.
     func closeIfSilent() {
         let now = loop.now
         // A pull may be queued at a source that is alive.

@@ -3,7 +3,7 @@
 import KVBase
 import NodeCore
 
-/// Addresses a notice or a query to one party of a group's replica.
+/// A notice or query of a bulk transfer, addressed to the endpoint for `kind` of the recipient's replica of `group`.
 struct TransferMessage {
     var kind: TransferKind
     var group: GroupID
@@ -25,7 +25,7 @@ extension TransferMessage {
 }
 
 struct PullRequest {
-    /// A larger request is answered with this much.
+    /// The most bytes of records that one pull returns; a larger request is capped.
     static let bytesMax = 64 << 20
 
     var token: UInt64
@@ -49,9 +49,9 @@ extension PullRequest {
 
 /// One frame of the answer to a pull. All frames use the connection of the request, so none is lost or reordered.
 enum PullPart {
-    /// A sealed `RecordBlock`.
+    /// An encoded `RecordBlock` with its checksum.
     case block(Bytes)
-    /// The next piece of the summary.
+    /// The next piece of the source's description of the response, which `BlockSource.read` returns.
     case summary(Bytes)
     case end(PeerLoad, DatabaseError?)
 

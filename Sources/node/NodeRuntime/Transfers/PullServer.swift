@@ -1,5 +1,3 @@
-// The source's side of bulk transfers. It keeps nothing from one pull to the next.
-
 import EventLoop
 import KVBase
 import NodeCore
@@ -7,20 +5,21 @@ import RPC
 import StorageAPI
 import WireProtocol
 
-/// The loop takes the view and sends finished frames. The disk's reader thread does all work per record.
+/// Answers the pulls of bulk transfers, and keeps nothing between them. The event loop opens the engine view and sends
+/// finished frames; the disk's reader thread does all work per record.
 final class PullServer {
     /// The most pulls at a time, since each holds an engine view.
     private static let pullsMax = 64
 
     private let context: NodeContext
     private let replicas: any ReplicaLookup
-    /// Returns the side of a running replica that takes part in a kind of transfer.
+    /// Returns the object that handles a kind of transfer for this node's running replica of a group, if any.
     private let endpoint: (GroupID, TransferKind) -> (any TransferEndpoint)?
     /// The connections of the pulls being read for other nodes, by a number of this server.
     private var connections: [UInt64: RPCConnection] = [:]
     private var nextNumber: UInt64 = 0
     private var openPulls = 0
-    /// Bounded by `pullsMax` and the size of a pull. Nil ends an answer.
+    /// Carries response frames to the event loop; a nil frame ends a response. Bounded by `pullsMax` and a pull's size.
     private lazy var frames: Mailbox<(number: UInt64, frame: Bytes?)> =
         context.loop.makeMailbox(capacity: .max) { [unowned self] messages in
             for (number, frame) in messages {
@@ -75,7 +74,8 @@ final class PullServer {
             streaming: { send(.block($0.sealed())) }, then: finish)
     }
 
-    /// The result has the blocks unless `stream` takes them. An error may be reported before this returns.
+    /// Reads the records for one pull. Blocks go to `stream` as they fill, if it is given, and otherwise into the
+    /// result. `completion` may get an error before this returns.
     func read(
         _ query: TransferMessage, bytesMax: Int, for requester: NodeID,
         streaming stream: (@Sendable (RecordBlock) -> Void)? = nil,

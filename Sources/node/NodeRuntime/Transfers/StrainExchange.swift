@@ -1,5 +1,3 @@
-// Feeds client latency, of this node and of its leaders, to the schedulers of its disks.
-
 import KVBase
 import NodeCore
 import ReplicationCore
@@ -17,7 +15,8 @@ final class StrainExchange {
         (self.context, self.replicas, self.disks) = (context, replicas, disks)
     }
 
-    /// Called every `LatencyWindow.slice`.
+    /// Passes the highest client latency of this node and its peers to the disks' I/O schedulers, and reports this
+    /// node's to the peers. Called every `LatencyWindow.slice`.
     func advance() {
         let now = context.now
         let disturbsClients = disks.contains(where: \.scheduler.disturbsClients)

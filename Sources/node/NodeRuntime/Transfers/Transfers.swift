@@ -1,12 +1,10 @@
-// Bulk transfer of records: pulled in blocks from any replica, and ingested in slices, outside the replication log.
-
 import EventLoop
 import KVBase
 import StorageAPI
 import Threads
 import WireProtocol
 
-/// The threads of one disk. There are two, so that a pull overlaps the ingestion of the previous slice.
+/// A disk's threads for bulk transfers. There are two, so that a pull overlaps the ingestion of the previous slice.
 struct TransferThreads {
     let reader: WorkerThread
     let writer: WorkerThread
@@ -22,11 +20,12 @@ struct TransferThreads {
     }
 }
 
-/// Pulls and ingests records for all replicas of a node. Every task that is not cancelled calls back once, on the loop, after the call has returned.
+/// Pulls and ingests records for all replicas of a node, outside the replication log. Every task that is not cancelled
+/// calls back once, on the event loop, after the call has returned.
 final class Transfers {
     let server: PullServer
     private let context: NodeContext
-    /// Returns the side of a running replica that takes part in a kind of transfer.
+    /// Returns the object that handles a kind of transfer for this node's running replica of a group, if any.
     private let endpoint: (GroupID, TransferKind) -> (any TransferEndpoint)?
     private var links: [NodeID: PullLink] = [:]
 
@@ -38,7 +37,8 @@ final class Transfers {
         server = PullServer(context, replicas: replicas, endpoint: endpoint)
     }
 
-    /// `source` may be this node. The blocks are verified by a thread of `disk`.
+    /// Fetches about `bytesMax` of records from the replica of `group` on `source`, which may be this node. A thread of
+    /// `disk` verifies the blocks from another node.
     @discardableResult
     func pull(
         _ kind: TransferKind, of group: GroupID, query: Bytes, bytesMax: Int, from source: NodeID,
@@ -66,7 +66,8 @@ final class Transfers {
         return task
     }
 
-    /// Slices of one disk are written in order. `afterwards` runs on the same thread, once the slice is durable.
+    /// Writes a slice of records to `engine` on the disk's writer thread, in the order of the calls. `afterwards` runs
+    /// on that thread once the slice is durable.
     @discardableResult
     func ingest(
         _ slice: Slice, into engine: any StorageEngine, on disk: Disk,

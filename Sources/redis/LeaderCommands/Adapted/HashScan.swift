@@ -9,7 +9,8 @@ struct HashScan {
     private static let needsParts = DatabaseError(
         .tooLarge, "the hash is too large to scan at once")
 
-    /// More fields would probably exceed the reply limit, after blocking the event loop in vain.
+    /// A larger hash is not returned in one reply if the router can read it in parts. That would probably exceed the
+    /// reply limit, after blocking the event loop in vain.
     private static let atomicFieldsMax = 100_000
 
     private let request: ScanRequest

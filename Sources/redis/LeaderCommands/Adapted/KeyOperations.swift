@@ -45,7 +45,7 @@ struct KeyOperations {
         try ResultWriter(definition, command, count: count, into: evaluation)
     }
 
-    /// Reads a key. A table's claim is returned as a value of kind `.table` instead of being an error.
+    /// Reads a key. The name of a table yields an empty value of kind `.table` instead of an error.
     private func valueOrTable(of key: Bytes) throws(DatabaseError) -> NewValue? {
         do {
             return try store.value(of: key)
@@ -93,7 +93,7 @@ struct KeyOperations {
         return outcome.response
     }
 
-    /// False if nothing was copied.
+    /// Copies or renames key argument 1 to 2. False if the source is missing or the target may not be replaced.
     private func copy(_ request: CopyRequest) throws(DatabaseError) -> Bool {
         guard request.database == nil else {
             throw .invalid("COPY with DB is not supported in transactions or scripts")

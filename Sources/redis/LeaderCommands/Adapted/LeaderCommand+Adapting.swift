@@ -5,7 +5,7 @@ import RESP
 import RedisCommands
 
 extension LeaderCommand {
-    /// Adapts a router's command for leaders. Scans of all keys throw when they run.
+    /// Wraps a router's data command so that a leader can evaluate it. Scans of all keys throw when they run.
     public init(adapting definition: DataCommand) {
         self.init(definition.spec) { (command, evaluation) throws(DatabaseError) in
             let definition =

@@ -122,7 +122,7 @@ struct RecordOperations {
         }
     }
 
-    /// An inline or missing hash is converted in memory, and stays as it is unless that is saved.
+    /// Opens the key as a paged hash. An inline or missing hash is converted in memory, and stored only by `save`.
     private func open() throws(DatabaseError) -> PagedHash {
         let value = try store.value(of: key)
         if let value, value.kind == .pagedHash { return try PagedHash(value, key: key, in: store) }

@@ -12,7 +12,7 @@ struct ResultWriter {
     private var remaining: Int
     private var counted = 0
 
-    /// The reply is complete after `count` results, which must be at least one.
+    /// Begins the reply to `command`, which is complete after `count` calls of `add`. `count` must be at least 1.
     init(
         _ definition: DataCommand, _ command: ParsedCommand, count: Int, into evaluation: Evaluation
     )
@@ -54,7 +54,7 @@ struct ResultWriter {
 }
 
 extension NewValue? {
-    /// Lends the value, if there is one.
+    /// Calls `body` with the value as a `StoredValue` that is valid only during the call, or with nil.
     func withStored<Value>(_ body: (StoredValue?) throws(DatabaseError) -> Value)
         throws(DatabaseError) -> Value
     {

@@ -17,7 +17,7 @@ extension ParsedCommand {
 
     func int(_ position: Int) throws(DatabaseError) -> Int { Int(try canonicalInteger(position)) }
 
-    /// Throws `message` for anything but an integer of at least `least`.
+    /// Parses the argument at `position` as an integer of at least `least`, or throws an error with `message`.
     func int(_ position: Int, atLeast least: Int, or message: String) throws(DatabaseError) -> Int {
         guard let number = Int64(canonical: self[position]), number >= least else {
             throw .invalid(message)
@@ -25,7 +25,7 @@ extension ParsedCommand {
         return Int(number)
     }
 
-    /// An integer that can be negated.
+    /// Parses the argument at `position` as an integer other than `Int.min`, so that it can be negated.
     func symmetricInt(_ position: Int) throws(DatabaseError) -> Int {
         let number = try int(position)
         guard number != .min else {
@@ -59,12 +59,12 @@ extension ParsedCommand {
         return Self.timeout(milliseconds: count)
     }
 
-    /// At most about 35 years, so that adding it to a clock cannot overflow.
+    /// Converts a timeout, capped at about 35 years so that adding it to a clock cannot overflow.
     static func timeout(milliseconds: Int64) -> Nanoseconds {
         .milliseconds(UInt64(clamping: min(milliseconds, 1 << 40)))
     }
 
-    /// The keys after their number at `position`; none if that is invalid.
+    /// The positions of the keys that follow the `numkeys` argument at `position`; empty if that number is invalid.
     func countedKeys(after position: Int) -> Range<Int> {
         let first = position + 1
         guard let number = Int64(canonical: self[position]), number > 0, number <= count - first
@@ -72,7 +72,7 @@ extension ParsedCommand {
         return first..<first + Int(number)
     }
 
-    /// The `[LIMIT limit]` of SINTERCARD and ZINTERCARD at `position`.
+    /// Parses the LIMIT value of SINTERCARD or ZINTERCARD at `position`. 0 means no limit, and gives `Int.max`.
     func cardinalityLimit(_ position: Int) throws(DatabaseError) -> Int {
         let limit = try int(position, atLeast: 0, or: "LIMIT can't be negative")
         return limit == 0 ? .max : limit
@@ -82,7 +82,7 @@ extension ParsedCommand {
 /// The arguments of LMPOP and ZMPOP: `numkeys key [key ...] end [COUNT count]`.
 struct MultiPop {
     let keys: Range<Int>
-    /// From the left, or the lowest scores.
+    /// Whether to pop from the left of a list, or the lowest scores of a sorted set.
     let isFromStart: Bool
     private(set) var count = 1
 
@@ -104,12 +104,12 @@ struct MultiPop {
     }
 }
 
-/// The count of SRANDMEMBER, ZRANDMEMBER and HRANDFIELD, applied to a collection.
+/// How many elements SRANDMEMBER, ZRANDMEMBER or HRANDFIELD returns from a collection, and whether they may repeat.
 struct DrawCount {
     let count: Int
     let repeats: Bool
 
-    /// A negative `wanted` allows repeats.
+    /// `wanted` is the count argument, and `available` the collection's size. A negative `wanted` allows repeats.
     init(_ wanted: Int, among available: Int) throws(DatabaseError) {
         repeats = wanted < 0
         count =
@@ -120,7 +120,7 @@ struct DrawCount {
 }
 
 extension Range<Int> {
-    /// From `first` through `last` among `count` elements. Negative positions count from the end.
+    /// The positions `first` through `last`, clamped to `count` elements. Negative positions count from the end.
     init(first: Int, last: Int, among count: Int) {
         let start = first < 0 ? Swift.max(0, count + first) : first
         let last = last < 0 ? count + last : Swift.min(last, count - 1)
@@ -130,7 +130,7 @@ extension Range<Int> {
     /// The same elements, with positions counted from the other end.
     func mirrored(among count: Int) -> Range<Int> { count - upperBound..<count - lowerBound }
 
-    /// At most `length` elements at its start or its end.
+    /// The first `length` positions of this range if `atStart`, and otherwise the last; fewer if it is shorter.
     func end(_ length: Int, atStart: Bool) -> Range<Int> {
         atStart ? prefix(length) : suffix(length)
     }

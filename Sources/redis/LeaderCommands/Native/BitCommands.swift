@@ -112,7 +112,7 @@ enum BitCommands {
         evaluation.write(result.count)
     }
 
-    /// The bits per position, from an optional `BYTE|BIT`.
+    /// Parses an optional `BYTE|BIT` argument, and returns the unit of the range in bits: 8, the default, or 1.
     private static func unit(_ command: ParsedCommand, _ position: Int) throws(DatabaseError) -> Int
     {
         if position >= command.count || command.argument(position, is: "BYTE") { return 8 }
@@ -120,7 +120,8 @@ enum BitCommands {
         return 1
     }
 
-    /// Unlike in a list, an end before the start of the string stands for the first position.
+    /// The bit range for the inclusive indexes `first` and `last`, which are in units of `unit` bits and count from the
+    /// end if negative. Unlike in a list, a `last` before the start of the string means index 0.
     private static func bits(_ first: Int, _ last: Int, unit: Int, of string: BitString) -> Range<
         Int
     > {

@@ -1,10 +1,8 @@
-// BITFIELD and BITFIELD_RO: integers of any width at any bit offset of a string.
-
 import KVBase
 import RESP
 import RedisCommands
 
-/// One subcommand.
+/// One GET, SET or INCRBY of BITFIELD or BITFIELD_RO, on an integer of any width at any bit offset of a string.
 struct BitField {
     private enum Action {
         case get
@@ -107,7 +105,7 @@ struct BitField {
 
     private var isWrite: Bool { if case .get = action { false } else { true } }
 
-    /// The reply: the previous value, or the sum; nil if it failed by overflow.
+    /// Runs the subcommand. Returns the old value, or the new one for INCRBY; nil on overflow with FAIL.
     private func apply(to string: inout BitString) -> Int64? {
         let old = wrapped(Int128(string.number(at: bits)))
         let wanted: Int128

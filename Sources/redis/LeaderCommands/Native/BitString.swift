@@ -6,7 +6,7 @@ import RESP
 import ValueCore
 
 struct BitString {
-    /// Empty for a missing key.
+    /// The string's content, which is empty for a missing key.
     private(set) var bytes: Bytes
     private let key: Bytes
     private let stored: NewValue?
@@ -65,7 +65,7 @@ struct BitString {
         }
     }
 
-    /// Keeps the TTL, and writes nothing if nothing changed.
+    /// Writes the string back with its TTL, unless it is unchanged.
     func save() throws(DatabaseError) {
         guard bytes != stored?.content ?? [] else { return }
         try store.setValue(NewValue(deadline: stored?.deadline ?? .never, content: bytes), of: key)

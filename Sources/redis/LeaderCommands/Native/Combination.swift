@@ -1,10 +1,8 @@
-// Unions, intersections and differences of sets and sorted sets.
-
 import CollectionCore
 import KVBase
 import ValueCore
 
-/// One input. The members of a plain set have the score 1.
+/// One input of a union, intersection or difference: a sorted set, or a plain set whose members have the score 1.
 struct Operand {
     private enum Source {
         case set(StoredSet)
@@ -105,7 +103,7 @@ struct Combination {
         return result
     }
 
-    /// The members of the first operand that are in all others, or in none.
+    /// Up to `limit` members of the first operand that are in all others if `keepsCommon`, or else in none.
     private func filter(_ operands: [Operand], keepsCommon: Bool) throws(DatabaseError)
         -> [ScoredMember]
     {

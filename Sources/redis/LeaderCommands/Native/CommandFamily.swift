@@ -8,11 +8,11 @@ struct CommandFamily {
     /// Where a command's keys are.
     enum Keys {
         case first
-        /// From argument 1 through this one, which counts from the end if it is negative.
+        /// The keys are arguments 1 through this position, which counts from the end if it is negative.
         case through(Int)
-        /// The keys follow their number, which is at this position.
+        /// The argument at this position is the number of keys, which follow it.
         case counted(at: Int)
-        /// Argument 1, and those after their number in argument 2.
+        /// Argument 1 is a key, argument 2 is the number of further keys, and those follow it.
         case destinationAndCounted
         /// The closure finds the keys. `first` is the position of the first, or 0 if that varies.
         case found(first: Int, @Sendable (ParsedCommand) -> [Int])

@@ -7,7 +7,7 @@ import RedisCommands
 import ValueCore
 
 struct CommonSubsequence {
-    /// Adjacent bytes that both strings have.
+    /// A run of `length` bytes that both strings have, at the offsets `first` and `second`.
     private struct Match {
         var first: Int
         var second: Int

@@ -120,7 +120,7 @@ enum ListPopCommands {
         return false
     }
 
-    /// Finds the first list that exists, and begins a reply of two elements with its key.
+    /// Returns the first nonempty list among the arguments `keys`, and begins a two-element reply with its key.
     private static func announceFirstList(
         _ keys: Range<Int>, _ command: ParsedCommand, _ evaluation: Evaluation
     ) throws(DatabaseError) -> StoredList? {

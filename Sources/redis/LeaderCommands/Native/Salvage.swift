@@ -36,7 +36,7 @@ enum Salvage {
         evaluation.write(progress.count)
     }
 
-    /// As for SCAN, the cursor `0` begins and ends an iteration. All others begin with a dot.
+    /// Encodes a position as a cursor, with a dot before each number. As for SCAN, `0` begins and ends a run.
     private static func cursor(_ position: [UInt32]) -> String {
         position.map { ".\($0)" }.joined()
     }

@@ -30,7 +30,7 @@ struct Sort {
     private var offset = 0
     /// The most elements to return; negative for no limit.
     private var limit = -1
-    /// The number of `GET #`.
+    /// The number of `GET #` options, each of which returns every element once.
     private var getCount = 0
     private var destination: Int?
 

@@ -49,7 +49,7 @@ enum SortedSetCommands {
             run: scan),
     ]
 
-    /// Replaces the key, and replies with the number of members.
+    /// Replaces the value of `key` with a sorted set of `elements`, and replies with their number.
     static func store(_ elements: [ScoredMember], as key: Bytes, _ evaluation: Evaluation)
         throws(DatabaseError)
     {

@@ -16,7 +16,7 @@ enum SortedSetRange {
     case ranks(first: Int, last: Int)
     case between(Bound, Bound)
 
-    /// `lower`, `upper`: the positions of the arguments.
+    /// Parses a range from the arguments at the positions `lower` and `upper`.
     init(_ kind: Kind, _ command: ParsedCommand, lower: Int, upper: Int) throws(DatabaseError) {
         self =
             switch kind {
@@ -63,7 +63,7 @@ extension SortedSetRange.Bound {
         }
     }
 
-    /// The rank at which the range begins, or before which it ends.
+    /// Converts the bound to a rank: the first one in the range or, with `isUpper`, the first one after it.
     fileprivate func rank(in set: StoredSortedSet, isUpper: Bool) throws(DatabaseError) -> Int {
         switch self {
         case .start: 0

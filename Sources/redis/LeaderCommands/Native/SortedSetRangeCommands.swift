@@ -59,7 +59,7 @@ enum SortedSetRangeCommands {
         /// The most members to return; negative for no limit.
         private var limit = -1
 
-        /// `fixedKind`: nil if options choose the kind and the direction.
+        /// Parses a range command with its key at `key`. `fixedKind` is nil if options choose kind and direction.
         init(
             _ command: ParsedCommand, keyAt key: Int, _ fixedKind: SortedSetRange.Kind?,
             isReversed: Bool

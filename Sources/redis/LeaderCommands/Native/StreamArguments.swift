@@ -12,7 +12,7 @@ extension DatabaseError {
 extension StreamID {
     private static let textBytesMax = 127
 
-    /// `milliseconds[-sequence]`.
+    /// Parses `milliseconds[-sequence]`. An omitted sequence is `missingSequence`.
     init(_ text: ByteSlice, missingSequence: UInt64 = 0) throws(DatabaseError) {
         let parts = text.split(
             separator: UInt8(ascii: "-"), maxSplits: 1, omittingEmptySubsequences: false)
@@ -22,7 +22,7 @@ extension StreamID {
         self.init(milliseconds, sequence)
     }
 
-    /// An end of a range: also `-`, `+`, or an ID after `(` to exclude it.
+    /// Parses a bound of a range to an inclusive ID. It also accepts `-`, `+`, and `(` before an ID to exclude it.
     init(bound text: ByteSlice, isUpper: Bool) throws(DatabaseError) {
         let missingSequence: UInt64 = isUpper ? .max : 0
         if text.count > 1, text.first == UInt8(ascii: "(") {
@@ -133,7 +133,7 @@ struct StreamOptions {
         }
     }
 
-    /// Returns the number of entries removed. `~` trims exactly too, up to its limit.
+    /// Removes the oldest entries, and returns their number. With `~` it also trims exactly, but at most LIMIT entries.
     @discardableResult
     func trim(_ stream: StoredStream) throws(DatabaseError) -> Int {
         var count =
@@ -147,7 +147,7 @@ struct StreamOptions {
         return count
     }
 
-    /// Leaves `index` at the option's last argument.
+    /// Parses MAXLEN or MINID at `index`, and leaves `index` at the option's last argument.
     private mutating func readThreshold(_ command: ParsedCommand, at index: inout Int)
         throws(DatabaseError)
     {

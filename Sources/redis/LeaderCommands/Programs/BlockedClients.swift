@@ -1,12 +1,10 @@
-// The blocked commands that wait at a leader for a write to their keys.
-
 import KVBase
 import ValueCore
 
-/// The clients that wait in blocking commands. Waking is only a hint for the router to resend the
-/// command, so a lost one costs time, never an element.
+/// The clients whose blocking commands wait at a leader for a write to their keys. Waking is only a hint for the router
+/// to resend the command, so a lost wake-up costs time, never an element.
 public struct BlockedClients<Waiter> {
-    /// Unique, and lower for a client that has been blocked longer.
+    /// Identifies a blocked client. A client that has been blocked longer has a lower ticket.
     public struct Ticket: Hashable, Comparable {
         fileprivate let since: UInt64
         fileprivate let serial: UInt64
@@ -58,7 +56,8 @@ public struct BlockedClients<Waiter> {
         return client.waiter
     }
 
-    /// Removes all readers of a stream, or the first consumer. If that one leaves elements, its write wakes the next.
+    /// Removes and returns the clients to wake after a write to `key`: all readers of a stream, or the oldest client
+    /// that pops from a list or sorted set. If that one leaves elements, its own write wakes the next.
     public mutating func wake(_ key: UnappliedEffects.Key, holding kind: ValueKind) -> [Waiter] {
         let woken: [Ticket]? =
             switch kind {

@@ -12,7 +12,7 @@ extension CommandSpec {
         return keyPosition > 0 ? command.bytes(keyPosition) : nil
     }
 
-    /// Includes the permission to read, if an option makes a write return the old value.
+    /// The permissions required on the command's key `number`, from 0. Includes read if an option returns stored data.
     public func permissions(onName number: Int, of command: ParsedCommand) -> TablePermissions {
         permissions(onName: number).union(alsoReads?(command) == true ? .read : [])
     }

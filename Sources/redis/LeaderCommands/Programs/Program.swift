@@ -7,7 +7,7 @@ import SecurityCore
 public struct Program: Sendable {
     public struct WatchedKey: Sendable {
         public var key: Bytes
-        /// What WATCH found: for a missing key, `.zero` or a token.
+        /// The key's sequencer at the time of WATCH; for a missing key, `.zero` or a token of `AbsenceWatches`.
         public var sequencer: Sequencer
 
         public init(key: Bytes, sequencer: Sequencer) {
@@ -20,7 +20,7 @@ public struct Program: Sendable {
     public struct Blocking: Sendable {
         /// When the client was blocked, in nanoseconds since 1970. The oldest waiter is woken first.
         public var since: UInt64
-        /// The leader responds after this time in any case.
+        /// The longest time that the leader waits for a write before it responds.
         public var duration: Nanoseconds
 
         public init(since: UInt64, duration: Nanoseconds) {
@@ -33,14 +33,15 @@ public struct Program: Sendable {
     /// All commands take effect, or none. Otherwise each is atomic alone, and the leader may stop after any of them.
     public var isTransaction = false
     public var largeHashes = LargeHashes.paged
-    /// The transaction fails without effect unless a hash has pages or outgrows its record. Otherwise the router plans it.
+    /// Whether the transaction must fail without effect unless it meets a paged hash or makes one. After that failure,
+    /// the router runs it as ordinary record operations.
     public var requiresPagedHash = false
     /// The router converts large inline hashes to tables, so the result lists them. A command that exceeds a size limit
     /// ends the program, and fails a whole transaction. Needs `FormatVersion.conversionRequests`.
     public var convertsHashes = false
-    /// A table whose claim on a key is to be ignored.
+    /// A dropped table. A key whose record still reserves the name for this table counts as missing.
     public var droppedTable = TableID.none
-    /// The keys that the router knows as tables. A claim on any other key ends the program, so the router can look it up.
+    /// The keys that the router knows as tables. Any other table name ends the program, so the router looks it up.
     public var tableNames: Set<Bytes> = []
     /// The user's permissions, for the calls of scripts; nil if the user has all. Routers check the commands themselves.
     public var rules: [AccessRule]?

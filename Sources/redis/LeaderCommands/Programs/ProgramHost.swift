@@ -1,23 +1,21 @@
-// What a program needs from the replica that evaluates it.
-
 import KVBase
 import RESP
 import ShardCore
 import ValueCore
 
-/// One shard of a database. Keys are those of the table, without a virtual range.
+/// What a program needs from the replica that evaluates it: one shard of a database. Keys have no virtual range prefix.
 public protocol ProgramHost: AnyObject {
     var now: Timestamp { get }
-    /// The time that the log will have reached before the client gets the result. At most `now`.
+    /// The group time that the log will have reached before the client gets the result. At most `now`.
     var loggedTime: Timestamp { get }
     var partitioning: Partitioning { get }
-    /// The shard has every key of each hash slot that it serves, and so all pages.
+    /// Whether collections may have pages: the shard must hold whole hash slots, so that a key's pages are in it too.
     var allowsPages: Bool { get }
-    /// The cluster has format version 7.
+    /// Whether a page may exceed the size limit of values, to hold a large hash field. True from format version 7.
     var allowsLargeFields: Bool { get }
-    /// Set while writes must not add data.
+    /// The error for writes that add data while the disk is too full; otherwise nil.
     var lackOfSpace: DatabaseError? { get }
-    /// What was read so far may be outdated. The current command is discarded, and run again later.
+    /// Whether a record read so far may be outdated. The current command is then discarded, and run again later.
     var isObstructed: Bool { get }
     /// Time since the evaluation of this program began.
     var elapsed: Nanoseconds { get }
@@ -30,7 +28,7 @@ public protocol ProgramHost: AnyObject {
     /// Whether the key is still as WATCH found it.
     func isUnchanged(_ watched: Program.WatchedKey) throws(DatabaseError) -> Bool
     func nextRandom() -> UInt64
-    /// Returns a sequencer below those of the program's effects.
+    /// Issues a new sequencer, which is below those that the program's writes will get when they are logged.
     func nextSequencer() -> Sequencer
     /// Returns the sequencer of a record; nil unless its last write is applied.
     func sequencer(of key: HashedBytes) throws(DatabaseError) -> Sequencer?
@@ -39,10 +37,10 @@ public protocol ProgramHost: AnyObject {
 public protocol ScriptEngine: AnyObject {
     /// Returns the SHA-1 digest, in 20 raw bytes.
     func sha1(_ bytes: UnsafeRawBufferPointer) -> Bytes
-    /// The compile error, if any.
+    /// Compiles a script without running it, and returns the error message, if any.
     func check(_ source: UnsafeRawBufferPointer) -> String?
     func declaresNoWrites(_ source: UnsafeRawBufferPointer) -> Bool
-    /// `call` gets a command and returns its reply, both in RESP, or nil to abort the script.
+    /// Runs a script. `call` executes each of its commands, and returns the RESP reply, or nil to abort it.
     func run(
         _ source: UnsafeRawBufferPointer, keys: [UnsafeRawBufferPointer],
         arguments: [UnsafeRawBufferPointer], version: RESPVersion, seed: UInt64,

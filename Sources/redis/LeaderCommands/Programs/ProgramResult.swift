@@ -3,13 +3,13 @@
 import KVBase
 
 public struct ProgramResult: Sendable {
-    /// Why no further command was run. That command has had no effect, and neither has a transaction.
+    /// Why the program stopped. The first command without a reply had no effect, nor did an unfinished transaction.
     public enum Ending: Equatable, Sendable {
-        /// All were run, or the leader has done enough for one request.
+        /// All commands ran, or a pipeline reached the leader's size or time limit for one request.
         case finished
         /// A watched key has changed.
         case conflict
-        /// The next command uses a key that this table claims.
+        /// The next command uses a key that is the name of this table.
         case claimed(TableID)
         /// The next command or the transaction exceeds a limit, or is of a kind that the router must run otherwise.
         case failed(DatabaseError)
@@ -35,7 +35,7 @@ public struct ProgramResult: Sendable {
     /// The replies in RESP, one for each command that was run.
     public var replies: [Bytes] = []
     public var messages: [Message] = []
-    /// Empty unless `Program.convertsHashes` is set.
+    /// The inline hashes that should become tables. Empty unless `Program.convertsHashes` is set.
     public var largeHashes: [LargeHash] = []
 
     public init() {}

@@ -14,9 +14,10 @@ public struct ProgramRunner {
         public var keys: [Bytes] = []
         /// The commands that were evaluated, in order, including those that were rolled back.
         public var runs: [CommandRun] = []
-        /// Set if the result is `blocked`.
+        /// The keys that the last command waits for, if the program ended as `blocked`.
         public var wait: Wait?
-        /// Something was found expired that a successor with a slower clock would revive. The result must be logged.
+        /// Whether the program saw an expiry that the log's time has not reached. The result must then be logged, or a
+        /// successor with a slower clock would revive the record.
         public var hasUnloggedExpiry = false
     }
 
@@ -41,10 +42,11 @@ public struct ProgramRunner {
     private var output = Output()
     private var runs: [CommandRun] = []
     private var replyBytes = 0
-    /// The engine has failed.
+    /// The storage engine's error, if a read has failed.
     private var fault: DatabaseError?
 
-    /// Nil if the host was obstructed before any command was complete. Throws errors of the engine.
+    /// Evaluates a program, and returns its result and writes. Nil if it must run again later, because it read possibly
+    /// outdated records before any command was complete. Throws errors of the storage engine.
     public static func run(
         _ program: Program, on host: any ProgramHost, scripts engine: any ScriptEngine
     ) throws(DatabaseError) -> Output? {
@@ -199,7 +201,7 @@ public struct ProgramRunner {
         return result
     }
 
-    /// A command that was rolled back only to be sent again is not an abort, and will be counted then.
+    /// Marks `runs[first...]` as aborted, or removes them from the statistics if they will be sent again.
     private mutating func abortRuns(from first: Int) {
         guard let failure = workspace.failure, failure.table == nil,
             failure != Self.lacksPagedHash, !host.isObstructed
@@ -231,7 +233,7 @@ extension Evaluation {
             _ = reply.take()
             wait = nil
             if workspace.pageMisses.distinct > pageMisses {
-                // Otherwise each key would cost an evaluation of its own.
+                // Ask for the pages of all keys now, or each key would cost an evaluation of its own.
                 let positions = Array(definition.spec.keyPositions(of: command))
                 for position in positions where positions.count > 1 {
                     workspace.expectPages(of: command.bytes(position))

@@ -6,7 +6,7 @@ import RedisCommands
 import SecurityCore
 
 public enum ScriptCommands {
-    /// Routers replace the digest of EVALSHA with the source, so leaders get only EVAL and EVAL_RO.
+    /// The specs of EVAL, EVALSHA and their _RO forms. Routers replace digests with sources, so leaders get no EVALSHA.
     public static let evaluations: [CommandSpec] = [
         evaluation("eval", "script", [.read, .write], summary: "run a Lua script atomically"),
         evaluation("eval_ro", "script", .read, summary: "run a Lua script that does not write"),
@@ -25,12 +25,12 @@ public enum ScriptCommands {
         "flush", arity: -2, .everywhere(.write), syntax: "[ASYNC|SYNC]",
         summary: "delete the stored scripts of the selected database")
 
-    /// Routers ask for the source of a stored script with this command. Clients cannot.
+    /// Returns the internal command with which routers fetch the source of a stored script. Clients cannot send it.
     public static func lookup(_ digest: Bytes) -> [Bytes] {
         [Bytes("SCRIPT".utf8), Bytes("SOURCE".utf8), digest]
     }
 
-    /// The positions of the declared keys.
+    /// The positions of the keys that an EVAL command declares. Throws if `numkeys` is invalid.
     public static func keys(of command: ParsedCommand) throws(DatabaseError) -> Range<Int> {
         guard let count = command.integer(2) else {
             throw DatabaseError(.invalidRequest, "value is not an integer or out of range")
@@ -45,7 +45,7 @@ public enum ScriptCommands {
         return 3..<3 + Int(count)
     }
 
-    /// In lower case, as `text(ofDigest:)` writes it; nil if the argument is not a digest.
+    /// Converts a hexadecimal SHA-1 argument to lower case; nil unless it has 40 bytes. The digits are not validated.
     public static func digest(_ argument: UnsafeRawBufferPointer) -> Bytes? {
         argument.count == 40 ? argument.map { 65...70 ~= $0 ? $0 + 32 : $0 } : nil
     }

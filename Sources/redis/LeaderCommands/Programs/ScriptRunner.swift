@@ -128,7 +128,8 @@ final class ScriptRunner {
         }
     }
 
-    /// Whether a script may continue past a missing page. A wrong reply can make it loop, so it must keep finding new ones.
+    /// Whether a script may continue with a made-up reply after reading a page that is not available yet, to discover
+    /// the other pages that it needs. Such replies can make it loop, so it must keep finding new pages.
     private var mayGuess: Bool {
         workspace.pageMisses.all <= Self.guessesPerMissingPage * workspace.pageMisses.distinct
     }

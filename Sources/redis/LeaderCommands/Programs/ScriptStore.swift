@@ -7,7 +7,7 @@ import RESP
 import RedisCommands
 
 struct ScriptStore {
-    /// Beyond this, loading a script evicts the oldest. Clients load a script again after NOSCRIPT.
+    /// The most stored scripts. Loading another evicts the oldest, which clients load again after NOSCRIPT.
     static let countMax = 1_024
     static let sourceBytesMax = 256 << 10
     private static let digestBytes = 40

@@ -32,14 +32,14 @@ public struct UnappliedEffects {
     private var staged: [(key: Key, shard: ShardID, epoch: Epoch)] = []
     /// The keys that each unapplied entry writes, in log order.
     private var logged: [(entry: LogIndex, keys: [Key])] = []
-    /// The last entry with pages that are not among `versions`, for each table.
+    /// For each table, the last unapplied entry that writes collection pages which are not in `versions`.
     private var otherPages: [TableID: LogIndex] = [:]
     /// An upper bound on the size of the staged records in the log.
     public private(set) var stagedBytes = 0
 
     public init() {}
 
-    /// Nil if the engine has the latest version. An inner nil is a deletion.
+    /// The record's unapplied value: `.some(nil)` for a deletion, and nil if the engine has the latest version.
     public subscript(key: Key) -> NewValue?? {
         guard !versions.isEmpty, let version = versions[key] else { return .none }
         return .some(version.value)

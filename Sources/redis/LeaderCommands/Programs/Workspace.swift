@@ -1,11 +1,10 @@
-// The records as a program has left them so far, with rollback and limits.
-
 import CollectionCore
 import KVBase
 import ShardCore
 import ValueCore
 
-/// A *unit* is what takes effect atomically: a command, a script or a transaction. Limits apply to each unit.
+/// The records as a program has changed them so far, with rollback. Limits apply to each *unit*, which is what takes
+/// effect atomically: a command, a script or a transaction.
 final class Workspace: RecordStore {
     struct Savepoint {
         fileprivate let undoCount: Int
@@ -22,11 +21,11 @@ final class Workspace: RecordStore {
 
     private struct Entry {
         var value: NewValue?
-        /// The last unit that changed it; 0 for none.
+        /// The number of the last command, script or transaction that changed the record; 0 if it was only read.
         var unit = 0
     }
 
-    /// What a lookup in the engine costs beside its bytes, and what a repeated one costs.
+    /// The fixed charge against the read limit for a lookup in the engine. `repeatBytes` is that for a cached record.
     private static let lookupBytes = 1_024
     private static let repeatBytes = 96
     /// The size of a record in the log, besides its key and content.
@@ -48,13 +47,13 @@ final class Workspace: RecordStore {
 
     private(set) var now: Timestamp
     let allowsPages: Bool
-    /// Once set, the whole unit must be discarded, even if a script catches the error.
+    /// The error that requires discarding the current command, script or transaction, even if a script catches it.
     private(set) var failure: DatabaseError?
     private(set) var hasUnloggedExpiry = false
     /// Whether a paged hash was read that has not expired, and that the program did not create.
     private(set) var hasFoundPagedHash = false
 
-    /// The reads that found no page while the host was obstructed, and how many of them were the first of their page.
+    /// The number of page reads that found nothing while `host.isObstructed`, and of distinct pages among them.
     private(set) var pageMisses = (all: 0, distinct: 0)
 
     private let host: any ProgramHost
@@ -67,7 +66,7 @@ final class Workspace: RecordStore {
     private var undo: [(key: HashedBytes, entry: Entry?)] = []
     private var unit = 0
     private var usage = Usage()
-    /// The bytes changed by the units before this one.
+    /// The bytes changed by the program's earlier commands and scripts.
     private var earlierChangedBytes = 0
     private var hidesPagedValues = false
 
@@ -112,7 +111,7 @@ final class Workspace: RecordStore {
         usage.growth = savepoint.usage.growth
     }
 
-    /// Ends the unit. Returns the error, to be thrown.
+    /// Sets `failure` unless it is set, so that the current unit is discarded. Returns `error`, to be thrown.
     @discardableResult
     func fail(_ error: DatabaseError) -> DatabaseError {
         failure = failure ?? error
@@ -188,7 +187,8 @@ final class Workspace: RecordStore {
         host.expectPages(from: first)
     }
 
-    /// Runs `body` as if no collection with pages existed, and discards its writes. Precondition: the host is obstructed.
+    /// Runs `body` as if no collection with pages existed, and discards its writes. Call it only while
+    /// `host.isObstructed`, when the evaluation will be repeated anyway.
     func withoutPagedValues<Result>(_ body: () -> Result) -> Result {
         let start = savepoint
         hidesPagedValues = true

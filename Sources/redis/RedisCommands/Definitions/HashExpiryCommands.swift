@@ -121,7 +121,7 @@ enum HashExpiryCommands {
             update: ValueUpdate(.keep, lifetime, .returnsValue))
     }
 
-    /// The options may come in any order.
+    /// Parses HSETEX, whose options may come in any order.
     private static func parseSet(_ command: ParsedCommand) throws(DatabaseError) -> UpdateRequest {
         func refuse(_ message: String) -> DatabaseError { DatabaseError(.invalidRequest, message) }
         var lifetime: Lifetime?

@@ -25,7 +25,7 @@ public enum ObjectCommands {
         },
     ]
 
-    /// Replies with nil for a missing key.
+    /// Defines a subcommand of OBJECT. `reply` formats an existing value; a missing key gets nil.
     private static func object(
         _ name: String, _ projection: Projection, summary: String,
         reply: @escaping @Sendable (StoredValue, inout RESPWriter) -> Void

@@ -104,7 +104,7 @@ public enum RecordCommands {
         writer.bulk(KeyCursor.text(of: context.bytes))
     }
 
-    /// Nil unless `text` is a duration. As everywhere in the Redis protocol, case does not matter.
+    /// Parses the duration after STALE, such as `500ms`, ignoring case. Nil if it is invalid or too large.
     static func age(_ text: String) -> Nanoseconds? {
         // The bound leaves room to add the age to an instant.
         guard let age = try? DurationText.parse(text.lowercased()), age <= .seconds(3_600_000_000)

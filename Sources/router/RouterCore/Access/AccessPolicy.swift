@@ -1,9 +1,7 @@
-// Identifies clients from the cluster's users and this router's settings.
-
 import KVBase
 import SecurityCore
 
-/// An immutable access policy, rebuilt for each security state.
+/// Maps credentials to accounts, from the cluster's users and this router's settings. It is rebuilt when they change.
 struct AccessPolicy {
     /// The outcome of a login with a name and password.
     enum Claim {
@@ -20,7 +18,7 @@ struct AccessPolicy {
         fileprivate let user: String
         /// The verifier that the password matched; nil if it matched the setting `auth.password`.
         fileprivate let verifier: Bytes?
-        /// The user's latest revocation at the time. Comparing revocations needs no synchronized clocks.
+        /// The time of the user's latest revocation as of the login. Comparing these needs no synchronized clocks.
         fileprivate let revokedThrough: UInt64
     }
 
@@ -28,11 +26,11 @@ struct AccessPolicy {
     /// The setting `auth.password`, and its text as release 0.1 parsed it. Empty if it is not set.
     private let ownPasswords: [Bytes]
     private let accounts: [String: Account]
-    /// The latest revocation of each user, by name.
+    /// The time of each user's latest revocation, in milliseconds since 1970, by user name.
     private let revokedThrough: [String: UInt64]
     /// The CAs that are no longer trusted, in DER.
     let formerAuthorities: [Bytes]
-    /// Used if there is no user `default`. Has the permissions of a cluster without users.
+    /// The account of the default user if the cluster has no user `default`. It has all permissions.
     private let implicitDefault = Account(free: User.defaultName)
 
     init(
@@ -100,7 +98,7 @@ struct AccessPolicy {
             guard user.passwords.isEmpty else {
                 return .password(.verifiers(user.passwords), account)
             }
-            // Others without a password have a certificate.
+            // Any other user without a password must log in with a certificate.
             return name == User.defaultName && state.mode != .require
                 ? .accepted(account) : .unknownUser
         }

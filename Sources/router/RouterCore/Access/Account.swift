@@ -1,5 +1,3 @@
-// What a client may do, as one router sees it.
-
 import KVBase
 import SecurityCore
 

@@ -28,7 +28,7 @@ struct Authentication {
     /// The certificate expired after the login.
     private(set) var hasExpired = false
     private var credential = Credential.none
-    /// What the client may still send before it logs in; nil unless a login is pending.
+    /// Tracks the bytes, commands and time that the client has used before logging in; nil unless a login is pending.
     private var allowance: LoginAllowance?
     /// The client has sent a command that needs an account.
     private var hasRequested = false
@@ -50,8 +50,8 @@ struct Authentication {
         isFree = account?.isFree ?? false
     }
 
-    /// `accountCache` caches accounts by certificate: thousands of clients may share one, and its signature may have to be
-    /// checked.
+    /// Decides what a changed access policy means for this connection. `accountCache` caches accounts by certificate:
+    /// thousands of clients may share one, and its signature may have to be checked.
     func renewal(under access: AccessPolicy, accountCache: inout [Bytes: Account?]) -> Renewal {
         guard !isBarred else { return .proceed(nil, .none) }
         let successor: Account?

@@ -142,8 +142,8 @@ final class Authenticator {
 
     // MARK: Passwords
 
-    /// Checks a password while other clients are served. After success `onSuccess` must finish the slot that it gets.
-    /// Precondition: the command is a barrier.
+    /// Checks a password without blocking other clients. On success, `onSuccess` gets the command's reply slot and must
+    /// complete it. Precondition: the command is a barrier, so it runs alone on its connection.
     func logIn(
         _ user: Bytes, _ password: Bytes, _ onSuccess: @escaping (UInt32) -> Void
     ) {

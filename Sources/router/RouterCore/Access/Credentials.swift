@@ -1,5 +1,3 @@
-// Passwords and certificates, whose cryptography is left to the host.
-
 import KVBase
 import SecurityCore
 
@@ -7,7 +5,7 @@ import SecurityCore
 public protocol ClientCertificate {
     var der: Bytes { get }
     var identity: Identity? { get }
-    /// The last second of its validity, since 1970.
+    /// The last second in which the certificate is valid, in seconds since 1970.
     var notAfter: Int64 { get }
     func isRevoked(in state: SecurityState) -> Bool
     /// Whether `authority`, a CA certificate in DER, has signed this certificate.
@@ -15,7 +13,7 @@ public protocol ClientCertificate {
 }
 
 extension ClientCertificate {
-    /// `wallClock` is in nanoseconds since 1970.
+    /// Whether the certificate has expired at `wallClock`, in nanoseconds since 1970.
     func hasExpired(at wallClock: UInt64) -> Bool { notAfter < Int64(wallClock / 1_000_000_000) }
 }
 
@@ -26,9 +24,9 @@ public enum PasswordCheck {
 
     /// What a password is compared with.
     public enum Secret: Equatable, Sendable {
-        /// The verifiers are in the format of `Password`.
+        /// The user's stored password hashes, in the format of `Password`.
         case verifiers([Bytes])
-        /// The forms of the password in this router's settings.
+        /// The plain texts that match the setting `auth.password`: its value, and its value as release 0.1 parsed it.
         case texts([Bytes])
         /// The user does not exist, or has no password. The check must take as long as any other.
         case none

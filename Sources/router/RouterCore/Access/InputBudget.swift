@@ -1,10 +1,8 @@
-// The memory that all clients together hold in input that cannot be executed yet.
-
 /// Totals the input that clients have buffered. Unauthenticated clients count separately, so they cannot displace users.
 struct InputBudget {
     /// The bytes that one client holds.
     struct Share: Equatable {
-        /// An incomplete or deferred command, the commands queued by MULTI, and watched keys.
+        /// The bytes of an incomplete or deferred command, of the commands queued by MULTI, and of watched keys.
         var unfinished = 0
         /// Everything sent before authentication, such as a pipeline behind an AUTH that is being verified.
         var unauthenticated = 0
@@ -20,7 +18,7 @@ struct InputBudget {
         invariant(total.unfinished >= 0 && total.unauthenticated >= 0)
     }
 
-    /// Whether an unauthenticated client holds too much. An ordinary login always fits.
+    /// Whether to refuse an unauthenticated client: it holds more than a login needs, and the total is over budget.
     func refuses(_ share: Share) -> Bool {
         share.unauthenticated > LoginAllowance.bytesMax
             && total.unauthenticated > Self.unauthenticatedBytesMax

@@ -1,9 +1,7 @@
-// The passwords with which one user has logged in from one address.
-
 import KVBase
 
-/// The passwords that have succeeded from one source, which skip the login delay. A delay thus tells a guesser at that
-/// address "wrong", so guesses count on arrival, verified or not, and too many of them suspend the shortcut.
+/// The passwords that one user has logged in with from one address, which skip the login delay. A delay thus tells a
+/// guesser at that address "wrong", so guesses count on arrival, and too many of them suspend the shortcut.
 struct KnownPasswords {
     static let guessesMax = 16
     /// Guesses are forgotten after this long without one. A successful login does not clear them.

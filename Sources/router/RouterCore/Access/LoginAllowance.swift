@@ -5,7 +5,7 @@ import KVBase
 struct LoginAllowance {
     static let bytesMax = 16 << 10
     static let commandsMax = 128
-    /// Time to log in before a full router may give the slot to another client.
+    /// The time that a client has to log in before a router at its connection limit may close it for another client.
     static let gracePeriod = Nanoseconds.seconds(1)
     /// A read of this size holds a health check and little else.
     private static let healthCheckBytesMax = 64
@@ -32,7 +32,7 @@ struct LoginAllowance {
         commands > Self.commandsMax || max(receivedBytes, announcedBytes) > Self.bytesMax
     }
 
-    /// Load balancers may poll KV.READY on one connection indefinitely, without a password.
+    /// Resets the allowance after a small read with KV.READY, which load balancers may poll without a login.
     mutating func countHealthCheck() {
         if lastReadBytes <= Self.healthCheckBytesMax { self = LoginAllowance() }
     }

@@ -1,5 +1,3 @@
-// When a password is verified: caching, throttling and limits on waiting attempts.
-
 import KVBase
 import SecurityCore
 
@@ -22,7 +20,8 @@ public struct LoginGate {
         let code: Bytes
         public let source: Source
 
-        /// `code`: a keyed hash of user, password and secret, so that no cached result outlives a change of the user.
+        /// `code` is a keyed hash of the user name, the password and the user's stored secret, so that no cached result
+        /// outlives a change of the user.
         public init(code: Bytes, source: Source) {
             self.code = code
             self.source = source
@@ -48,10 +47,10 @@ public struct LoginGate {
     /// Limits on distinct waiting attempts, which outlive their connections: in total, and from one address.
     static let waitingMax = 4_096
     static let waitingPerAddressMax = 512
-    /// Extra room for addresses with nothing waiting, so that a few addresses cannot block all logins.
+    /// How far `waitingMax` is raised for addresses with nothing waiting, so that a few cannot block all logins.
     private static let waitingReserve = 4_096
 
-    /// For the code of each correct attempt, the entry of the secret that matched.
+    /// Caches correct passwords: maps an attempt's keyed hash to the stored verifier or text that it matched.
     private var right: [Bytes: Bytes] = [:]
     private var wrong: Set<Bytes> = []
     /// Attempts that succeeded before. Only these skip the delay.
@@ -120,7 +119,7 @@ public struct LoginGate {
         }
     }
 
-    /// Ends an attempt that was to be verified.
+    /// Removes a pending attempt, and returns the clients that wait for its result.
     public mutating func removeWaiters(of attempt: Attempt) -> [PasswordCheck.Waiter] {
         let address = attempt.source.address
         waitingByAddress[address] = waitingByAddress[address].flatMap { $0 > 1 ? $0 - 1 : nil }

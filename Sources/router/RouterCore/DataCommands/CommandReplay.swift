@@ -16,7 +16,7 @@ final class CommandReplay {
         didSet { pipeline.hasPendingReplays = retained.hasRefused }
     }
 
-    /// The slot of the last replayed command that runs alone.
+    /// The reply slot of the last replayed command that must finish before any other command of the connection starts.
     @exclusivity(unchecked) private var lastAlone: UInt32?
     /// The next command waits for its table to appear in the map.
     @exclusivity(unchecked) private var isAwaitingTable = false
@@ -31,7 +31,7 @@ final class CommandReplay {
 
     // MARK: Retaining
 
-    /// Opens the slot of a command that is one operation, and retains the command.
+    /// Opens a reply slot for a command that is one operation, and keeps a copy of the command for a possible replay.
     func open(_ command: ParsedCommand, _ id: CommandID) -> Destination {
         let slot = pipeline.openSlot(id, hasValues: id.traits.scansHash)
         pipeline.replies[slot].isRetained = true
@@ -67,7 +67,8 @@ final class CommandReplay {
         pipeline.markResumable()
     }
 
-    /// Handles a barrier within EXEC. A scan of a hash that has become a table since it was queued runs after the commit.
+    /// Handles a command in EXEC that must run alone. A scan of a hash that has become a table since it was queued runs
+    /// after the commit; any other such command is refused.
     func runAfterTransaction(_ command: ParsedCommand, _ id: CommandID) {
         guard id.traits.scansHash, let named = keyspace.clientTable(named: command[1])
         else { return pipeline.reply(.refusedInTransaction(id.spec)) }
@@ -77,7 +78,8 @@ final class CommandReplay {
 
     // MARK: Ordering
 
-    /// Whether a replayed command runs alone, or the command names a table that earlier ones took for an inline hash.
+    /// Whether `command` must wait: a replayed command is running alone, or `command` names a table that earlier
+    /// commands in flight may have taken for an inline hash.
     func blocks(_ command: ParsedCommand) -> Bool {
         if runningAlone != nil { return true }
         lastAlone = nil
@@ -164,7 +166,8 @@ final class CommandReplay {
         return true
     }
 
-    /// Runs a command on a table, in its original slot. Precondition: the map has the table, and a barrier is the oldest slot.
+    /// Checks permissions and runs a command again, now on `table`, in its original reply slot. Preconditions: the map
+    /// has the table, and a command that must run alone has the oldest slot.
     func run(
         _ command: ParsedCommand, in slot: UInt32, on table: TableID,
         _ dispatch: (ParsedCommand, CommandID) -> Void

@@ -16,14 +16,15 @@ private struct Exchange {
     /// The sequencers of the keys that were read; `.zero` for a missing one.
     var sequencers: [Sequencer]
     var pendingReads: Int
-    /// The response for the first key.
+    /// The stored value of the first key, as its read returned it. It is what a copy writes.
     var source: Bytes = []
 }
 
 /// Reads keys and then writes on the condition that they are unchanged, for a copy, a move, or a put of absent
 /// keys. Such a command runs alone on its connection, and starts over after a conflict.
 final class ExchangeExecutor {
-    /// Values of `Destination.part`. Lower ones are reads of keys, and none may be `ProgramSender.part`.
+    /// The `Destination.part` of the write, and of the read that confirms both keys exist. Lower values number the
+    /// initial reads, and none may equal `ProgramSender.part`.
     private static let writePart = UInt32.max
     private static let confirmationPart = UInt32.max - 1
 
@@ -52,7 +53,7 @@ final class ExchangeExecutor {
 
     func reset() { running = nil }
 
-    /// A copy reads only the source, so its keys may be in different groups or databases.
+    /// Starts a COPY or a rename. A COPY reads only the source, so its keys may be in different groups or databases.
     func copy(_ request: CopyRequest, _ command: ParsedCommand, _ id: CommandID)
         throws(DatabaseError)
     {
@@ -180,7 +181,7 @@ final class ExchangeExecutor {
                 .readRecord, flags: .withoutValue, route: keyspace.keyRoute(name)!, key: name,
                 value: .noBytes, for: destination)
         }
-        // Two groups have no common moment.
+        // Keys in different groups cannot be read atomically.
         if case .apart = plan.obstacle { return end(isApplied: false) }
         plans.submit(plan, destination)
     }

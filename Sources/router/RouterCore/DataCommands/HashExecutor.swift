@@ -28,7 +28,8 @@ final class HashExecutor {
         (self.collector, self.executors) = (collector, executors)
     }
 
-    /// In an evaluated transaction, `CommandDispatcher` has already taken the commands of the program.
+    /// Whether a command on a hash that is not a table goes to the leader as a program. It is false while a transaction
+    /// is planned, since `CommandDispatcher` has already taken the commands that run as its program.
     private var runsAsProgram: Bool { !transaction.isPlanning && evaluation.evaluatesHashes }
 
     func get(_ request: GetRequest, _ command: ParsedCommand, _ id: CommandID) throws(DatabaseError)

@@ -18,8 +18,8 @@ struct HashGrowth {
         var byteCount = 0
     }
 
-    /// The bytes of writes that one client may have in flight. Those of several clients, plus what `admits` allows, must fit
-    /// into a record.
+    /// The most bytes of inline hash writes that one client may have in flight. Those of several clients, plus what
+    /// `admits` allows, must fit into a record.
     static let burstBytesMax = 128 << 10
     /// A large hash is converted after this time, or after `conversionBytes` more have been written to it.
     private static let conversionDelay = Nanoseconds.seconds(1)
@@ -56,7 +56,8 @@ struct HashGrowth {
         }
     }
 
-    /// Entries are not evicted early, since among many hashes none would then stay long enough to be converted.
+    /// Whether another hash can be tracked, after removing expired entries. Live ones are not evicted, since among many
+    /// hashes none would then stay long enough to be converted.
     private mutating func hasSpace(now: Instant) -> Bool {
         if hashes.count >= Self.hashesMax, now - sweptAt >= Self.conversionDelay {
             sweptAt = now
@@ -78,7 +79,7 @@ struct HashGrowth {
         return error != nil && error != lastError
     }
 
-    /// Whether `byteCount` more bytes can be written to the hash before it is a table.
+    /// Counts a write of `byteCount` bytes to the hash. Returns false if it must wait for the conversion to a table.
     mutating func admits(_ byteCount: Int, to name: UnsafeRawBufferPointer, now: Instant) -> Bool {
         guard !hashes.isEmpty, let hash = hashes[Bytes(name)] else { return true }
         switch hash.stage {

@@ -18,7 +18,7 @@ struct InFlightHashCommands: Sendable {
     private struct Entry {
         var slot: UInt32
         var command: Bytes
-        /// The revision of the map that had no table of that name.
+        /// The revision of the cluster map by which the command was routed, when its key did not name a table.
         var revision: Revision
         var table = TableID.none
     }

@@ -100,7 +100,7 @@ final class KeyExecutor {
 
     private static var removal: RecordUpdate { RecordUpdate(.value(ValueUpdate(.remove))) }
 
-    /// Tables are dropped one after the other, while nothing else runs on the connection.
+    /// Runs DEL. Tables among the keys are dropped one at a time, while nothing else runs on the connection.
     func delete(_ request: DeleteRequest, _ command: ParsedCommand, _ id: CommandID)
         throws(DatabaseError)
     {
