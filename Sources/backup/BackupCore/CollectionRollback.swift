@@ -59,7 +59,7 @@ public struct CollectionRollback: Sendable {
     /// The ranges of routed keys whose changes may be missing.
     private let gaps: [KeyRange]
 
-    /// The collections that have the same key before and after the gap, by the ID in the keys of their page records.
+    /// The page owner IDs of the collections stored under the same key before and after the gap.
     private var unmoved: Set<UInt64> = []
     /// The page owner IDs of the collections whose records all lie outside `gaps`. No change of theirs is missing, so
     /// their newest version is restored.

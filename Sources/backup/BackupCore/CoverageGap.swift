@@ -13,7 +13,8 @@ public struct CoverageGap: Error, Hashable, Sendable {
         case ends(GroupID, LogIndex)
         /// The keys moved to this group, whose first changes to them are not stored so far.
         case handover(GroupID)
-        /// The group's log entries between these two indexes were never backed up.
+        /// The backup lacks the group's changes between these indexes: they were never stored, their object was
+        /// deleted, or the stored log is inconsistent.
         case hole(GroupID, LogIndex, LogIndex)
         /// After a quorum recovery, the group's records differ from what its backed-up log leads
         /// to.

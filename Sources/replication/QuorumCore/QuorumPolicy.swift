@@ -184,7 +184,7 @@ public struct QuorumPlacement: Hashable, Sendable {
         return next
     }
 
-    /// Whether the old owners may be dropped: those that have not `stored` this epoch are no read quorum.
+    /// Whether the old owners may be dropped: so many have stored this epoch that the rest cannot form a read quorum.
     public func mayFinish(stored: [ReplicaID], _ policy: QuorumPolicy) -> Bool {
         let policy = policy.among(sets[0].count)
         return sets[0].count { stored.contains($0) } >= policy.copies - policy.reads + 1

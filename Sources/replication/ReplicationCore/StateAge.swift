@@ -14,8 +14,8 @@ struct StateAge: Sendable {
 
     /// Every write acknowledged before this instant is applied here. `origin` if nothing is proven.
     private(set) var provenAt = Instant.origin
-    /// Candidates for `provenAt`, each of which becomes valid once its index is applied. Both
-    /// values increase along the list.
+    /// Once `index` is applied, this replica has every write acknowledged before `moment`, which then becomes
+    /// `provenAt`. Both ascend.
     private var waiting: [(moment: Instant, index: LogIndex)] = []
     private let began: Instant
     /// Added to each stamp, so that stamps from an earlier process mean nothing to this one.

@@ -69,7 +69,7 @@ public struct OwnerStatus: Sendable {
 
 public struct Owners: RecordOwner, Sendable {
     public private(set) var records = SortedRecords<ShardID, OwnerStatus>()
-    /// The shards in which some replica has not confirmed its placement.
+    /// The shards whose placement some replica has yet to confirm, except those in `suspended`.
     private(set) var unsettled = SortedRecords<ShardID, ShardID>()
     /// The shards whose unconfirmed replicas are all on unavailable nodes, so that nothing can be sent.
     private var suspended: [ShardID] = []

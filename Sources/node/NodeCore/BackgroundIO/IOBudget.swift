@@ -241,7 +241,8 @@ public struct IOBudget: Sendable {
         }
     }
 
-    /// The part of the rate `whole` that competing classes leave to `kind`. Each class gets an eighth, so none starves.
+    /// The rate left for `kind`: `whole`, minus what higher-priority classes use, minus up to an eighth for each lower
+    /// one. It is never less than an eighth.
     private func share(
         of whole: UInt64, in meter: (Account) -> Meter, for kind: IOClass,
         among competes: (IOClass) -> Bool

@@ -133,7 +133,8 @@ public struct WaitingTransactions {
         outcomes.isEmpty ? nil : outcomes.removeFirst()
     }
 
-    /// Removes all transactions, including ready ones, since the records queued for them may never be logged.
+    /// Removes all transactions and returns their waiters. This includes those whose records were already fetched,
+    /// since those records may never reach the log.
     public mutating func removeAll() -> [Waiter] {
         defer { self = Self(valueBytesMax: valueBytesMax) }
         let ended = outcomes.map { outcome in

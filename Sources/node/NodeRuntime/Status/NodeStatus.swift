@@ -45,7 +45,7 @@ final class NodeStatus: Sendable {
         var groups: [LoadMeter.GroupTotals] = []
         var tableTimes = CPUSeries()
         var commandTimes = CPUSeries()
-        /// The number of requests left out of hot-key sampling because their key is too long.
+        /// The number of hot-key samples discarded because the key was too long.
         var keysSkipped: UInt64 = 0
         var tables = TableReport()
         /// When this was published, on the monotonic clock that stops while the machine is suspended.

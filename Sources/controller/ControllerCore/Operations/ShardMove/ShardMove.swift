@@ -106,7 +106,7 @@ struct ShardMove: OperationMachine {
         if work.isHandover, firstStep == .fenceSource, !isConfirmed,
             now - operation.progressedAt >= Self.handoverTimeout
         {
-            // No fence was sent, so nothing must be undone. The operation waits for its groups in `forming` again.
+            // If no fence was sent, nothing must be undone, and the operation waits for its groups in `forming` again.
             guard operation.mayHaveSent else { return [changes.advance(to: .forming)] }
             let seconds = Self.handoverTimeout.count / 1_000_000_000
             return changes.rollback.abandonHandover("the handover took more than \(seconds) s")
