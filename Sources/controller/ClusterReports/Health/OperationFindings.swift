@@ -32,6 +32,11 @@ extension ClusterViews {
                         "operation \(record.id) (\(record.kind.displayName)) is paused in the step "
                         + "\(record.step.displayName)",
                     advice: "kvctl ops resume \(record.id), or: kvctl ops cancel \(record.id)")
+            } else if record.kind == .decommission,
+                openOperations.contains(where: { $0.record.parent == record.id })
+            {
+                // Its note only reports progress. If the drain is blocked, the drain has the finding.
+                continue
             } else if !operation.note.isEmpty,
                 record.work == nil
                     || HealthPolicy.isStepBlocked(since: record.changedAt, now: wallClock)
