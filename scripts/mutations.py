@@ -124,6 +124,10 @@ def changed_sources(faults: list[Fault]) -> dict[str, str]:
                 misfits.append(f"{fault.name}: {text.count(old)} places in {change.path} fit:\n{old}")
             new = "\n".join(change.new).replace("FAULT", f"(knownFault == {fault.number})") + "\n"
             texts[change.path] = text.replace(old, new)
+    for path, text in texts.items():
+        # `knownFault` is declared in KVBase.
+        if "knownFault" in text and "import KVBase\n" not in text and "/KVBase/" not in path:
+            texts[path] = "import KVBase\n" + text
     if misfits:
         print("\n".join(misfits), file=sys.stderr)
         raise SystemExit(2)

@@ -84,9 +84,9 @@ def test_a_cancelled_decommission_restores_weights_and_spares(pool):
 
 
 def test_a_decommission_that_fails_before_its_first_drain_exits_as_refused():
-    failed = {"operation": {"id": 7, "step": "failed", "finished": True, "outcome": "no node is left"}}
+    failed = {"operation": {"id": 7, "step": "failed", "finished": True, "outcome": "no node is left; no drain was started"}}
     with FakeController(node_decommission_check={"nodes": ["n"], "durable": True}, node_decommission=failed,
-                        ops_show=failed) as fake:
+                        ops_show=failed, ops_list={"operations": []}) as fake:
         result = run("kvctl", "node", "decommission", "n", "--yes", *fake.flags)
     assert result.returncode == REFUSED and "no drain was started" in result.stderr, result
 

@@ -99,6 +99,7 @@ import Testing
         #expect(changeAfterTrying(record, for: .seconds(29)) == nil)
         let first = try #require(changeAfterTrying(record, for: .seconds(31)))
         #expect(first.record.step == .failed && weights(first) == [[3, 10]])
+        #expect(first.record.outcome.contains("no drain was started"))
         record.step = .moving
         let later = try #require(changeAfterTrying(record, for: .seconds(31)))
         #expect(later.record.step == .failed && later.weights.isEmpty)

@@ -80,7 +80,7 @@ struct Command: Sendable {
     var isShortForm = false
     /// If this is a command's former name, the current name of the command that it runs. Help omits former names.
     var replacedBy: String?
-    /// Flag values that a former name implies, such as `--scope data` for `data-backup status`.
+    /// Flag values that a former name implies, such as `--scope data` for the former data backup commands.
     var impliedFlags: [String: String] = [:]
     var run: Handler
 

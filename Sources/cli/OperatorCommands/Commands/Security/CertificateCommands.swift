@@ -88,7 +88,7 @@ enum CertificateCommands {
             run: rotate),
     ]
 
-    /// Adds `--revoke` to `kvctl join-token`, the former name of `join-token create`.
+    /// Adds `--revoke` to the former name of `join-token create`.
     static func addTokenRevocation(to command: inout Command) {
         command.flags.append(.option("revoke", "NUMBER", "revoke an unused token"))
         command.run = { (invocation) throws(Failure) in

@@ -14,7 +14,7 @@ public struct RebalancePlanner {
 
     // MARK: Planning
 
-    /// Returns what `kvctl rebalance` would do, or throws why it is refused.
+    /// Returns what a rebalance would do, or throws why it is refused.
     public func planRebalance(now: Instant) throws(DatabaseError) -> RebalancePlan {
         if let running = cluster.operations.open.first(where: { $0.record.kind == .rebalance }) {
             throw cluster.isWorkedOn("cluster rebalancing", running)

@@ -118,7 +118,7 @@ enum FileCommands {
             mayContainPassword: true, run: importDatabase),
     ]
 
-    /// Extends the deprecated command `kvctl import` with `--from`, which copies a Redis server instead of a file.
+    /// Extends the deprecated top-level import command with `--from`, which copies a Redis server instead of a file.
     static func addDatabaseImport(to command: inout Command) {
         for index in command.positionals.indices { command.positionals[index].isRequired = false }
         command.flags += RedisImport.flags
