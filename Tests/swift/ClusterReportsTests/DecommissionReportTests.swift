@@ -1,18 +1,17 @@
 import HealthCore
 import KVBase
 import ShardCore
-import TestKit
 import Testing
 
 @testable import ControllerCore
 @testable import ControllerKit
 
-@Suite(.simulation) struct DecommissionReportTests {
+@Suite struct DecommissionReportTests {
     @Test func aDecommissionWhoseDrainRunsIsNotBlocked() throws {
         var options = ClusterSimulation.Options()
         (options.spares, options.raisesLevels) = (1, true)
         let cluster = ClusterSimulation(seed: 10, options)
-        cluster.run(for: ClusterSimulation.upgradeTime + .seconds(4))
+        cluster.run(for: .seconds(10))
         cluster.operate(1, .decommission(nodes: ["node-1"]))
         func draining() -> OperationID? {
             cluster.controller?.operations.open.first { $0.note.hasPrefix("draining") }?.record.id
