@@ -34,7 +34,7 @@ struct MassFailure: Sendable {
     }
 
     /// Whether this controller is so new that it may not have detected a mass failure yet. It times
-    /// all failures anew, and its nodes need time to reconnect and report.
+    /// all failures from its own start, and its nodes need time to reconnect and report.
     static func mayBeUndetected(in cluster: any ClusterView) -> Bool {
         let silence = cluster.settings.nodeDownAfter + cluster.runtime.time(.repairAfter)
         return cluster.now - cluster.activeSince < max(silence, cluster.settings.degradedAfter) * 2

@@ -5,7 +5,7 @@ import KVBase
 /// one.
 ///
 /// The replicas of a group log the same entries, so fixed limits would make them all checkpoint at once. Each
-/// checkpoint is therefore due at a random fraction of the limits, drawn anew each time so that disks do not stay in
+/// checkpoint is therefore due at a random fraction of the limits, drawn again each time so that disks do not stay in
 /// step.
 public struct CheckpointSchedule: Sendable {
     public static let interval = Nanoseconds.seconds(30)

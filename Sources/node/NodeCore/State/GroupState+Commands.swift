@@ -21,7 +21,7 @@ public struct CommandEffect: Hashable, Sendable {
     /// The shard whose import has ended, so that its tombstones can be deleted.
     public var finished: OwnedShard?
     /// The shard that was restored or adopted. Its records did not come through the log, so a backup must copy them
-    /// anew.
+    /// again.
     public var restored: OwnedShard?
     /// The shard whose records are to be taken from the former owner's replica on the same disk.
     public var takenOver: OwnedShard?
