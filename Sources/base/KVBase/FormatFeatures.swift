@@ -100,4 +100,22 @@ extension FormatVersion {
     @inlinable public static var shardHistory: Self { .seventh }
     /// A decommission is an operation of the controller.
     @inlinable public static var decommissions: Self { .seventh }
+    /// A program can run for longer than a router waits for other requests.
+    @inlinable public static var longPrograms: Self { .seventh }
+    /// The effects of one program can span several log entries.
+    @inlinable public static var largeCommits: Self { .seventh }
+    /// A program carries the source of each script once.
+    @inlinable public static var sharedScripts: Self { .seventh }
+    /// Programs name their user, and their results report the CPU time and the bytes written.
+    @inlinable public static var fairShares: Self { .seventh }
+    /// Access rules can name a database.
+    @inlinable public static var databasePermissions: Self { .seventh }
+    /// A leader holds a blocked command until a write wakes it or its router cancels it.
+    @inlinable public static var registeredWaits: Self { .seventh }
+    /// Subscriptions continue at a new hub, and belong to a user.
+    @inlinable public static var hubHandovers: Self { .seventh }
+    /// The consumer groups of streams.
+    @inlinable public static var consumerGroups: Self { .seventh }
+    /// `KEYS`, `SCAN` and `DBSIZE` in scripts and transactions.
+    @inlinable public static var keyspacePrograms: Self { .seventh }
 }

@@ -122,7 +122,7 @@ final class CommandRunner {
             let replica = try leader(of: group) { $0.core.canServeReads(at: context.now) }
             controllers.finish(waiter, error: nil, shards: replica.store.state.inventories)
         case .checkSplit(let group, let shard):
-            try leader(of: group).programs.checkSplit(of: shard)
+            try leader(of: group).programs.log.checkSplit(of: shard)
             controllers.finish(waiter, error: nil)
         case .checkHandover(let shard, let epoch, let source, let target):
             // The next entry tells the followers that the fence is committed, sooner than a heartbeat would.
@@ -191,7 +191,7 @@ final class CommandRunner {
                 : objection
         }
         if case .shard(.split(let shard, _, _, _)) = command {
-            try replica.programs.checkSplit(of: shard)
+            try replica.programs.log.checkSplit(of: shard)
         }
         try replica.handovers.checkProposal(command)
         try replica.writes.enqueue(command, waiter: waiter)

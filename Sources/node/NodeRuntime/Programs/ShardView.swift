@@ -66,7 +66,8 @@ final class ShardView: ProgramHost {
     func nextSequencer() -> Sequencer { writes.clock.issue(1, wallClock: wallClock) }
 
     func sequencer(of key: HashedBytes) throws(DatabaseError) -> Sequencer? {
-        guard basis == .applied || programs.unapplied[.init(owned.shard.table, key)] == nil else {
+        guard basis == .applied || programs.log.unapplied[.init(owned.shard.table, key)] == nil
+        else {
             return nil
         }
         try locate(key.bytes)
@@ -86,7 +87,7 @@ final class ShardView: ProgramHost {
                 keyHashes.append(hash)
                 if writes.requests.isWritten(hash) { hasPendingWrite = true }
             }
-            if let value = programs.unapplied[.init(owned.shard.table, key)] { return value }
+            if let value = programs.log.unapplied[.init(owned.shard.table, key)] { return value }
         }
         let value = try stored()?.value
         misses.didRead(byteCount: value?.content.count ?? 0)
@@ -101,7 +102,7 @@ final class ShardView: ProgramHost {
 
     func isUnchanged(_ watched: Program.WatchedKey) throws(DatabaseError) -> Bool {
         let key = UnappliedEffects.Key(owned.shard.table, HashedBytes(watched.key))
-        guard programs.unapplied[key] == nil else { return false }
+        guard programs.log.unapplied[key] == nil else { return false }
         try locate(watched.key)
         let hash = stableHash(raft.store.key.bytes)
         if let found = try stored(), now <= found.value.deadline {

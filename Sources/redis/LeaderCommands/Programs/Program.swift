@@ -29,6 +29,13 @@ public struct Program: Sendable {
         }
     }
 
+    /// The optional fields at the end of a program, each of which begins with its tag. They need format version 7,
+    /// because older nodes accept no bytes after the commands.
+    private enum Field: UInt8 {
+        case convertsHashes = 1
+        case user = 2
+    }
+
     public var version: RESPVersion
     /// All commands take effect, or none. Otherwise each is atomic alone, and the leader may stop after any of them.
     public var isTransaction = false
@@ -45,6 +52,8 @@ public struct Program: Sendable {
     public var tableNames: Set<Bytes> = []
     /// The user's permissions, for the calls of scripts; nil if the user has all. Routers check the commands themselves.
     public var rules: [AccessRule]?
+    /// The name of the client's user, by which the leader shares its time. Empty below `FormatVersion.fairShares`.
+    public var user = ""
     public var watched: [WatchedKey] = []
     public var blocking: Blocking?
     /// The commands, encoded in RESP.
@@ -77,8 +86,11 @@ public struct Program: Sendable {
             writer.write(blocking.duration.count)
         }
         writer.write(commands)
-        // Nodes of format version 6 accept no further bytes.
-        if convertsHashes { writer.write(true) }
+        if convertsHashes { writer.write(Field.convertsHashes.rawValue) }
+        if !user.isEmpty {
+            writer.write(Field.user.rawValue)
+            writer.write(user)
+        }
         return writer.take()
     }
 
@@ -108,7 +120,11 @@ public struct Program: Sendable {
                 since: try reader.readUInt64(), duration: Nanoseconds(try reader.readUInt64()))
         }
         commands = try reader.readBytes()
-        if !reader.isAtEnd { convertsHashes = try reader.readBool() }
-        try reader.expectEnd()
+        while !reader.isAtEnd {
+            switch try reader.readEnum(Field.self) {
+            case .convertsHashes: convertsHashes = true
+            case .user: user = try reader.readString()
+            }
+        }
     }
 }

@@ -31,6 +31,12 @@ public struct ProgramResult: Sendable {
         public var isNew: Bool
     }
 
+    /// The optional fields at the end of a result, each of which begins with its tag. They need format version 7,
+    /// because older routers accept no bytes after the messages.
+    private enum Field: UInt8 {
+        case largeHashes = 1
+    }
+
     public var ending = Ending.finished
     /// The replies in RESP, one for each command that was run.
     public var replies: [Bytes] = []
@@ -61,8 +67,8 @@ public struct ProgramResult: Sendable {
             writer.write(message.payload)
             writer.write(message.isSharded)
         }
-        // Routers of format version 6 accept no further bytes.
         if !largeHashes.isEmpty {
+            writer.write(Field.largeHashes.rawValue)
             writer.write(list: largeHashes) { writer, hash in
                 writer.write(hash.key)
                 writer.write(hash.isNew)
@@ -93,12 +99,14 @@ public struct ProgramResult: Sendable {
                 channel: try reader.readBytes(), payload: try reader.readBytes(),
                 isSharded: try reader.readBool())
         }
-        if !reader.isAtEnd {
-            largeHashes = try reader.readList(elementBytesMin: 5) {
-                (reader) throws(DatabaseError) in
-                LargeHash(key: try reader.readBytes(), isNew: try reader.readBool())
+        while !reader.isAtEnd {
+            switch try reader.readEnum(Field.self) {
+            case .largeHashes:
+                largeHashes = try reader.readList(elementBytesMin: 5) {
+                    (reader) throws(DatabaseError) in
+                    LargeHash(key: try reader.readBytes(), isNew: try reader.readBool())
+                }
             }
         }
-        try reader.expectEnd()
     }
 }

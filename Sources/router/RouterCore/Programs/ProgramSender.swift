@@ -76,6 +76,7 @@ final class ProgramSender {
     {
         program.largeHashes = evaluation.largeHashes(in: database ?? keyspace.database)
         program.droppedTable = droppedTable
+        if router.formatVersion >= .fairShares { program.user = connection.userName }
         let encoded = program.encode()
         guard encoded.count <= Limits.programBytesMax + ProgramBatch.pipelineBytesMax else {
             throw Self.tooLarge

@@ -1,0 +1,42 @@
+import KVBase
+import LeaderCommands
+import NodeCore
+import ShardCore
+
+/// Adds what programs cost to the load of their shard and keys, and to the statistics of commands.
+struct ProgramMeter {
+    private let raft: RaftDriver
+    private let writes: WritePipeline
+    private let intake: RequestIntake
+
+    init(_ raft: RaftDriver, writes: WritePipeline, intake: RequestIntake) {
+        (self.raft, self.writes, self.intake) = (raft, writes, intake)
+    }
+
+    /// Counts a program once, when it has its final output.
+    func count(_ output: ProgramRunner.Output, of job: ProgramJob, in owned: OwnedShard) {
+        let (result, share) = (output.result, max(1, output.result.replies.count))
+        let sent = result.replies.reduce(0) { $0 + $1.count }
+        for key in output.keys {
+            key.withUnsafeBytes(owned.partitioning.routedKey).withUnsafeBytes { routedKey in
+                writes.counter.count(
+                    owned, routedKey: routedKey, isWrite: job.code.isWrite,
+                    bytes: job.program.commands.count / share, job.waiter)
+            }
+        }
+        writes.counter.countResponse(bytes: sent, owned, job.waiter)
+        intake.costs.load.add(bytes: sent, to: owned, group: raft.store.group)
+        // The commands share the CPU time in proportion to their durations, which are cheaper to read.
+        let duration = max(1, output.runs.reduce(0) { $0 + $1.duration.count })
+        for (index, run) in output.runs.enumerated() {
+            let time = Nanoseconds(job.cpuTime.count.share(run.duration.count, of: duration))
+            intake.costs.commandCosts.add(
+                CommandCosts.Call(
+                    name: run.name, outcome: run.outcome, cpuTime: time, duration: run.duration))
+            guard index < output.keys.count else { continue }
+            output.keys[index].withUnsafeBytes(owned.partitioning.routedKey).withUnsafeBytes {
+                intake.costs.load.sample($0, of: owned, group: raft.store.group, time: time)
+            }
+        }
+    }
+}
