@@ -73,6 +73,9 @@ def test_a_cancelled_decommission_restores_weights_and_spares(pool):
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as client:
         try:
             [operation] = wait_for(lambda: decommissions(pool), what="the operation")
+            assert pool.kvctl("ops", "pause", str(operation["id"])).returncode == 0
+            overlapping = pool.kvctl("node", "decommission", "node-1", "node-3", "--dry-run")
+            assert overlapping.returncode == 7 and "is paused" in overlapping.stderr, overlapping.stderr
             assert pool.kvctl("ops", "cancel", str(operation["id"]), "--wait").returncode == 0
             _, messages = client.communicate(timeout=30)
         finally:

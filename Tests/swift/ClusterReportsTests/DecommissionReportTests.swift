@@ -19,6 +19,33 @@ import Testing
         cluster.run(for: .seconds(5)) { draining() != nil }
         let id = try #require(draining())
         #expect(
-            try cluster.findings(.operationBlocked).allSatisfy { $0.subjects != [.operation(id)] })
+            try cluster.findings(.operationBlocked).allSatisfy {
+                $0.identity.subjects != [.operation(id)]
+            })
+    }
+
+    @Test func aFailedDecommissionIsReportedWhileItsNodeHasNoWeight() throws {
+        var options = ClusterSimulation.Options()
+        (options.spares, options.raisesLevels) = (2, true)
+        let cluster = ClusterSimulation(seed: 10, options)
+        cluster.run(for: .seconds(10))
+        cluster.operate(1, .decommission(nodes: ["node-1", "node-2"]))
+        func record() -> OperationRecord? {
+            cluster.store.durable.operations.first { $0.kind == .decommission }
+        }
+        cluster.run(for: .seconds(5)) { record()?.step == .moving }
+        // Only one spare is left, which cannot take two replicas of a group.
+        cluster.operate(2, .setWeight(node: "node-5", weight: 0))
+        cluster.run(for: .seconds(120)) { record()?.isFinished == true }
+        let failed = try #require(record())
+        try #require(failed.step == .failed)
+        #expect(
+            try cluster.findings(.operationBlocked).map(\.identity.subjects) == [
+                [.operation(failed.id)]
+            ])
+
+        cluster.operate(3, .setWeight(node: "node-2", weight: 10))
+        cluster.run(for: .seconds(2))
+        #expect(try cluster.findings(.operationBlocked).isEmpty)
     }
 }

@@ -144,6 +144,8 @@ public struct OperationView: Codable, Sendable {
     public var tables: [String]?
     /// The nodes of a decommission.
     public var nodes: [String]?
+    /// The node that a decommission is draining now.
+    public var draining: String?
     public var verification: TableVerificationView?
     /// The defects that a verification, restore or restore drill has found in the data; nil if there are none.
     public var findings: DataFindingsView?

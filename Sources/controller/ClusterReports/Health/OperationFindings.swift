@@ -78,6 +78,28 @@ extension ClusterViews {
                     "kvctl ops show \(first), then kvctl ops apply \(first) or kvctl ops cancel "
                     + "\(first)")
         }
+        return findings + failedDecommissions()
+    }
+
+    /// Reports the decommissions that have failed and left a node with replicas and weight 0. A later decommission of
+    /// the node, or a higher weight, ends the finding.
+    private func failedDecommissions() -> [Finding] {
+        var findings: [Finding] = []
+        var seen: Set<NodeID> = []
+        for record in controller.storedOperations.lazy.map(\.record).reversed()
+        where record.kind == .decommission {
+            let left = record.leaving.map(\.id).filter { id in
+                seen.insert(id).inserted
+                    && controller.nodes[id].map { $0.weight == 0 && !$0.groups.isEmpty } == true
+            }
+            guard record.step == .failed, !left.isEmpty else { continue }
+            findings.add(
+                .operationBlocked, .notice, about: [.operation(record.id)],
+                related: left.map { subject($0) },
+                text: "operation \(record.id) (decommission) has failed: \(record.outcome)",
+                advice:
+                    "run kvctl node decommission again, or keep the nodes with kvctl node weight")
+        }
         return findings
     }
 

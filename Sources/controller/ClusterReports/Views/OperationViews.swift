@@ -234,7 +234,9 @@ extension ClusterViews {
     private func addDrains(_ record: OperationRecord, to view: inout OperationView) {
         view.nodes = record.leaving.map { nodeName($0.id) }
         guard !record.isFinished else { return }
-        let drain = openOperations.first { $0.record.parent == record.id }.map { self.view($0) }
+        let part = openOperations.first { $0.record.parent == record.id }
+        view.draining = part.map { nodeName($0.record.old.node) }
+        let drain = part.map { self.view($0) }
         let percents = controller.records.emptiedNodeCount(of: record) * 100 + (drain?.percent ?? 0)
         view.percent = min(99, percents / max(1, record.leaving.count))
         if let drain, !drain.note.isEmpty, !view.note.isEmpty { view.note += ": " + drain.note }

@@ -130,7 +130,11 @@ enum NodeChanges {
         let node = try cluster.find(node: name)
         try cluster.checkUnoccupied(node)
         guard node.isHeld else {
-            throw DatabaseError(.refused, "\(name) is not drained: it already accepts replicas")
+            let state =
+                node.weight == 0
+                ? "only its weight of 0 keeps replicas away; raise it with kvctl node weight"
+                : "it already accepts replicas"
+            throw DatabaseError(.refused, "\(name) is not drained: \(state)")
         }
         let id = node.record.id
         let last = cluster.operations.elements.last { $0.empties(id) }

@@ -13,7 +13,7 @@ enum DecommissionCommand {
             to 0 so that none of them receives a replica, and drains them one at a time, dead nodes
             first. Then stop each node and run: kvctl node remove NODE
             If it is interrupted, run it again; from format version 7 the controller continues meanwhile.
-            To use a node again instead: kvctl node weight NODE 10, and kvctl node drain NODE --end
+            To use a node again instead: kvctl node weight NODE 10, and if it is drained, kvctl node drain NODE --end
             Writes to sloppy tables that only a dead node has are lost.
             Asks for confirmation. Without a terminal, --yes is required.
             """,
@@ -33,6 +33,14 @@ enum DecommissionCommand {
         let cluster = try Cluster(invocation)
         let plan = try cluster.callOutlastingElection(
             API.CheckDecommission(nodes: invocation.positionals))
+        let overlapping = plan.durable == true ? try overlapping(plan.nodes, cluster) : []
+        if let paused = overlapping.first(where: \.paused) {
+            throw Failure(
+                .refused,
+                "operation \(paused.id) decommissions some of these nodes and is paused; continue with: "
+                    + Shell.kvctl("ops resume", "\(paused.id)") + ", or stop it with: "
+                    + Shell.kvctl("ops cancel", "\(paused.id)"))
+        }
         guard !invocation.has("dry-run") else {
             invocation.output.print(plan) { view, palette in
                 lines(view, palette) + [
@@ -49,7 +57,9 @@ enum DecommissionCommand {
         try invocation.confirmation.require(
             "all replicas will be moved off \(names.joined(separator: ", "))", word: "decommission")
         if plan.durable == true {
-            if !invocation.has("no-wait") { try awaitOverlapping(names, cluster) }
+            for earlier in overlapping where !invocation.has("no-wait") {
+                _ = try OperationWatch(cluster, earlier.id).run()
+            }
             let started = try cluster.callOutlastingElection(API.Decommission(nodes: names)).started
             guard let started, !invocation.has("no-wait") else {
                 return OperationLauncher(invocation).report(started, succeeds: true)
@@ -67,14 +77,14 @@ enum DecommissionCommand {
         return .ok
     }
 
-    /// Waits for running decommissions that include some but not all of `names`, since they block a new one.
-    private static func awaitOverlapping(_ names: [String], _ cluster: Cluster) throws(Failure) {
-        for operation in try cluster.callOutlastingElection(API.ListOperations()).operations {
-            let leaving = Set(operation.nodes ?? [])
-            guard !operation.finished, !operation.paused, !leaving.isDisjoint(with: names),
-                !leaving.isSuperset(of: names)
-            else { continue }
-            _ = try OperationWatch(cluster, operation.id).run()
+    /// Returns the open decommissions that include some but not all of `names`. They block a new one.
+    private static func overlapping(_ names: [String], _ cluster: Cluster) throws(Failure)
+        -> [OperationView]
+    {
+        try cluster.callOutlastingElection(API.ListOperations()).operations.filter {
+            let leaving = Set($0.nodes ?? [])
+            return !$0.finished && !leaving.isDisjoint(with: names)
+                && !leaving.isSuperset(of: names)
         }
     }
 

@@ -38,9 +38,7 @@ struct OperationWatch {
                 }
                 let operation = reply.body
                 absentSince = nil
-                // The note of a decommission begins with the node that is being drained.
-                let stage = operation.nodes == nil ? "" : operation.note.prefix { $0 != ":" }
-                let words = OperationReport.words(operation) + stage
+                let words = OperationReport.words(operation) + (operation.draining ?? "")
                 if operation.finished {
                     ProgressLine.clear()
                     return reply

@@ -174,8 +174,10 @@ struct Playground {
 
     /// Returns the names of the nodes among `stopped` that the cluster has removed, and records them. Only an active
     /// controller knows that, so this starts the controllers first. A node whose data was deleted does not count,
-    /// because it can join as a new node.
-    mutating func findRemovedNodes(among stopped: [DaemonPlan]) throws(Failure) -> [String] {
+    /// because it can join as a new node. `patience` is how many seconds to wait for an active controller.
+    mutating func findRemovedNodes(among stopped: [DaemonPlan], patience: Double = 5)
+        throws(Failure) -> [String]
+    {
         let former = stopped.filter { daemon in
             daemon.kind == .node && state.nodeIDs[daemon.name] != nil
                 && daemon.data.contains {
@@ -187,7 +189,8 @@ struct Playground {
         let first = stopped.filter { $0.kind == .etcd || $0.kind == .controller }
         try start(first)
         // Without an active controller all nodes start, and `waitUntilReady` reports the cause.
-        let deadline = Deadline(seconds: 5)
+        let mayBeActive = daemons.contains { $0.kind == .controller && isRunning($0) }
+        let deadline = Deadline(seconds: mayBeActive ? patience : 0)
         var members: [String]?
         while members == nil, !deadline.hasPassed, first.allSatisfy(isRunning) {
             members = try? controllers.call(API.ListNodes(), deadline: deadline).nodes.map(\.name)
@@ -200,7 +203,10 @@ struct Playground {
                 && (state.removedNodes?.contains(name) == true || check.hasLoggedRemoval(of: name))
         }
         for name in removed { state.processes[name] = nil }
-        state.removedNodes = removed.isEmpty ? nil : removed
+        let others = (state.removedNodes ?? []).filter { name in
+            !stopped.contains { $0.name == name } && !members.contains(name)
+        }
+        state.removedNodes = (others + removed).isEmpty ? nil : others + removed
         try directory.save(state)
         return removed
     }

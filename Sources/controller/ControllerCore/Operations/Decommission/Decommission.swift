@@ -149,7 +149,14 @@ struct Decommission: OperationMachine {
                 change.nodes.append(spare)
             }
         }
-        let outcome = cause + (change.weights.isEmpty ? "" : "; the node weights are restored")
+        var outcome = cause + (change.weights.isEmpty ? "" : "; the node weights are restored")
+        let unweighted = record.leaving.filter {
+            $0.weight == 0 && cluster.member($0.id)?.weight == 0
+        }
+        if !unweighted.isEmpty {
+            let names = unweighted.map { cluster.name($0.id) }.joined(separator: ", ")
+            outcome += "; the weight of \(names) was 0 before, and stays so until kvctl node weight"
+        }
         return logWeights(of: change, in: cluster) + [.finish(change, as: step, outcome: outcome)]
     }
 
