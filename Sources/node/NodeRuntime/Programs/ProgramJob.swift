@@ -13,7 +13,7 @@ struct ProgramJob {
     let transaction: EnclosingTransaction?
     let waiter: Waiter
     let seed: UInt64
-    let deadline: Instant
+    var deadline: Instant
     var reservation = KeyReservations.Request()
     /// The hashes of the keys with pending writes that blocked the last attempt.
     var keyHashes: [UInt64] = []

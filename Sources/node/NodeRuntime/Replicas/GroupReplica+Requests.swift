@@ -24,6 +24,7 @@ extension GroupReplica {
             return true
         }
         if operation.code.isProgram { return admitProgram(operation, waiter) }
+        if !writes.holds.isEmpty, waitsForHold(operation, waiter) { return true }
         guard operation.code.isWrite, !operation.flags.contains(.stale) else {
             return admitRead(operation, waiter)
         }
@@ -36,6 +37,24 @@ extension GroupReplica {
             return true
         }
         return admitInOrder(operation, waiter)
+    }
+
+    /// Keeps or refuses a request for a shard that a program holds. Returns false for any other.
+    private func waitsForHold(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
+        guard isLeader, !operation.flags.contains(.stale) else { return false }
+        do throws(DatabaseError) { return try writes.holds.keep(operation, waiter) } catch {
+            raft.refuse(waiter, error)
+            return true
+        }
+    }
+
+    /// Admits the requests whose shards are no longer held. Those for which the turn has no time are postponed.
+    func admitReleased() {
+        let requests = writes.holds.takeReleased()
+        let (intake, end) = (services.intake, context.now + TurnShares.engineShare)
+        intake.carryOutFirst(requests) {
+            context.now <= end && intake.admit(requests[$0].operation, requests[$0].waiter)
+        }
     }
 
     private func admitProgram(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
@@ -66,7 +85,8 @@ extension GroupReplica {
             } else {
                 isLeader ? .suspendedLeader : .follower
             }
-        return ReadAdmission(role: role, hasFetches: importer.hasFetches)
+        // Read lanes must not overtake the requests that wait for a held shard either.
+        return ReadAdmission(role: role, hasFetches: importer.hasFetches || !writes.holds.isEmpty)
     }
 
     private func admitRead(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {

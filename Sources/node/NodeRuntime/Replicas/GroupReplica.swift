@@ -197,6 +197,7 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
     /// Evaluates the waiting programs, and gives the turn's batches to the core.
     func propose() {
         defer { writes.counter.unchargedWrites.removeAll() }
+        if writes.holds.hasReleased { admitReleased() }
         guard writes.requests.hasUnlogged || programs.hasWaiting else { return }
         let wallClock = writes.nextWallClock
         if programs.hasWaiting { programs.evaluate(wallClock: wallClock) }
@@ -248,6 +249,7 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
         writes.refuseUnlogged()
         importer.abandonTransactions()
         programs.abandon()
+        for request in writes.holds.takeAll() { raft.respondNotLeader(request.waiter) }
     }
 
     private func abandonLeaderWork() {

@@ -334,7 +334,7 @@ final class RecordReader {
 }
 
 extension ClientOperation {
-    fileprivate func looks() throws(DatabaseError) -> [ClientOperation] {
+    func looks() throws(DatabaseError) -> [ClientOperation] {
         var reader = ByteReader(value)
         let parts = try Transaction(from: &reader)
         guard parts.watched.isEmpty, parts.encodedCount == parts.operations.count,

@@ -20,6 +20,7 @@ final class WritePipeline {
     @exclusivity(unchecked) private(set) var requests = RequestQueue()
     /// The keys for which programs wait. Writes of routers to them are postponed, so that programs do not starve.
     @exclusivity(unchecked) var reservations = KeyReservations()
+    @exclusivity(unchecked) var holds = ShardHolds()
     @exclusivity(unchecked) var settledWrites: SettledWrites
     @exclusivity(unchecked) var clock: SequencerClock
     @exclusivity(unchecked) private(set) var fullAcks = PendingFullAcks()
@@ -108,6 +109,9 @@ final class WritePipeline {
         _ operation: ClientOperation, _ transaction: Transaction, _ waiter: Waiter,
         lookingUntil end: Instant, programKeys: [RequestQueue.Subject] = []
     ) throws(DatabaseError) -> Bool {
+        guard holds.isEmpty || !transaction.shards.contains(where: holds.contains) else {
+            return false
+        }
         var subjects: [RequestQueue.Subject] = []
         for operation in transaction.operations {
             _ = try store.locate(operation)
@@ -322,6 +326,10 @@ final class WritePipeline {
     func logExpiry(
         of routedKey: Bytes, _ hash: UInt64, in owned: OwnedShard, recordBytes: Int = 0
     ) throws(DatabaseError) {
+        // The program may have seen the record alive, and the page sweep would delete the pages of its collection.
+        guard !holds.contains(owned.shard.id) else {
+            throw DatabaseError(.unavailable, "a long program holds shard \(owned.shard.id)")
+        }
         var writer = ByteWriter(reserving: ClientOperation.headerByteCount + routedKey.count + 1)
         routedKey.withUnsafeBytes { routedKey in
             let key = UnsafeRawBufferPointer(

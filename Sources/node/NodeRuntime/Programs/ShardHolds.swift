@@ -1,0 +1,110 @@
+import KVBase
+import NodeCore
+import ShardCore
+import ValueCore
+
+/// The shards that a leader reserves for one program, while a worker evaluates it or its effects are committed, and the
+/// requests that wait for them. Requests for other shards pass, also on the same connection.
+///
+/// Reads wait too: one could find a record expired that the program has seen alive, and is about to renew.
+struct ShardHolds {
+    typealias Request = (operation: Bytes, waiter: Waiter)
+
+    private struct Hold {
+        var holders = 0
+        /// The requests that have waited for the shard's former owner, and so arrived before `others` on their keys.
+        var imported: [Request] = []
+        var others: [Request] = []
+        var byteCount = 0
+    }
+
+    /// The most bytes that wait for one shard. A router leaves four times as much unanswered at a node, so it can
+    /// still reach other shards.
+    static let waitingBytesMax = 16 << 20
+    private static let overheadBytes = 64
+
+    /// A shard stays here after its last holder until its requests are taken, so that no later request overtakes them.
+    private var holds: [ShardID: Hold] = [:]
+    /// Whether `takeReleased` may have requests.
+    private(set) var hasReleased = false
+
+    var isEmpty: Bool { holds.isEmpty }
+
+    /// Whether a program holds the shard.
+    func contains(_ shard: ShardID) -> Bool { !isEmpty && holds[shard]?.holders ?? 0 > 0 }
+
+    /// Whether the shard is held, or requests that waited for it have yet to be admitted.
+    func delays(_ shard: ShardID) -> Bool { !isEmpty && holds[shard] != nil }
+
+    /// The recipients of the waiting requests, in order of their shards.
+    var waiters: [Waiter] {
+        holds.sorted { $0.key < $1.key }.flatMap { $0.value.imported + $0.value.others }
+            .map(\.waiter)
+    }
+
+    /// Holds the shard until a matching `end`. Holds may overlap.
+    mutating func begin(_ shard: ShardID) { holds[shard, default: Hold()].holders += 1 }
+
+    /// Ends one hold. The caller must mark the replica dirty, so that the waiting requests and programs continue.
+    mutating func end(_ shard: ShardID) {
+        holds[shard]!.holders -= 1
+        hasReleased = true
+    }
+
+    /// Keeps the request and returns true if it uses a delayed shard. Throws if too many wait, or it is malformed.
+    mutating func keep(_ operation: ClientOperation, _ waiter: Waiter) throws(DatabaseError) -> Bool
+    {
+        guard let shard = try Self.shards(of: operation).first(where: delays) else { return false }
+        guard holds[shard]!.byteCount < Self.waitingBytesMax else {
+            throw DatabaseError(
+                .overloaded,
+                "too many requests wait for a long script or transaction on shard \(shard);"
+                    + " nothing was applied")
+        }
+        var bytes = Bytes(operation.bytes)
+        holds[shard]!.byteCount += bytes.count + Self.overheadBytes
+        if operation.flags.contains(.previousImported) {
+            // The imported record may be outdated or lost when the request is admitted.
+            bytes[ClientOperation.flagsOffset] &= ~OperationFlags.previousImported.lowByte
+            holds[shard]!.imported.append((bytes, waiter))
+        } else {
+            holds[shard]!.others.append((bytes, waiter))
+        }
+        return true
+    }
+
+    /// Removes and returns the requests for the shards that are no longer held, in the order in which to admit them.
+    mutating func takeReleased() -> [Request] {
+        hasReleased = false
+        return take { $0.holders == 0 }
+    }
+
+    /// Removes and returns all waiting requests. The holds stay until their holders end them.
+    mutating func takeAll() -> [Request] { take { _ in true } }
+
+    private mutating func take(where isSelected: (Hold) -> Bool) -> [Request] {
+        var requests: [Request] = []
+        for (shard, hold) in holds.sorted(by: { $0.key < $1.key }) where isSelected(hold) {
+            requests += hold.imported + hold.others
+            holds[shard] = hold.holders > 0 ? Hold(holders: hold.holders) : nil
+        }
+        return requests
+    }
+
+    private static func shards(of operation: ClientOperation) throws(DatabaseError) -> [ShardID] {
+        var reader = ByteReader(operation.value)
+        switch operation.code {
+        case .list: return try ListRequest(from: &reader).parts.map(\.shard)
+        case .readRecords: return try operation.looks().map(\.shard)
+        case .transact: return try Transaction(from: &reader).shards
+        default: return [operation.shard]
+        }
+    }
+}
+
+extension Transaction {
+    /// The shards that it watches, reads or writes, with repetitions.
+    var shards: [ShardID] {
+        watched.map(\.shard) + operations.map(\.shard) + (program.map { [$0.shard] } ?? [])
+    }
+}
