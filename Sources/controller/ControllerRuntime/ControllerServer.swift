@@ -176,6 +176,7 @@ final class ControllerServer: LoopService {
             operations: OperationVerbs(
                 context: context, splitChecks: splitChecks, keyring: keyring),
             quotas: QuotaVerbs(context: context, feed: quotas),
+            databases: DatabaseVerbs(context: context, health: health),
             upgrades: UpgradeVerbs(context: context, upgrades: upgrades, sessions: sessions),
             roster: RosterVerbs(context: context, peers: peers), migrations: migrations,
             metadataBackup: MetadataBackupVerbs(context: context, backups: backups),

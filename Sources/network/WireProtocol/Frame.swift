@@ -108,6 +108,8 @@ public enum FrameKind: UInt8, Sendable {
     case transactionLinks = 66
     /// Node to router, from format version 7: the CPU time of unanswered requests, a sequence of `RequestCost`.
     case requestCosts = 67
+    /// Router to every controller, from format version 7: a sequence of `ShardingReport`.
+    case shardingReports = 80
     /// Router to the pub/sub hub (`HubInput`), and back (`HubEvent`).
     case hubInput = 70
     case hubEvent = 71

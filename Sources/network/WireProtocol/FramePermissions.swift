@@ -26,7 +26,7 @@ public enum FramePermissions {
         case .watchMap, .unreachable, .telemetry:
             receiver == .controller && (sender == .node || sender == .router)
         case .mapUpdate: sender == .controller && (receiver == .node || receiver == .router)
-        case .tableRequest, .clientHeat, .quotaUsage, .transactionLinks:
+        case .tableRequest, .clientHeat, .quotaUsage, .transactionLinks, .shardingReports:
             direction == (.router, .controller)
         case .tableResponse, .quotaShares: direction == (.controller, .router)
         case .controllerRole, .security: sender == .controller && receiver.isDaemon

@@ -102,6 +102,15 @@ final class ControllerLink {
         activeConnection?.send(.transactionLinks) { report.encode(into: &$0) }
     }
 
+    /// Sends the traffic of databases to all controllers, so that the verdicts on sharding survive a failover.
+    func report(_ reports: [ShardingReport]) {
+        for end in ends where !reports.isEmpty {
+            end.connection?.send(.shardingReports) { writer in
+                for report in reports { report.encode(into: &writer) }
+            }
+        }
+    }
+
     /// Sends telemetry to all controllers, including standbys, so that the history survives a failover.
     func sendTelemetry() { for end in ends { end.sendTelemetry() } }
 

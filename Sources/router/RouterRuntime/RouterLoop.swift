@@ -282,6 +282,7 @@ final class RouterLoop: LoopService {
     private func leave(within time: Nanoseconds) {
         for listener in listeners { listener.close() }
         controllers.send(router.meter.takeReport())
+        controllers.report(router.takeShardingReports())
         // One more turn reads the commands that are already in the sockets.
         loop.schedule(after: .milliseconds(1)) { [unowned self] in router.shutdown = .closingIdle }
         loop.schedule(after: Router.idleCloseDelay) { [unowned self] in

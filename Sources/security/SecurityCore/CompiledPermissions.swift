@@ -1,6 +1,6 @@
 import KVBase
 
-/// A user's permissions, compiled for the check on each command.
+/// A user's permissions within one scope, compiled for the check on each command.
 public struct CompiledPermissions: Sendable {
     private struct Rule: Sendable {
         /// The literal prefix of the rule's pattern.
@@ -29,8 +29,11 @@ public struct CompiledPermissions: Sendable {
     public let everywhere: TablePermissions
     private let rules: [Rule]
 
-    public init(_ rules: [AccessRule]) {
-        let compiled = rules.map { rule in
+    /// Compiles the rules that have no scope.
+    public init(_ rules: [AccessRule]) { self.init(rules, in: .everywhere) }
+
+    public init(_ rules: [AccessRule], in scope: AccessRule.Scope) {
+        let compiled = rules.applying(to: scope).map { rule in
             let beginning = Bytes(rule.pattern.prefix)
             let rest = rule.pattern.bytes.dropFirst(beginning.count)
             return Rule(

@@ -5,8 +5,8 @@ import KVBase
 /// The records that a copy reads or creates.
 public enum RecordScope: Equatable, Sendable {
     case table(String)
-    /// All strings and inline hashes. Permissions apply to each key, not to the table that holds them.
-    case keyspace
+    /// The keys of a database. Permissions apply to each key, not to the table that holds them.
+    case database(UInt8)
 }
 
 extension SecurityState {
@@ -17,7 +17,7 @@ extension SecurityState {
     ) -> User? {
         guard copy != source, caller.role != .admin, !caller.readsAll(source) else { return nil }
         // Disabled users count, because they can be enabled again.
-        return users.first { $0.readsAny(copy) && !$0.readsAll(source) }
+        return users.first { $0.gainsAccess(to: source, through: copy) }
     }
 }
 
@@ -25,11 +25,23 @@ extension User {
     fileprivate func readsAll(_ scope: RecordScope) -> Bool {
         switch scope {
         case .table(let name): permissions(on: Bytes(name.utf8)).contains(.read)
-        case .keyspace: CompiledPermissions(rules).everywhere.contains(.read)
+        case .database(let number):
+            CompiledPermissions(rules, in: .database(number)).everywhere.contains(.read)
         }
     }
 
-    fileprivate func readsAny(_ scope: RecordScope) -> Bool {
-        scope == .keyspace ? rules.contains { $0.permissions.contains(.read) } : readsAll(scope)
+    /// Whether the user may read something in the copy that it may not read in the source.
+    fileprivate func gainsAccess(to source: RecordScope, through copy: RecordScope) -> Bool {
+        guard !readsAll(source) else { return false }
+        guard case .database(let target) = copy else { return readsAll(copy) }
+        var patterns = readablePatterns(in: target)
+        // Keys keep their names, so a pattern that is readable in both databases reveals nothing.
+        if case .database(let origin) = source { patterns.subtract(readablePatterns(in: origin)) }
+        return !patterns.isEmpty
+    }
+
+    private func readablePatterns(in database: UInt8) -> Set<GlobPattern> {
+        let applying = rules.applying(to: .database(database))
+        return Set(applying.filter { $0.permissions.contains(.read) }.map(\.pattern))
     }
 }

@@ -28,7 +28,7 @@ public struct TablePermissions: OptionSet, Hashable, Sendable {
 
     public static let read = TablePermissions(rawValue: 1)
     public static let write = TablePermissions(rawValue: 2)
-    /// Allows creating a table, explicitly or by writing to a name that has none yet.
+    /// Allows creating a table, explicitly or by writing to a name that has none yet, and creating a database.
     public static let create = TablePermissions(rawValue: 4)
     public static let drop = TablePermissions(rawValue: 8)
     public static let all: TablePermissions = [.read, .write, .create, .drop]
@@ -55,17 +55,6 @@ public struct TablePermissions: OptionSet, Hashable, Sendable {
     public var text: String {
         self == .all
             ? "all" : Self.names.filter { contains($0.right) }.map(\.name).joined(separator: ",")
-    }
-}
-
-/// Permissions on all names that match a pattern.
-public struct AccessRule: Hashable, Sendable {
-    public var pattern: GlobPattern
-    public var permissions: TablePermissions
-
-    public init(_ pattern: GlobPattern, _ permissions: TablePermissions) {
-        self.pattern = pattern
-        self.permissions = permissions
     }
 }
 
@@ -97,8 +86,9 @@ public struct User: Hashable, Sendable {
         self.rules = rules
     }
 
+    /// The permissions on a table, or on a key of database 0.
     public func permissions(on name: Bytes) -> TablePermissions {
-        rules.reduce(into: []) { permissions, rule in
+        rules.applying(to: .database(0)).reduce(into: []) { permissions, rule in
             if !permissions.isSuperset(of: rule.permissions), rule.pattern.matches(name) {
                 permissions.formUnion(rule.permissions)
             }
@@ -110,10 +100,7 @@ public struct User: Hashable, Sendable {
         writer.write(isEnabled)
         writer.write(list: passwords) { writer, password in writer.write(password) }
         writer.write(role?.rawValue ?? 0)
-        writer.write(list: rules) { writer, rule in
-            writer.write(rule.pattern.bytes)
-            writer.write(rule.permissions.rawValue)
-        }
+        rules.encode(into: &writer)
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -127,10 +114,6 @@ public struct User: Hashable, Sendable {
         guard raw == 0 || role != nil else {
             throw DatabaseError(.malformed, "protocol error: unknown operator role \(raw)")
         }
-        rules = try reader.readList(elementBytesMin: 5) { (reader) throws(DatabaseError) in
-            AccessRule(
-                GlobPattern(try reader.readBytes()),
-                TablePermissions(rawValue: try reader.readUInt8()))
-        }
+        rules = try [AccessRule](from: &reader)
     }
 }

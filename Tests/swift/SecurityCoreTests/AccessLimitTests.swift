@@ -73,8 +73,9 @@ import Testing
         #expect(reader(.table("pay"), .table("scratch"), by: clerk) == nil)
         #expect(reader(.table("pay"), .table("scratch"), by: user("root", "x", .admin)) == nil)
         #expect(reader(.table("pay"), .table("pay2"), by: ops) == nil)
-        #expect(reader(.table("pay"), .keyspace, by: ops) == "ops")
-        #expect(reader(.keyspace, .table("scratch"), by: odd) == "ops")
-        #expect(reader(.keyspace, .keyspace, by: ops) == nil)
+        #expect(reader(.table("pay"), .database(0), by: ops) == "ops")
+        #expect(reader(.database(0), .table("scratch"), by: odd) == "ops")
+        #expect(reader(.database(0), .database(0), by: ops) == nil)
+        #expect(reader(.database(1), .database(2), by: ops) == nil)
     }
 }

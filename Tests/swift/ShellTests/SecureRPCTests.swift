@@ -119,7 +119,7 @@ private final class Talker: RPCConnectionDelegate {
             .router, .controller,
             [
                 .watchMap, .unreachable, .tableRequest, .clientHeat, .quotaUsage, .admission,
-                .telemetry, .transactionLinks,
+                .telemetry, .transactionLinks, .shardingReports,
             ]
         ),
         (

@@ -20,7 +20,8 @@ extension API {
         public var enabled: Bool?
         /// `viewer`, `operator`, `admin` or `none`.
         public var role: String?
-        /// The access rules to change, each as `[pattern, permissions]`. Empty permissions remove the pattern's rule.
+        /// The access rules to change, each as `[pattern, rights]`. Rights without permissions, such as an empty string or
+        /// `@3`, remove the rule with that pattern and scope.
         public var rules: [[String]]?
         /// How to change the passwords: `only` replaces all with `secret`, `beside` adds `secret` to the newest one,
         /// `newest` keeps only the newest, and `none` removes all.
@@ -63,7 +64,7 @@ public struct UsersView: Codable, Sendable {
 public struct UserView: Codable, Sendable {
     public struct Rule: Codable, Sendable {
         public var pattern: String
-        /// Permissions, such as `read,write` or `all`.
+        /// Permissions, such as `read,write` or `all`. `@N` limits them to database N, and `@channels` to pub/sub.
         public var rights: String
 
         public init(pattern: String, rights: String) {

@@ -30,6 +30,7 @@ extension Finding {
                 + (database.hasTables
                     ? "to see what a split would break: "
                         + Shell.kvctl("split", Table.keyspace, flags: ["--dry-run"])
-                    : "or copy its keys to a sharded database: kvctl debug runbook RK054"))
+                    : "or, if kvctl database list shows it as shardable, copy its keys to a sharded database: kvctl debug runbook RK054")
+        )
     }
 }

@@ -18,7 +18,7 @@ extension UserView {
         let rules = user.rules.map {
             Rule(
                 pattern: String(decoding: $0.pattern.bytes, as: UTF8.self),
-                rights: $0.permissions.text)
+                rights: $0.rights)
         }
         self.init(
             name: user.name, enabled: user.isEnabled, role: Nullable(user.role?.name), rules: rules,

@@ -263,7 +263,9 @@ extension Security {
         user.isEnabled = change.isEnabled ?? user.isEnabled
         if let role = change.role { user.role = role }
         for rule in change.rules {
-            let index = user.rules.firstIndex { $0.pattern == rule.pattern }
+            let index = user.rules.firstIndex {
+                $0.pattern == rule.pattern && $0.scope == rule.scope
+            }
             switch (index, rule.permissions.isEmpty) {
             case (let index?, true): user.rules.remove(at: index)
             case (let index?, false): user.rules[index] = rule
@@ -273,6 +275,9 @@ extension Security {
                     .refused,
                     "\(name) has no permission rule for "
                         + "'\(String(decoding: rule.pattern.bytes, as: UTF8.self))'"
+                        + (rule.scope == .everywhere ? "" : " with \(rule.scope.suffix)")
+                        + (user.rules.contains { $0.pattern == rule.pattern }
+                            ? "; --scope must match the rule's, as in kvctl user list" : "")
                 )
             }
         }

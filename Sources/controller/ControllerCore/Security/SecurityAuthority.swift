@@ -187,6 +187,14 @@ struct SecurityAuthority: Sendable {
         case .certify(let request):
             return try certify(request, on: &next, at: clock, cluster, &outbox)
         case .asked(let request):
+            if case .change(_, let change) = request, cluster.formatVersion < .databasePermissions,
+                change.rules.contains(where: { $0.scope != .everywhere })
+            {
+                throw DatabaseError(
+                    .refused,
+                    "rules for one database or for channels need format version 7, but the cluster "
+                        + "is at \(cluster.formatVersion.rawValue): see kvctl upgrade status")
+            }
             try next.carryOut(request, members, at: clock)
             if let text = Self.describe(request, next.state) {
                 outbox.decide(text, event: .plain(.securityChanged), in: cluster)

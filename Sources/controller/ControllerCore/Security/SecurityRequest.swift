@@ -84,7 +84,7 @@ public struct UserChange: Hashable, Sendable {
     public var isEnabled: Bool?
     /// Nil keeps the role, and `.some(nil)` removes it.
     public var role: OperatorRole??
-    /// Permission rules, each of which replaces the user's rule with the same pattern. One without
+    /// Permission rules, each of which replaces the user's rule with the same pattern and scope. One without
     /// permissions deletes that rule.
     public var rules: [AccessRule]
     public var password: Password

@@ -39,6 +39,7 @@ struct VerbHandlers {
     let status: StatusVerbs
     let operations: OperationVerbs
     let quotas: QuotaVerbs
+    let databases: DatabaseVerbs
     let upgrades: UpgradeVerbs
     let roster: RosterVerbs
     let migrations: MigrationService

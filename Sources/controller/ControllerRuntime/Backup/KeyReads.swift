@@ -5,6 +5,7 @@ import EventLoop
 import Glibc
 import KVBase
 import ReplicationCore
+import ShardCore
 import Synchronization
 
 /// Open reads of Redis keys from the data backup, one per connection. It reads one page ahead of each client, on a
@@ -13,6 +14,7 @@ final class KeyReads {
     typealias Filter = @Sendable (Bytes) -> Bool
 
     private struct Read {
+        let database: DatabaseID
         let recoveryPoint: Sequencer
         let worker: Worker
         var page: Result<KeyPageView, DatabaseError>?
@@ -45,6 +47,7 @@ final class KeyReads {
         let worker = Worker(query, archive)
         // Only the worker finds out how long ago a flush or drop was.
         reads[connection] = Read(
+            database: query.database,
             recoveryPoint: query.deletion == nil ? query.recoveryPoint : .zero, worker: worker)
         return { [unowned self] committed in
             guard reads[connection]?.worker === worker else { return }
@@ -53,9 +56,9 @@ final class KeyReads {
         }
     }
 
-    /// Delivers the connection's next page, and starts reading the one after it with the filter `mayRead`.
+    /// Delivers the connection's next page, and starts reading the one after it with the filter for its database.
     func popPage(
-        for connection: ConnectionID, mayRead: @escaping Filter
+        for connection: ConnectionID, filter: (DatabaseID) -> Filter
     ) throws(DatabaseError) -> KeyPageView {
         guard let read = reads[connection] else {
             throw DatabaseError(
@@ -63,7 +66,7 @@ final class KeyReads {
         }
         guard let result = read.page else { return KeyPageView() }
         if case .success(let page) = result, !page.isLast {
-            readAhead(read.worker, for: connection, mayRead)
+            readAhead(read.worker, for: connection, filter(read.database))
         } else {
             end(connection)
         }

@@ -24,6 +24,8 @@ final class HealthReporter {
     private var monitor = HealthMonitor()
     /// The telemetry of nodes and routers. Standbys collect it too, so that its history survives a failover.
     private(set) var telemetry: ClusterTelemetry
+    /// The traffic of the databases, which standbys collect too.
+    private(set) var sharding = ShardingHistory()
     /// The findings of the last report, for views that need not run the checks again.
     private(set) var latestFindings: [Finding] = []
 
@@ -75,6 +77,8 @@ final class HealthReporter {
     func record(_ message: TelemetryMessage, from daemon: DaemonName) {
         telemetry.receive(message, from: daemon, now: core.loop.now)
     }
+
+    func record(_ report: ShardingReport) { sharding.record(report, now: core.loop.now) }
 
     func standDown() {
         monitor.deactivate()

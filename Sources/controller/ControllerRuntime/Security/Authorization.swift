@@ -21,7 +21,7 @@ extension SecurityState {
     /// Refuses a restore that would disclose records which its caller may not read.
     func authorize(_ restore: RestoreRequest, by principal: Principal) throws(DatabaseError) {
         func scope(_ name: String) -> RecordScope {
-            DatabaseID(tableName: name) != nil ? .keyspace : .table(name)
+            DatabaseID(tableName: name).map { .database($0.number) } ?? .table(name)
         }
         let source = restore.source.name
         let caller: User? =

@@ -132,6 +132,11 @@ final class FrameDispatcher: ControllerSessionDelegate {
             }
             let report = try LinkReport(from: &reader)
             if core.controller?.isActive == true { core.step(.transactionLinks(report.links)) }
+        case .shardingReports:
+            guard connection.peer?.role == .router else {
+                throw DatabaseError(.malformed, "protocol error: only routers report traffic")
+            }
+            while !reader.isAtEnd { health.record(try ShardingReport(from: &reader)) }
         case .telemetry:
             guard let daemonName = session.daemonName else {
                 throw DatabaseError(

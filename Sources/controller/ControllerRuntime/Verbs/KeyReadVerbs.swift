@@ -20,11 +20,12 @@ struct KeyReadVerbs {
     func openKeyRead(_ call: APICall<API.OpenKeyRead>) throws(DatabaseError) {
         let backup = try backups.requireData()
         let controller = try context.controller()
-        let permissions = try keyPermissions(of: call.caller)
+        let rules = try keyRules(of: call.caller)
         guard let database = DatabaseID(call.request.database ?? 0) else {
             throw DatabaseError(
                 .invalidRequest, "database must be from 0 to \(DatabaseID.count - 1)")
         }
+        let permissions = rules.map { CompiledPermissions($0, in: .database(database.number)) }
         let liveTables = controller.tables.elements.filter { $0.state == .active }
         let (recoveryPoint, deletion) = try RecoveryPointParser.current.recoveryPoint(
             call.request.at, live: liveTables.first { $0.database == database }?.id)
@@ -58,28 +59,27 @@ struct KeyReadVerbs {
     }
 
     func nextKeyPage(_ call: APICall<API.NextKeyPage>) throws(DatabaseError) {
-        let permissions = try keyPermissions(of: call.caller)
+        let rules = try keyRules(of: call.caller)
         call.succeed(
-            try backups.requireData().keyReads.popPage(for: call.caller.id) {
-                permissions?.cover(.read, on: $0) ?? true
+            try backups.requireData().keyReads.popPage(for: call.caller.id) { database in
+                let permissions = rules.map {
+                    CompiledPermissions($0, in: .database(database.number))
+                }
+                return { permissions?.cover(.read, on: $0) ?? true }
             })
     }
 
-    /// Returns the caller's permissions on keys, or nil if they are unrestricted. No role grants access to records, so
+    /// Returns the caller's rules for keys, or nil if it is unrestricted. No role grants access to records, so
     /// a user's own rules apply. Anonymous callers have those of the user `default`.
-    private func keyPermissions(
-        of caller: any AdminCaller
-    ) throws(DatabaseError) -> CompiledPermissions? {
+    private func keyRules(of caller: any AdminCaller) throws(DatabaseError) -> [AccessRule]? {
         guard sessions[caller.id] != nil, case .peer(let peer) = caller.principal else {
             throw DatabaseError(.refused, "keys cannot be read over HTTP; use kvctl keys")
         }
         switch peer {
         case .anonymous:
-            return keyring.state.user(named: User.defaultName).map {
-                CompiledPermissions($0.isEnabled ? $0.rules : [])
-            }
+            return keyring.state.user(named: User.defaultName).map { $0.isEnabled ? $0.rules : [] }
         case .member(let identity) where identity.kind == .user:
-            return CompiledPermissions(keyring.state.user(named: identity.name)?.rules ?? [])
+            return keyring.state.user(named: identity.name)?.rules ?? []
         case .member, .joiner:
             throw DatabaseError(.refused, "only a user can read keys; log in with kvctl user login")
         }

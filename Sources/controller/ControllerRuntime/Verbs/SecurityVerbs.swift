@@ -5,6 +5,7 @@ import Cryptography
 import EventLoop
 import KVBase
 import SecurityCore
+import ShardCore
 import Trust
 
 /// Handles the verbs about authentication, certificates and users.
@@ -189,27 +190,31 @@ struct SecurityVerbs {
         var change = UserChange(
             isNew: request.isNew ?? false, isEnabled: request.enabled,
             role: try request.role.map { (word) throws(DatabaseError) in try Self.role(word) })
-        for pair in request.rules ?? [] {
-            guard pair.count == 2,
-                let permissions = pair[1].isEmpty ? [] : TablePermissions(pair[1])
-            else {
-                throw DatabaseError(
-                    .invalidRequest,
-                    "permissions must be a list of read, write, create and drop, or all, not '\(pair.last ?? "")'"
-                )
-            }
-            let text = Bytes(pair[0].utf8)
-            // A stored rule that exceeds the limit can still be removed.
-            let pattern =
-                permissions.isEmpty ? GlobPattern(text) : try GlobPattern(validating: text)
-            change.rules.append(AccessRule(pattern, permissions))
-        }
+        change.rules = try (request.rules ?? []).map(Self.rule)
         change.password = try password(request)
         submit(.change(user: request.name, change), call)
     }
 
     func removeUser(_ call: APICall<API.RemoveUser>) throws(DatabaseError) {
         submit(.removeUser(call.request.name), call)
+    }
+
+    private static func rule(_ pair: [String]) throws(DatabaseError) -> AccessRule {
+        guard pair.count == 2, let (permissions, scope) = AccessRule.parse(rights: pair[1]) else {
+            throw DatabaseError(
+                .invalidRequest,
+                "permissions must be a list of read, write, create and drop, or all, not '\(pair.last ?? "")'"
+                    + (pair.last?.contains("@") == true
+                        ? "; a scope is @ and a database number, or @channels" : ""))
+        }
+        if case .database(let number) = scope, DatabaseID(Int(number)) == nil {
+            throw DatabaseError(
+                .invalidRequest, "database must be from 0 to \(DatabaseID.count - 1)")
+        }
+        let text = Bytes(pair[0].utf8)
+        // A stored rule that exceeds the limit can still be removed.
+        let pattern = permissions.isEmpty ? GlobPattern(text) : try GlobPattern(validating: text)
+        return AccessRule(pattern, permissions, in: scope)
     }
 
     private static func role(_ word: String) throws(DatabaseError) -> OperatorRole? {

@@ -12,6 +12,15 @@ extension CommandSpec {
         return keyPosition > 0 ? command.bytes(keyPosition) : nil
     }
 
+    /// Whether each of the command's keys passes `test`. Allocates nothing unless the positions depend on the arguments.
+    @inlinable
+    public func allKeys(of command: ParsedCommand, satisfy test: (UnsafeRawBufferPointer) -> Bool)
+        -> Bool
+    {
+        if let findKeys { return findKeys(command).allSatisfy { test(command[$0]) } }
+        return keyPositions(in: command.count)?.allSatisfy { test(command[$0]) } ?? true
+    }
+
     /// The permissions required on the command's key `number`, from 0. Includes read if an option returns stored data.
     public func permissions(onName number: Int, of command: ParsedCommand) -> TablePermissions {
         permissions(onName: number).union(alsoReads?(command) == true ? .read : [])

@@ -34,6 +34,8 @@ public struct Program: Sendable {
     private enum Field: UInt8 {
         case convertsHashes = 1
         case user = 2
+        case channelRules = 30
+        case reportsShardingObstacles = 31
     }
 
     public var version: RESPVersion
@@ -50,8 +52,14 @@ public struct Program: Sendable {
     public var droppedTable = TableID.none
     /// The keys that the router knows as tables. Any other table name ends the program, so the router looks it up.
     public var tableNames: Set<Bytes> = []
-    /// The user's permissions, for the calls of scripts; nil if the user has all. Routers check the commands themselves.
+    /// The user's permissions in this database, for the calls of scripts; nil if the user has all. Routers check the
+    /// commands themselves.
     public var rules: [AccessRule]?
+    /// The user's permissions on pub/sub channels; nil if they are those of `rules`. Needs
+    /// `FormatVersion.databasePermissions`.
+    public var channelRules: [AccessRule]?
+    /// The result lists the scripts that a sharded database would have stopped. Needs `FormatVersion.shardingVerdicts`.
+    public var reportsShardingObstacles = false
     /// The name of the client's user, by which the leader shares its time. Empty below `FormatVersion.fairShares`.
     public var user = ""
     public var watched: [WatchedKey] = []
@@ -70,12 +78,7 @@ public struct Program: Sendable {
         writer.write(droppedTable)
         writer.write(list: tableNames.sorted { compareBytes($0, $1) < 0 }) { $0.write($1) }
         writer.write(rules != nil)
-        if let rules {
-            writer.write(list: rules) { writer, rule in
-                writer.write(rule.pattern.bytes)
-                writer.write(rule.permissions.rawValue)
-            }
-        }
+        rules?.encode(into: &writer)
         writer.write(list: watched) { writer, watched in
             writer.write(watched.key)
             writer.write(watched.sequencer)
@@ -91,6 +94,11 @@ public struct Program: Sendable {
             writer.write(Field.user.rawValue)
             writer.write(user)
         }
+        if let channelRules {
+            writer.write(Field.channelRules.rawValue)
+            channelRules.encode(into: &writer)
+        }
+        if reportsShardingObstacles { writer.write(Field.reportsShardingObstacles.rawValue) }
         return writer.take()
     }
 
@@ -105,13 +113,7 @@ public struct Program: Sendable {
             try reader.readList(elementBytesMin: 4) { (reader) throws(DatabaseError) in
                 try reader.readBytes()
             })
-        if try reader.readBool() {
-            rules = try reader.readList(elementBytesMin: 5) { (reader) throws(DatabaseError) in
-                AccessRule(
-                    GlobPattern(try reader.readBytes()),
-                    TablePermissions(rawValue: try reader.readUInt8()))
-            }
-        }
+        if try reader.readBool() { rules = try [AccessRule](from: &reader) }
         watched = try reader.readList(elementBytesMin: 20) { (reader) throws(DatabaseError) in
             WatchedKey(key: try reader.readBytes(), sequencer: try reader.readSequencer())
         }
@@ -124,6 +126,8 @@ public struct Program: Sendable {
             switch try reader.readEnum(Field.self) {
             case .convertsHashes: convertsHashes = true
             case .user: user = try reader.readString()
+            case .channelRules: channelRules = try [AccessRule](from: &reader)
+            case .reportsShardingObstacles: reportsShardingObstacles = true
             }
         }
     }

@@ -35,6 +35,7 @@ public struct ProgramResult: Sendable {
     /// because older routers accept no bytes after the messages.
     private enum Field: UInt8 {
         case largeHashes = 1
+        case shardingObstacles = 30
     }
 
     public var ending = Ending.finished
@@ -43,6 +44,8 @@ public struct ProgramResult: Sendable {
     public var messages: [Message] = []
     /// The inline hashes that should become tables. Empty unless `Program.convertsHashes` is set.
     public var largeHashes: [LargeHash] = []
+    /// One entry for each script that a sharded database would have stopped, if the program asked for them.
+    public var shardingObstacles: [ShardingObstacle] = []
 
     public init() {}
 
@@ -74,6 +77,10 @@ public struct ProgramResult: Sendable {
                 writer.write(hash.isNew)
             }
         }
+        if !shardingObstacles.isEmpty {
+            writer.write(Field.shardingObstacles.rawValue)
+            writer.write(list: shardingObstacles) { $0.write($1.rawValue) }
+        }
         return writer.take()
     }
 
@@ -101,6 +108,10 @@ public struct ProgramResult: Sendable {
         }
         while !reader.isAtEnd {
             switch try reader.readEnum(Field.self) {
+            case .shardingObstacles:
+                shardingObstacles = try reader.readList(elementBytesMin: 1) {
+                    (reader) throws(DatabaseError) in try reader.readEnum()
+                }
             case .largeHashes:
                 largeHashes = try reader.readList(elementBytesMin: 5) {
                     (reader) throws(DatabaseError) in

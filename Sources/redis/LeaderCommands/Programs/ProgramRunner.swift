@@ -173,6 +173,9 @@ public struct ProgramRunner {
         if program.convertsHashes, let hash = evaluation.largeHash {
             output.result.largeHashes.append(hash)
         }
+        if let obstacle = scripts.takeShardingObstacle() {
+            output.result.shardingObstacles.append(obstacle)
+        }
         output.keys.append(Self.firstKey(of: command) ?? ReservedKey.script([]))
     }
 

@@ -23,6 +23,9 @@ final class ScriptRunner {
     private let host: any ProgramHost
     private let workspace: Workspace
     private lazy var permissions = program.rules.map(CompiledPermissions.init)
+    private lazy var channelPermissions =
+        program.channelRules.map(CompiledPermissions.init) ?? permissions
+    private var slots = ScriptSlots()
     private lazy var evaluation = Evaluation(
         store: workspace, version: .two, largeHashes: program.largeHashes)
     private var messages: [ProgramResult.Message] = []
@@ -43,6 +46,8 @@ final class ScriptRunner {
         defer { discardMessages() }
         return messages
     }
+
+    func takeShardingObstacle() -> ShardingObstacle? { slots.takeObstacle() }
 
     func discardMessages() { (messages, messageBytes) = ([], 0) }
 
@@ -74,6 +79,7 @@ final class ScriptRunner {
         let scope = Scope(
             isReadOnly: isReadOnly || engine.declaresNoWrites(command[1]),
             slot: keys.first.map { HashSlot.of(command[$0]) })
+        if program.reportsShardingObstacles { slots.begin(command, keys: keys) }
         let outcome = engine.run(
             command[1], keys: keys.map { command[$0] },
             arguments: (keys.upperBound..<command.count).map { command[$0] },
@@ -111,6 +117,7 @@ final class ScriptRunner {
 
     private func call(_ command: ParsedCommand, _ version: RESPVersion, _ scope: Scope) -> Bytes {
         guard let definition = LeaderCommands.find(command) else {
+            slots.observeKeyless(command)
             return callKeyless(command, version, scope)
         }
         if definition.spec.accepts(command.count),
@@ -136,6 +143,7 @@ final class ScriptRunner {
 
     private func refusal(of command: ParsedCommand, _ spec: CommandSpec, _ scope: Scope) -> Bytes? {
         if scope.isReadOnly, spec.isWrite { return Self.isReadOnly }
+        slots.observe(command, spec)
         let usesSlots = host.partitioning.usesSlots
         guard usesSlots || permissions != nil else { return nil }
         for (number, position) in spec.keyPositions(of: command).enumerated() {
@@ -170,7 +178,9 @@ final class ScriptRunner {
         let isSharded = command.argument(0, is: "SPUBLISH")
         if isSharded || command.argument(0, is: "PUBLISH"), command.count == 3 {
             if scope.isReadOnly { return Self.isReadOnly }
-            if let refusal = refusal(.write, command[1]) { return refusal }
+            guard channelPermissions?.cover(.write, on: command[1]) != false else {
+                return RESPWriter.encode { $0.missingPermissions(.write, on: command[1]) }
+            }
             messages.append(
                 ProgramResult.Message(
                     channel: command.bytes(1), payload: command.bytes(2), isSharded: isSharded))

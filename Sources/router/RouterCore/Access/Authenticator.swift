@@ -81,8 +81,9 @@ final class Authenticator {
             let name = table.database == nil ? Bytes(table.name.utf8) : Bytes(key)
             let wanted: TablePermissions = isWrite ? .write : .read
             // The router also reads keys for its own purposes, which never needed a permission.
-            return former.permissions.cover(wanted, on: name)
-                && current?.permissions.cover(wanted, on: name) != true
+            let database = table.database ?? .zero
+            return former.permissions(in: database).cover(wanted, on: name)
+                && current?.permissions(in: database).cover(wanted, on: name) != true
         }
         executors.existing.programs?.reauthorize()
     }

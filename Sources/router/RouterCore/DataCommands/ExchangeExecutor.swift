@@ -61,7 +61,7 @@ final class ExchangeExecutor {
         if target != keyspace.database {
             guard try databases.areAvailable(for: command) else { return }
             guard router.core.map.table(of: target) != nil else {
-                return tableWaiter.awaitTable(command, target.encodedTableName)
+                return tableWaiter.awaitDatabase(target, command)
             }
         } else if request.database != nil, compareBytes(command[1], command[2]) == 0 {
             throw .sameObject

@@ -111,7 +111,7 @@ final class KeyExecutor {
             guard let named = keyspace.clientTable(named: name) else { continue }
             // A user who could delete the hash can delete the table that it became.
             if named.table.isConvertedHash,
-                connection.account?.permissions.cover(.drop, on: name) == false
+                connection.permissions?.cover(.drop, on: name) == false
             {
                 // Tables are dropped by name, and a stale map may not show that another table has it now.
                 guard pipeline.isMapConfirmed || pipeline.replayedSlot != nil else {

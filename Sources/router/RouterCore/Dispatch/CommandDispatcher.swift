@@ -202,7 +202,7 @@ final class CommandDispatcher {
         guard let error = id.definition.usageError, !transaction.isQueueing,
             connection.isFree
                 || command.count > 1
-                    && connection.account?.permissions.cover([.read, .write], on: command[1])
+                    && connection.permissions?.cover([.read, .write], on: command[1])
                         == true
         else { return .wrongArity(id.definition.spec.name) }
         return error

@@ -36,7 +36,7 @@ final class ControllerRequests {
         }
     }
 
-    /// Sends a request that needs the permissions `wanted`, on its table or, for a flush, on all keys. `completion`
+    /// Sends a request that needs the permissions `wanted`, on its table or, for a flush, on its database. `completion`
     /// runs in a later event, unless the destination's slot is gone by then.
     func send(
         _ request: TableRequest, needing wanted: TablePermissions, for destination: Destination,
@@ -63,7 +63,8 @@ final class ControllerRequests {
         switch request {
         case .create(let name, _, _, _, _, _, _, _), .drop(let name), .grow(let name):
             Bytes(name.utf8).withUnsafeBytes { connection.denial(of: wanted, on: $0) == nil }
-        case .flush, .confirmMap, .number: connection.hasEverywhere(wanted)
+        case .flush(let database): connection.hasEverywhere(wanted, in: database)
+        case .confirmMap, .number: connection.hasEverywhere(wanted)
         }
     }
 }

@@ -27,8 +27,19 @@ final class TableWaiter {
     }
 
     /// Runs the command again once the table of the selected database exists.
-    func awaitKeyspace(_ command: ParsedCommand) {
-        awaitTable(command, keyspace.database.encodedTableName)
+    func awaitKeyspace(_ command: ParsedCommand) { awaitDatabase(keyspace.database, command) }
+
+    /// Has the table of a database created, and then runs the command again. Refuses the command if its user may not
+    /// create the database.
+    func awaitDatabase(_ database: DatabaseID, _ command: ParsedCommand) {
+        if connection.account?.mayCreate(database) == true {
+            return awaitTable(command, database.encodedTableName)
+        }
+        // Another router may just have created it.
+        guard pipeline.isMapConfirmed else { return awaitCurrentMap(command) }
+        // EXEC itself needs the database.
+        if transaction.isOpen, !transaction.isPlanning { transaction.reset() }
+        pipeline.refuse(.creation(database))
     }
 
     /// Whether the key in argument 1, which is not a table, was found to be a hash before the command was run again.
@@ -51,7 +62,7 @@ final class TableWaiter {
     /// Has the table `name` created, and then runs the command again. `isHash` means that the table is converted from
     /// the inline hash of that name.
     func awaitTable(_ command: ParsedCommand, _ name: Bytes, isHash: Bool = false) {
-        // Converting a hash creates no new key, and a database's table has no owner.
+        // Converting a hash creates no new key, and `awaitDatabase` has checked the permission for a database.
         let wanted: TablePermissions =
             isHash || name.withUnsafeBytes(ClusterMap.isOfSystem) ? [] : .create
         guard wanted.isEmpty || name.withUnsafeBytes({ pipeline.checkPermissions(wanted, on: $0) })
@@ -67,17 +78,21 @@ final class TableWaiter {
                 ))
         }
         pipeline.postpone(command, .waitingForTable)
+        let database = DatabaseID(tableName: String(decoding: name, as: UTF8.self))
         let objection: () -> DatabaseError? = { [weak self] in
             guard let self, pipeline.mode == .waitingForTable else { return .inputEnded }
             var isDenied =
                 !wanted.isEmpty
                 && name.withUnsafeBytes { connection.denial(of: wanted, on: $0) != nil }
+            if let database, connection.account?.mayCreate(database) != true { isDenied = true }
             CommandReader.read(pipeline.deferred.command) {
                 if connection.currentDenial(of: $0) != nil { isDenied = true }
             }
             return isDenied ? .permissionWithdrawn : nil
         }
-        router.ensureTable(name, isHash: isHash, unless: objection) { [weak self] error in
+        let origin = database?.hasTables == false ? connection.origin : nil
+        router.ensureTable(name, isHash: isHash, for: origin, unless: objection) {
+            [weak self] error in
             guard let self, pipeline.mode == .waitingForTable else { return }
             guard let error else { return pipeline.proceed() }
             if error.code == .tableExists {
@@ -163,6 +178,10 @@ final class TableWaiter {
         } catch {
             return pipeline.reply(error)
         }
+        awaitCurrentMap(command, deletesData: deletesData)
+    }
+
+    private func awaitCurrentMap(_ command: ParsedCommand, deletesData: Bool = false) {
         if let late = pipeline.controllerTimeoutError { return failWithoutWaiting(late) }
         router.statistics.unknownTables += 1
         pipeline.postpone(command, .waitingForTable)
@@ -233,7 +252,7 @@ final class TableWaiter {
         if transaction.isPlanning {
             pipeline.abortTransaction(error)
         } else {
-            pipeline.reply(error)
+            pipeline.reject(error)
         }
     }
 }

@@ -66,7 +66,7 @@ final class ProgramSender {
         var program = Program(version: pipeline.version)
         program.commands = batch.commands
         program.convertsHashes = convertsHashes
-        if batch.hasScript, !connection.isFree { program.rules = connection.account?.rules ?? [] }
+        if batch.hasScript { connection.prepareScripts(of: &program) }
         return program
     }
 
@@ -131,6 +131,7 @@ final class ProgramSender {
 
     /// Publishes the messages of a program that has committed, and schedules the conversion of its large hashes.
     func didCommit(_ result: ProgramResult) {
+        router.sharding.count(result.shardingObstacles, in: keyspace.database)
         for hash in result.largeHashes { router.recordLargeHash(hash.key, isNew: hash.isNew) }
         for message in result.messages {
             router.publish(message.payload, to: message.channel, isSharded: message.isSharded) {

@@ -74,7 +74,7 @@ final class ScriptResolver {
             // A user who cannot write gets no storage, and so must load the script at each router.
             guard
                 connection.isFree
-                    || connection.account?.permissions.prefixes(of: .write).isEmpty == false
+                    || connection.permissions?.prefixes(of: .write).isEmpty == false
             else {
                 pipeline.reply { $0.bulk(digest) }
                 return false

@@ -157,7 +157,9 @@ final class PubSubExecutor {
         let pattern = command.count == 3 ? command.bytes(2) : Bytes("*".utf8)
         ask(.listNames(kind, pattern: pattern)) { executor, slot, result in
             var names: [Bytes] = []
-            if case .names(let all) = result { names = all.filter(executor.connection.mayRead) }
+            if case .names(let all) = result {
+                names = all.filter(executor.connection.mayRead(channel:))
+            }
             executor.pipeline.complete(slot, as: .other) { writer in
                 writer.array(count: names.count)
                 for name in names { writer.bulk(name) }
@@ -167,10 +169,10 @@ final class PubSubExecutor {
 
     func countSubscribers(_ command: ParsedCommand, _ kind: SubscriptionKind) {
         let positions = 2..<command.count
-        guard positions.allSatisfy({ pipeline.checkPermissions(.read, on: command[$0]) }) else {
-            return
-        }
         let names = positions.map(command.bytes)
+        if let forbidden = names.first(where: { !connection.mayRead(channel: $0) }) {
+            return pipeline.refuse(.key(forbidden, .read))
+        }
         ask(.countSubscribers(kind, names)) { executor, slot, result in
             let pairs = Array(zip(names, result.counts))
             executor.pipeline.complete(slot, as: .other) { writer in

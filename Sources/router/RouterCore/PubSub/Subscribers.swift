@@ -83,7 +83,7 @@ final class Subscribers {
                 // Permissions are checked for each message, since they may have changed.
                 guard let session = router.clients[UInt32(subscriber)],
                     session.pipeline.mode != .closing,
-                    session.connection.mayRead(publication.channel)
+                    session.connection.mayRead(channel: publication.channel)
                 else { continue }
                 guard session.executors.pushes.unreadBytes + push.weight <= Self.unreadBytesMax
                 else {

@@ -17,7 +17,7 @@ struct QuotaGate {
         guard let account else { return .run }
         var scope = QuotaScope(user: account.name, database: database)
         func add(_ command: ParsedCommand) {
-            guard let keys = Self.recordKeys(of: command, account) else { return }
+            guard let keys = Self.recordKeys(of: command, account, in: database) else { return }
             scope.add(keys: keys, in: router.core.map)
             if keys.count == 2,
                 case .store(.copy(let parse)) = CommandTable.find(command)?.definition.body,
@@ -45,18 +45,15 @@ struct QuotaGate {
     }
 
     /// Returns the keys whose records the command uses; nil if it uses none, or is malformed or forbidden.
-    private static func recordKeys(of command: ParsedCommand, _ account: Account)
+    private static func recordKeys(
+        of command: ParsedCommand, _ account: Account, in database: DatabaseID
+    )
         -> [UnsafeRawBufferPointer]?
     {
         guard let id = CommandTable.find(command), id.traits.usesRecords,
-            id.spec.accepts(command.count)
+            id.spec.accepts(command.count),
+            account.denial(ofNamesIn: command, id, in: database) == nil
         else { return nil }
-        let keys = id.definition.spec.keyPositions(of: command).map { command[$0] }
-        let isPermitted =
-            account.isFree
-            || keys.enumerated().allSatisfy {
-                account.permissions.cover(id.spec.permissions(onName: $0), on: $1)
-            }
-        return isPermitted ? keys : nil
+        return id.definition.spec.keyPositions(of: command).map { command[$0] }
     }
 }

@@ -59,6 +59,7 @@ public final class Router {
     var generator: SeededRandom
     var growth = HashGrowth()
     @exclusivity(unchecked) var links = LinkReporter()
+    @exclusivity(unchecked) var sharding = ShardingSurvey()
     var scriptCache = ScriptCache()
     /// Scratch space for encoding an update.
     @exclusivity(unchecked) var updates = ByteWriter()
@@ -353,9 +354,10 @@ public final class Router {
 
     /// Creates a table with the default options or, if `isHash`, from the inline hash of that name. Concurrent callers
     /// share one request. While that waits for a controller, it is withdrawn if every caller's `objection` returns an
-    /// error.
+    /// error. The audit log names the `origin` of the first caller.
     func ensureTable(
-        _ name: Bytes, isHash: Bool, unless objection: @escaping () -> DatabaseError? = { nil },
+        _ name: Bytes, isHash: Bool, for origin: RequestOrigin? = nil,
+        unless objection: @escaping () -> DatabaseError? = { nil },
         _ then: @escaping (DatabaseError?) -> Void
     ) {
         guard creations[name] == nil else { return creations[name]!.append((objection, then)) }
@@ -368,7 +370,7 @@ public final class Router {
             let objections = (creations[name] ?? []).map { $0.objection() }
             return objections.contains(nil) ? nil : objections.first ?? nil
         }
-        host.request(isHash ? .grow(name: text) : create, for: nil, unless: sharedObjection) {
+        host.request(isHash ? .grow(name: text) : create, for: origin, unless: sharedObjection) {
             [unowned self] error in
             for waiter in creations.removeValue(forKey: name) ?? [] { waiter.completion(error) }
         }
@@ -488,6 +490,12 @@ public final class Router {
     func record(_ used: Usage, for key: UsageKey) {
         usage[key, default: Usage()] += used
         if usage.count >= UsageKey.countMax { flushUsage() }
+    }
+
+    /// Returns the traffic of each database since the last call; nothing while controllers may not know such reports.
+    public func takeShardingReports() -> [ShardingReport] {
+        let reports = sharding.takeReports(core.map)
+        return formatVersion >= .shardingVerdicts ? reports : []
     }
 
     /// Passes all usage so far to the host.

@@ -66,9 +66,9 @@ final class ScanExecutor {
     /// Starts a scan of `table`, or of the keys that the user may read if that is nil.
     func scan(_ request: ScanRequest, table: Bytes?, _ id: CommandID) throws(DatabaseError) {
         let name = table ?? keyspace.database.encodedTableName
-        let isRestricted = table == nil && !connection.isFree
+        let isRestricted = table == nil && !connection.hasEverywhere(.all)
         let prefix =
-            isRestricted ? connection.account?.permissions.commonBeginning(of: .read) ?? [] : []
+            isRestricted ? connection.permissions?.commonBeginning(of: .read) ?? [] : []
         var query = ListWalk.Query(table: name)
         let step: RunningScan.Step
         switch request.selection {
@@ -265,16 +265,16 @@ final class ScanExecutor {
     }
 
     private func isHidden(_ key: ListedRecord) -> Bool {
-        router.core.isGone(key) || !connection.mayRead(key.key)
+        router.core.isGone(key) || !connection.mayRead(key: key.key)
     }
 
     private func continuePage(_ page: inout ScanPage, _ options: ScanOptions) {
         let (records, hasMore) = found
-        if isOfKeys, !connection.isFree {
+        if isOfKeys, !connection.hasEverywhere(.all) {
             page.receive(
                 records, hasMore: hasMore,
-                prefixes: connection.account?.permissions.prefixes(of: .read) ?? [],
-                isVisible: connection.mayRead)
+                prefixes: connection.permissions?.prefixes(of: .read) ?? [],
+                isVisible: connection.mayRead(key:))
         } else {
             page.receive(records, hasMore: hasMore)
         }
@@ -320,7 +320,7 @@ final class ScanExecutor {
             let last = records.last?.key
             records.removeAll(where: isHidden)
             // The user may be allowed to read only a few keys, further on.
-            if records.isEmpty, hasMore, !connection.isFree, let last {
+            if records.isEmpty, hasMore, !connection.hasEverywhere(.all), let last {
                 var next = walk!.query
                 (next.from, next.isFromExclusive) = (last, true)
                 return proceed(next, then: .sample(sample))

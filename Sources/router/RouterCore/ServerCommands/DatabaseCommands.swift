@@ -151,6 +151,10 @@ final class DatabaseCommands {
         guard existing.count == wanted.count || pipeline.isMapConfirmed else {
             return tableWaiter.confirmMap(command, deletesData: true)
         }
+        // FLUSHALL flushes nothing unless it may flush everything.
+        guard existing.allSatisfy({ connection.hasEverywhere(.drop, in: $0) }) else {
+            return pipeline.refuse(.command(CommandTable.find(command)!.spec.name))
+        }
         guard !existing.isEmpty else { return pipeline.reply { $0.ok() } }
         if let late = pipeline.controllerTimeoutError { return pipeline.reply(late) }
         let slot = pipeline.openSlot(CommandTable.find(command)!)
@@ -190,7 +194,7 @@ final class DatabaseCommands {
         _ remaining: ArraySlice<DatabaseID>, _ destination: Destination, _ error: DatabaseError
     ) {
         if remaining.startIndex == 0, error.code != .unknownOutcome,
-            !connection.hasEverywhere(.drop)
+            !connection.hasEverywhere(.drop, in: remaining.first!)
         {
             let name = pipeline.commandID(destination.slot).spec.name
             return pipeline.refuse(.command(name), in: destination.slot)

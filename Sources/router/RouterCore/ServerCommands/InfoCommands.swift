@@ -85,16 +85,19 @@ final class InfoCommands {
         (self.connection, self.transaction, self.pipeline) = (connection, transaction, pipeline)
     }
 
-    /// Whether the user may see the key counts of databases, which include keys that it may not read. That needs read
-    /// access to all keys, or the viewer role, to which `kvctl database list` shows them too.
-    private var maySeeKeyCounts: Bool { connection.hasEverywhere(.read) || connection.has(.viewer) }
+    /// Whether the user may see the key count of a database, which includes keys that it may not read. That needs read
+    /// access to all its keys, or the viewer role, to which `kvctl database list` shows it too.
+    private func maySeeKeyCount(of database: DatabaseID) -> Bool {
+        connection.hasEverywhere(.read, in: database) || connection.has(.viewer)
+    }
 
-    /// The lines of INFO keyspace. They list only readable tables, and count other keys only if `maySeeKeyCounts`.
+    /// The lines of INFO keyspace. They list only readable tables, and count other keys only if `maySeeKeyCount`.
     fileprivate var keyspaceInfo: [(String, String)] {
         let tables = connection.readableTables
         var lines = [("tables", String(tables.count))]
         for database in DatabaseID.all {
-            let counted = maySeeKeyCounts ? router.keyCounter.keyCount(of: database) : nil
+            let counted =
+                maySeeKeyCount(of: database) ? router.keyCounter.keyCount(of: database) : nil
             // Each table is a key, and those are known without a count.
             let count = max(counted ?? 0, database.hasTables ? UInt64(tables.count) : 0)
             if count > 0 { lines.append(("db\(database)", "keys=\(count),expires=0,avg_ttl=0")) }
@@ -135,7 +138,8 @@ final class InfoCommands {
         let sections = InfoSection.all.filter {
             isAll || $0.isDefault && isDefault || wanted.contains($0.name.lowercased())
         }
-        let needsCounts = maySeeKeyCounts && sections.contains(where: \.countsKeys)
+        let needsCounts =
+            sections.contains(where: \.countsKeys) && DatabaseID.all.contains(where: maySeeKeyCount)
         if needsCounts { router.keyCounter.refresh() }
         guard needsCounts, router.keyCounter.isWorthAwaiting, !transaction.isPlanning else {
             let text = infoText(sections)

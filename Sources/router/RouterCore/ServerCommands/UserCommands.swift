@@ -2,6 +2,7 @@ import KVBase
 import RESP
 import RedisCommands
 import SecurityCore
+import ShardCore
 
 extension CommandTable {
     static let userCommands: [CommandDefinition] =
@@ -68,18 +69,27 @@ private struct ShownUser {
 
     var flags: [String] { [isEnabled ? "on" : "off"] + (isOpen ? ["nopass"] : []) }
 
-    /// The user's key patterns in Redis ACL syntax: `~pattern` for all permissions, and otherwise `%`, the letters of
-    /// the permissions, and `~pattern`. The letters are `R` (read), `W` (write), `C` (create tables) and `D` (drop
-    /// tables).
-    var keys: String {
-        rules.map { rule in
-            let pattern = String(decoding: rule.pattern.bytes, as: UTF8.self)
-            guard rule.permissions != .all else { return "~\(pattern)" }
+    /// The rules for all databases, in Redis ACL syntax.
+    var keys: String { patterns(in: .everywhere, marker: "~") }
+    var channels: String { patterns(in: .channels, marker: "&") }
+
+    /// The rules for single databases, which ACL shows as selectors.
+    var selectors: [(database: DatabaseID, keys: String)] {
+        DatabaseID.all.map { ($0, patterns(in: .database($0.number), marker: "~")) }
+            .filter { !$0.1.isEmpty }
+    }
+
+    /// Formats each rule as `marker` and its pattern. Unless it has all permissions, `%` and their letters precede it: `R`
+    /// (read), `W` (write), `C` (create) and `D` (drop).
+    private func patterns(in scope: AccessRule.Scope, marker: String) -> String {
+        rules.filter { $0.scope == scope }.map { rule in
+            let pattern = marker + String(decoding: rule.pattern.bytes, as: UTF8.self)
+            guard rule.permissions != .all else { return pattern }
             let letters: [(TablePermissions, String)] = [
                 (.read, "R"), (.write, "W"), (.create, "C"), (.drop, "D"),
             ]
             let own = letters.filter { rule.permissions.contains($0.0) }.map(\.1).joined()
-            return "%\(own)~\(pattern)"
+            return "%\(own)\(pattern)"
         }.joined(separator: " ")
     }
 
@@ -90,8 +100,12 @@ private struct ShownUser {
 
     var line: String {
         let passwords = Array(repeating: "#\(Self.hidden)", count: passwordCount)
-        return (["user", name] + flags + passwords + [keys, "resetchannels", Self.commands])
-            .filter { !$0.isEmpty }.joined(separator: " ")
+        let scoped = selectors.map { "(db=\($0.database) \($0.keys) \(Self.commands))" }
+        let parts = [
+            ["user", name], flags, passwords, [keys, "resetchannels", channels, Self.commands],
+            scoped,
+        ]
+        return parts.joined().filter { !$0.isEmpty }.joined(separator: " ")
     }
 }
 
@@ -145,9 +159,17 @@ struct UserCommands {
             writer.bulk("keys")
             writer.bulk(user.keys)
             writer.bulk("channels")
-            writer.bulk("")
+            writer.bulk(user.channels)
             writer.bulk("selectors")
-            writer.array(count: 0)
+            let selectors = user.selectors
+            writer.array(count: selectors.count)
+            for (database, keys) in selectors {
+                writer.map(pairs: 4)
+                for text in [
+                    "commands", ShownUser.commands, "keys", keys, "channels", "", "databases",
+                    "db=\(database)",
+                ] { writer.bulk(text) }
+            }
         }
     }
 

@@ -34,11 +34,13 @@ public final class ClientSession {
     /// The input that arrived during a wait, which follows that in `reader`.
     @exclusivity(unchecked) private var heldInput = HeldInput()
     @exclusivity(unchecked) private var quotaGate = QuotaGate()
+    /// The running command was counted for its database's sharding verdict, possibly before it was deferred.
+    @exclusivity(unchecked) private var isSurveyed = false
     @exclusivity(unchecked) private(set) var inputShare = InputBudget.Share()
 
     init(_ connection: Connection) {
         (router, self.connection) = (connection.router, connection)
-        keyspace = Keyspace(router)
+        keyspace = connection.keyspace
         pipeline = Pipeline(connection, transaction)
         usage = UsageRecorder(connection, pipeline)
         evaluation = EvaluationPolicy(keyspace, transaction, pipeline)
@@ -145,7 +147,12 @@ public final class ClientSession {
 
     private func run(_ input: UnsafeRawBufferPointer, fillsBuffer: Bool) throws(DatabaseError) {
         pipeline.deadline.didRead(isFull: fillsBuffer, now: router.now)
-        try reader.receive(input) { admit($0) }
+        try reader.receive(input) { admitNew($0) }
+    }
+
+    private func admitNew(_ command: ClientCommand) -> Bool {
+        isSurveyed = false
+        return admit(command)
     }
 
     /// Checks the limits and quotas for a command, and runs, defers or refuses it. Returns whether the next command may
@@ -204,6 +211,10 @@ public final class ClientSession {
             return
         }
         if isQueueing, executors.transactions.queue(command, id) { return }
+        if !isSurveyed {
+            isSurveyed = true
+            router.sharding.count(command, id, in: keyspace, transaction)
+        }
         dispatch(command, id)
     }
 
@@ -229,7 +240,7 @@ public final class ClientSession {
             try runDeferred()
             if pipeline.mode == .open {
                 pipeline.deferred.resetAttempts()
-                try reader.resume { admit($0) }
+                try reader.resume { admitNew($0) }
             }
             if pipeline.mode == .open, let held = heldInput.take() {
                 try held.bytes.withRawBytes { (bytes) throws(DatabaseError) in

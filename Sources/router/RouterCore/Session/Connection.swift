@@ -16,12 +16,15 @@ final class Connection {
     /// The client's number for CLIENT ID, which is never reused.
     let serial: UInt64
     let openedAt: Instant
+    /// The selected database, on which the client's permissions depend.
+    let keyspace: Keyspace
     @exclusivity(unchecked) var authentication = Authentication()
     @exclusivity(unchecked) var profile = ClientProfile()
 
     init(_ router: Router, transport: any ClientTransport, client: UInt32, serial: UInt64) {
         (self.router, self.transport) = (router, transport)
         (self.client, self.serial, openedAt) = (client, serial, router.now)
+        keyspace = Keyspace(router)
     }
 
     var address: SocketAddress { transport.address }
@@ -88,12 +91,31 @@ final class Connection {
 
     // MARK: Permissions
 
-    func mayRead(_ name: Bytes) -> Bool {
-        isFree || account?.permissions.cover(.read, on: name) ?? false
+    /// The client's permissions in the selected database; nil before it has logged in.
+    var permissions: CompiledPermissions? { account?.permissions(in: keyspace.database) }
+
+    func mayRead(key: Bytes) -> Bool { isFree || permissions?.cover(.read, on: key) ?? false }
+
+    func mayRead(channel: Bytes) -> Bool {
+        isFree || account?.channelPermissions.cover(.read, on: channel) ?? false
     }
 
     var readableTables: [ClusterMap.NamedTable] {
-        router.core.map.clientTables.filter { mayRead($0.name) }
+        let permissions = account?.permissions(in: .zero)
+        return router.core.map.clientTables.filter {
+            permissions?.cover(.read, on: $0.name) ?? false
+        }
+    }
+
+    /// Tells the leader of a program what to check in the calls of its scripts.
+    func prepareScripts(of program: inout Program) {
+        program.reportsShardingObstacles =
+            router.formatVersion >= .shardingVerdicts && !keyspace.isSharded
+        guard let account else {
+            program.rules = []
+            return
+        }
+        account.restrict(&program, in: keyspace.database)
     }
 
     /// Whether its user has at least that role.
@@ -108,24 +130,22 @@ final class Connection {
         case .role(let role): return has(role) ? nil : .command(id.definition.spec.name)
         case .names, .pair:
             if isFree { return nil }
-            for (number, position) in id.definition.spec.keyPositions(of: command).enumerated() {
-                let wanted =
-                    id.traits.handler == .program
-                    ? id.definition.spec.permissions(onName: number, of: command)
-                    : id.definition.spec.permissions(onName: number)
-                if let denial = denial(of: wanted, on: command[position]) { return denial }
-            }
-            return nil
+            guard let account else { return .command(id.definition.spec.name) }
+            return account.denial(ofNamesIn: command, id, in: keyspace.database)
         }
     }
 
+    /// Returns the permission that the client lacks on a key or table of the selected database, if any.
     func denial(of wanted: TablePermissions, on name: UnsafeRawBufferPointer) -> Denial? {
-        isFree || account?.permissions.cover(wanted, on: name) ?? false
+        isFree || permissions?.cover(wanted, on: name) ?? false
             ? nil : .key(Bytes(name), wanted)
     }
 
-    func hasEverywhere(_ wanted: TablePermissions) -> Bool {
-        isFree || account?.permissions.everywhere.isSuperset(of: wanted) == true
+    /// Whether the client has these permissions on all keys of a database, by default the selected one.
+    func hasEverywhere(_ wanted: TablePermissions, in database: DatabaseID? = nil) -> Bool {
+        isFree
+            || account?.permissions(in: database ?? keyspace.database).everywhere
+                .isSuperset(of: wanted) == true
     }
 
     /// Returns the permission that the client now lacks for a command or the variant that its options select, if any.

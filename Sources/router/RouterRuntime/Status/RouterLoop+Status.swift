@@ -77,6 +77,7 @@ extension RouterLoop {
     /// Publishes the recent usage on the status pages, and sends it to the controller's load history.
     func publishUsage() {
         controllers.send(router.meter.takeReport())
+        controllers.report(router.takeShardingReports())
         router.reportUsage()
         router.reportLatencies()
         usage.responses.record(

@@ -23,7 +23,7 @@ private final class Parts: PipelineDelegate {
         self.host = host
         connection = Connection(
             host.router, transport: TestClient(), client: host.router.core.openClient(), serial: 1)
-        keyspace = Keyspace(host.router)
+        keyspace = connection.keyspace
         pipeline = Pipeline(connection, transaction)
         let usage = UsageRecorder(connection, pipeline)
         sender = OperationSender(

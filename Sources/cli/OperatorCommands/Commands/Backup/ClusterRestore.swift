@@ -112,7 +112,7 @@ struct ClusterRestore {
             }),
             let router = try? cluster.router()
         else { return false }
-        return cluster.mayReadAllKeys(at: router) == true
+        return cluster.mayReadAllKeys(of: .zero, at: router) == true
             && (try? router.call(redis("DBSIZE"), deadline: cluster.deadline)) == .integer(0)
     }
 

@@ -33,7 +33,7 @@ enum MetadataInheritance {
         let present = try cluster.call(API.ListUsers()).users.map(\.name)
         for user in metadata.users {
             let rules = user.rules.map {
-                [String(decoding: $0.pattern.bytes, as: UTF8.self), $0.permissions.text]
+                [String(decoding: $0.pattern.bytes, as: UTF8.self), $0.rights]
             }
             let secrets = user.passwords.map { HexText.encode($0) }
             try cluster.call(

@@ -1,13 +1,14 @@
 import AdminAPI
 import OperatorClient
 import SecurityCore
+import ShardCore
 
 /// Manages users, their passwords and their permissions.
 enum UserCommands {
     private static let userName = Positional(name: "NAME", kind: .user)
     private static let allow = Flag.option(
         "allow", "PATTERN=PERMS",
-        "permissions on matching tables and keys: read, write, create, drop, or all; may be repeated"
+        "permissions on matching tables and keys: read, write, create, drop, or all; PERMS@N limits them to database N, and PERMS@channels to pub/sub; may be repeated"
     )
     private static let role = Flag.option(
         "role", "ROLE", choices: OperatorRole.allCases.map(\.name) + ["none"],
@@ -33,6 +34,7 @@ enum UserCommands {
             examples: [
                 "user add anna --role operator --dir /tmp/rk",
                 "user add shop --allow 'shop:*=read,write,create' --password-file - --dir /tmp/rk",
+                "user add cache --allow '*=all@3' --allow 'cache:*=all@channels' --dir /tmp/rk",
             ],
             run: addUser),
         Command(
@@ -42,6 +44,9 @@ enum UserCommands {
             flags: [
                 role, allow,
                 .option("deny", "PATTERN", "remove the permission rule with this pattern"),
+                .option(
+                    "scope", "N|channels",
+                    "the scope of the rules that --deny removes, and of --allow rules without one"),
                 .toggle("off", "disable the user"), .toggle("on", "enable the user"),
             ],
             examples: [
@@ -71,23 +76,39 @@ enum UserCommands {
             examples: ["user remove anna --yes --dir /tmp/rk"], run: removeUser),
     ]
 
-    /// Converts `--allow` and `--deny` to pairs of a pattern and its permissions.
-    private static func rules(_ invocation: Invocation) throws(Failure) -> [[String]] {
+    /// Converts `--allow` and `--deny` to pairs of a pattern and its rights.
+    private static func rules(_ invocation: Invocation, in common: AccessRule.Scope = .everywhere)
+        throws(Failure) -> [[String]]
+    {
         var rules: [[String]] = []
         for text in invocation.strings("allow") {
             // The pattern may itself contain `=`.
-            guard let separatorIndex = text.lastIndex(of: "="),
-                TablePermissions(text[text.index(after: separatorIndex)...]) != nil
-            else {
+            let separatorIndex = text.lastIndex(of: "=") ?? text.endIndex
+            let rights = text[separatorIndex...].dropFirst()
+            let permissions = rights.prefix { $0 != "@" }
+            guard TablePermissions(permissions) != nil else {
                 throw invocation.usage(
                     "--allow takes PATTERN=PERMS, such as 'shop:*=read,write', not '\(text)'")
             }
-            rules.append([
-                String(text[..<separatorIndex]), String(text[text.index(after: separatorIndex)...]),
-            ])
+            let scope =
+                permissions == rights
+                ? common : try scope(rights[permissions.endIndex...].dropFirst(), invocation)
+            rules.append([String(text[..<separatorIndex]), permissions + scope.suffix])
         }
-        for pattern in invocation.strings("deny") { rules.append([pattern, ""]) }
+        for pattern in invocation.strings("deny") { rules.append([pattern, common.suffix]) }
         return rules
+    }
+
+    private static func scope(_ text: some StringProtocol, _ invocation: Invocation)
+        throws(Failure) -> AccessRule.Scope
+    {
+        let scopes = DatabaseID.all.map { AccessRule.Scope.database($0.number) } + [.channels]
+        guard let scope = AccessRule.Scope(text), scopes.contains(scope) else {
+            throw invocation.usage(
+                "a rule's scope must be a database from 0 to \(DatabaseID.count - 1) or channels, "
+                    + "not '\(text)'")
+        }
+        return scope
     }
 
     private static func addUser(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -109,9 +130,13 @@ enum UserCommands {
     }
 
     private static func setUser(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        var common = AccessRule.Scope.everywhere
+        if let text = invocation.string("scope") { common = try scope(text, invocation) }
         var change = API.ChangeUser(
             name: invocation.positionals[0], role: invocation.string("role"),
-            rules: try rules(invocation))
+            rules: try rules(invocation, in: common))
+        try invocation.require(
+            common == .everywhere || change.rules != [], "--scope requires --allow or --deny")
         try invocation.require(
             !invocation.has("on") || !invocation.has("off"),
             "--on and --off cannot be used together")

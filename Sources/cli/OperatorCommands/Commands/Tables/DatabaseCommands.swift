@@ -11,8 +11,11 @@ enum DatabaseCommands {
     static let commands: [Command] = [
         Command(
             path: ["database", "list"], summary: "list the Redis databases in use",
-            details:
-                "Commands for tables, shards, quotas and backups take the name in the TABLE column.",
+            details: """
+                Commands for tables, shards, quotas and backups take the name in the TABLE column.
+                SHARDABLE tells whether a sharded database would have accepted all requests that
+                routers have seen in the last day.
+                """,
             examples: ["database list --dir /tmp/rk"], run: listDatabases),
         Command(
             path: ["database", "create"], summary: "declare a Redis database before its first use",
@@ -39,9 +42,15 @@ enum DatabaseCommands {
     ]
 
     private static func listDatabases(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let databases = try DatabaseView.all(in: Cluster(invocation))
+        let cluster = try Cluster(invocation)
+        var databases = try DatabaseView.all(in: cluster)
+        // A controller of an earlier release lacks the call.
+        let verdicts = (try? cluster.call(API.CheckSharding()))?.databases ?? []
+        for index in databases.indices {
+            databases[index].sharding = verdicts.first { $0.database == databases[index].number }
+        }
         return invocation.output.print(["databases": JSONValue(encoding: databases)]) {
-            DatabaseView.lines(databases, $0)
+            DatabaseView.lines(databases, $0) + ShardingNotes.lines(verdicts)
         }
     }
 
@@ -79,6 +88,7 @@ private struct DatabaseView: Encodable {
     let number: UInt8
     let sharded: Bool
     let table: TableView
+    var sharding: ShardingView?
 
     init(_ database: DatabaseID, _ table: TableView) {
         (number, sharded, self.table) = (database.number, table.partitioning == "SLOT", table)
@@ -94,7 +104,7 @@ private struct DatabaseView: Encodable {
     static func lines(_ databases: [DatabaseView], _ palette: Palette) -> [String] {
         let columns: [TextTable.Column] = [
             .number("DATABASE"), "TABLE", "SHARDED", .number("SHARDS"), "GROUPS", .number("KEYS"),
-            .number("SIZE"), .number("OPS/S"), "STATE",
+            .number("SIZE"), .number("OPS/S"), "STATE", "SHARDABLE",
         ]
         return palette.table(databases, columns) { database in
             let table = database.table
@@ -103,6 +113,7 @@ private struct DatabaseView: Encodable {
                 "\(table.shards.count)", table.groups.map(\.description).joined(separator: ","),
                 Quantity.count(table.records), Quantity.bytes(table.bytes),
                 LoadReport.operations(table.reads, table.writes), table.state,
+                database.sharded ? "-" : database.sharding?.verdict ?? "unknown",
             ]
         }
     }

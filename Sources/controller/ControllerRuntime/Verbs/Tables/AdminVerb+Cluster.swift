@@ -14,6 +14,7 @@ extension AdminVerb {
             AdminVerb(API.ListShards.self) { $0.cluster.listShards },
             AdminVerb(API.ListTables.self) { $0.tables.listTables },
             AdminVerb(API.DescribeTable.self) { $0.tables.describeTable },
+            AdminVerb(API.CheckSharding.self) { $0.databases.checkSharding },
             AdminVerb(API.CreateTable.self) { $0.tables.createTable },
             AdminVerb(API.SwapTables.self) { $0.operations.startPlanned },
             AdminVerb(API.ColocateTables.self) { $0.tables.colocateTables },

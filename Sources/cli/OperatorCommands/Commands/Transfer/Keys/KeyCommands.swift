@@ -83,7 +83,9 @@ enum KeyCommands {
                 try KeyspaceConnection(Cluster(invocation), invocation.keyDatabase()))
         if !invocation.hasRecoveryPoint {
             let cluster = try Cluster(invocation)
-            if cluster.mayReadAllKeys(at: try cluster.router()) != true {
+            if try cluster.mayReadAllKeys(of: invocation.keyDatabase(), at: cluster.router())
+                != true
+            {
                 Terminal.say(KeyTransfer.restrictionNote)
             }
         }
