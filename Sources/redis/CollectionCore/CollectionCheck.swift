@@ -194,6 +194,7 @@ private struct ElementCheck: Sendable {
     private var lastFieldDeadline = Timestamp(milliseconds: 0)
     private var expectedSecondKeys = KeySum()
     private var secondKeys = KeySum()
+    private var groups = GroupCheck()
 
     init(_ header: CollectionHeader) throws(DatabaseError) {
         self.header = header
@@ -209,7 +210,7 @@ private struct ElementCheck: Sendable {
     mutating func addPrimary(_ entry: CountedTree.Entry) -> Bool {
         switch CollectionElement(entry, of: header.kind) {
         case nil: return false
-        case .listElement, .member: break
+        case .listElement, .member, .groupRecord: break
         case .scoredMember(let scored):
             expectedSecondKeys.add(ByteSlice(ordered: scored.score.ordered, scored.member))
         case .field(let field):
@@ -226,12 +227,29 @@ private struct ElementCheck: Sendable {
 
     /// Checks an entry of the second tree. Returns false if it is invalid.
     mutating func addSecondary(_ entry: CountedTree.Entry) -> Bool {
+        guard header.kind != .stream else { return addGroupRecord(entry) }
         secondKeys.add(entry.key)
         return entry.value.isEmpty
     }
 
+    /// The second tree of a stream has both the pending entries and their index by consumer.
+    private mutating func addGroupRecord(_ entry: CountedTree.Entry) -> Bool {
+        guard let record = try? GroupRecord(entry) else { return false }
+        groups.add(record)
+        switch record.content {
+        case .progress, .consumer: break
+        case .pending(let pending):
+            expectedSecondKeys.add(
+                GroupKeys(record.group).assignment(pending.id, to: pending.consumer))
+        case .assignment: secondKeys.add(entry.key)
+        }
+        return true
+    }
+
     func finish() throws(CollectionDamage) {
-        guard secondKeys == expectedSecondKeys else { throw .treesDisagree }
+        guard secondKeys == expectedSecondKeys, !groups.hasOrphan else {
+            throw header.kind == .stream ? .groupsDisagree : .treesDisagree
+        }
         guard !hasLaterStreamID,
             header.kind != .pagedHash || lastFieldDeadline == header.lastFieldDeadline
         else { throw .wrongAttributes }

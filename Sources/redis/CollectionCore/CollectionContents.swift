@@ -9,7 +9,7 @@ public enum CollectionContents {
     case sortedSet(Elements<ScoredMember>)
     /// The fields that have not expired, in the order of their names' hashes.
     case hash(Elements<HashField>)
-    case stream(Elements<StreamEntry>, StoredStream.History)
+    case stream(Elements<StreamEntry>, StoredStream.History, StreamGroups)
 
     /// Opens the collection `value`, which is stored at `key`; only its pages are read. Nil if it is not a collection.
     public init?(_ value: NewValue, key: Bytes, in store: any RecordStore) throws(DatabaseError) {
@@ -23,7 +23,7 @@ public enum CollectionContents {
         case .pagedHash: self = .hash(try PagedHash(value, key: key, in: store).fields())
         case .stream:
             let stream = try StoredStream(record())
-            self = .stream(stream.entries(), stream.history)
+            self = .stream(stream.entries(), stream.history, stream.groups)
         case .string, .hash, .table, .page: return nil
         }
     }

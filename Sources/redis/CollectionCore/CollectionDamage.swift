@@ -15,6 +15,8 @@ public enum CollectionDamage: Error, Hashable, Sendable, CustomStringConvertible
     case wrongOrder(UInt32?)
     case wrongPageCount
     case treesDisagree
+    /// A consumer or pending entry of a stream lacks its group, its consumer or its index entry.
+    case groupsDisagree
     /// The expiry time of a hash, or the last ID of a stream, contradicts the elements.
     case wrongAttributes
 
@@ -33,6 +35,7 @@ public enum CollectionDamage: Error, Hashable, Sendable, CustomStringConvertible
         case .wrongOrder(let page): "the keys of \(name(page)) are out of order"
         case .wrongPageCount: "its page count is wrong"
         case .treesDisagree: "its two trees disagree"
+        case .groupsDisagree: "the entries of its consumer groups disagree"
         case .wrongAttributes: "the record of the key contradicts the elements"
         }
     }

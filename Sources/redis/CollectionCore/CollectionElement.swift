@@ -10,6 +10,8 @@ public enum CollectionElement: Hashable, Sendable {
     /// A hash field, which may have expired.
     case field(HashField)
     case streamEntry(StreamEntry)
+    /// A part of a consumer group, from the second tree of a stream.
+    case groupRecord(GroupRecord)
 
     /// Decodes a leaf entry of the primary tree of a collection of `kind`. Nil if it is not valid for that kind.
     init?(_ entry: CountedTree.Entry, of kind: ValueKind) {

@@ -9,6 +9,8 @@ public enum CollectionLimits {
     public static let elementBytesMax = 1_000_000
     /// The size limit of a field with its value. Before format version 7 it is `elementBytesMax`.
     public static let fieldBytesMax = Limits.valueBytesMax + (60 << 10)
+    /// The size limit of the name of a consumer group or consumer, which each pending entry repeats.
+    public static let groupNameBytesMax = 1 << 10
     /// The most elements in a collection, since a branch counts them in 4 bytes.
     public static let elementsMax = Int(UInt32.max)
     /// A hash whose record would exceed this size becomes a `PagedHash`. Database 0 uses `Limits.smallHashBytes`.
@@ -23,6 +25,14 @@ public enum CollectionLimits {
         throw DatabaseError(
             .tooLarge,
             "member or field too large: \(count) bytes, at most \(memberBytesMax) are allowed")
+    }
+
+    static func check(groupName count: Int) throws(DatabaseError) {
+        guard count > groupNameBytesMax else { return }
+        throw DatabaseError(
+            .tooLarge,
+            "group or consumer name too large: \(count) bytes, at most \(groupNameBytesMax) are allowed"
+        )
     }
 
     public static func check(element count: Int) throws(DatabaseError) {

@@ -119,7 +119,8 @@ final class CollectionRecord {
 
     var store: any RecordStore { pages.store }
 
-    /// The secondary tree: a sorted set's members by score, or a hash's fields by expiry and, if versioned, name.
+    /// The secondary tree: a sorted set's members by score, a hash's fields by expiry and, if versioned, name, or a
+    /// stream's consumer groups.
     var secondary: CountedTree {
         if let secondTree { return secondTree }
         let tree = CountedTree(pages)

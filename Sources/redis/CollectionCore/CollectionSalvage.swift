@@ -7,7 +7,8 @@ import KVBase
 import ValueCore
 
 /// Yields the readable elements of a damaged collection: those of its primary tree, and then those of a sorted set's
-/// tree by score. The pages may be of different ages, so the result need not be a state that the collection ever had.
+/// tree by score, or a stream's consumer groups. The pages may be of different ages, so the result need not be a state
+/// that the collection ever had.
 public struct CollectionSalvage {
     public struct Finding: Hashable, Sendable {
         public var element: CollectionElement
@@ -37,7 +38,7 @@ public struct CollectionSalvage {
     /// Throws if the record itself is invalid.
     public init(_ value: NewValue, from position: [UInt32] = []) throws(DatabaseError) {
         header = try CollectionHeader(value)
-        let second = value.kind == .sortedSet ? header.secondary : nil
+        let second = value.kind == .sortedSet || value.kind == .stream ? header.secondary : nil
         roots = [header.primary.root] + (second.map { [$0.root] } ?? [])
         treeIndex = Int(position.first ?? 0)
         resumedIndexes = position.dropFirst().reversed().map(Int.init)
@@ -96,7 +97,7 @@ public struct CollectionSalvage {
 
     private func finding(at slot: Page.Slot, in leaf: Frame) -> Finding? {
         let entry = CountedTree.Entry(key: leaf.page.key(slot), value: leaf.page.value(slot))
-        guard treeIndex == 0 else {
+        guard treeIndex == 0 || header.kind == .stream else {
             guard entry.value.isEmpty, let score = try? StoredSortedSet.score(entry.key) else {
                 return nil
             }
@@ -107,7 +108,11 @@ public struct CollectionSalvage {
         let isInBounds =
             !entry.key.sorts(before: leaf.lowerBound)
             && leaf.upperBound.map(entry.key.sorts(before:)) ?? true
-        return CollectionElement(entry, of: header.kind).map {
+        let element =
+            treeIndex == 0
+            ? CollectionElement(entry, of: header.kind)
+            : (try? GroupRecord(entry)).map(CollectionElement.groupRecord)
+        return element.map {
             Finding(element: $0, isFallback: header.kind != .list && !isInBounds)
         }
     }

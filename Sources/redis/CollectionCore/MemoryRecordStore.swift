@@ -15,6 +15,7 @@ public final class MemoryRecordStore: RecordStore {
     public var now = Timestamp(milliseconds: 1_000_000)
     public var allowsPages = true
     public var allowsLargeFields = true
+    public var allowsConsumerGroups = true
     /// The values by key, including expired ones.
     public private(set) var values: [Bytes: NewValue] = [:]
     public private(set) var pages: [PageID: Bytes] = [:]

@@ -114,8 +114,37 @@ private struct SalvageWriter {
         where entry.id > stream.history.lastID {
             try stream.append(entry.items, as: entry.id)
         }
+        for finding in findings {
+            guard case .groupRecord(let record) = finding.element else { continue }
+            try write(record, isFallback: finding.isFallback, to: stream.groups)
+        }
         if let history, history.lastID >= stream.history.lastID { stream.history = history }
         try stream.save()
         return stream.count
+    }
+
+    /// Adds a part of a consumer group. What is lost is replaced so that entries are delivered again rather than never:
+    /// a group starts at the beginning, and a pending entry that only the index has is idle since 1970.
+    private func write(_ record: GroupRecord, isFallback: Bool, to groups: StreamGroups)
+        throws(DatabaseError)
+    {
+        let isKnown = try groups.find(record.group) != nil
+        var group = try groups.findOrCreate(record.group)
+        switch record.content {
+        case .progress(let progress):
+            if !(isFallback && isKnown) { try group.setProgress(progress) }
+        case .consumer(let consumer):
+            if isFallback, try group.hasConsumer(consumer.name) { return }
+            try group.touch(consumer: consumer.name, at: consumer.seenTime)
+        case .pending(let entry):
+            if isFallback, try group.pending(entry.id) != nil { return }
+            try group.restore(entry)
+        case .assignment(let consumer, let id):
+            guard try group.pending(id) == nil else { return }
+            try group.restore(
+                PendingEntry(
+                    id: id, consumer: consumer, deliveryTime: Timestamp(milliseconds: 0),
+                    deliveryCount: 1))
+        }
     }
 }

@@ -1,4 +1,5 @@
-// A Redis stream: one tree. Key: the ID, big-endian. Value: the fields and values, each after its varint length.
+// A Redis stream. Key of its first tree: the ID, big-endian. Value: the fields and values, each after its varint length.
+// The second tree has the consumer groups, if there are any; see GroupRecord.swift.
 //
 // Attributes of the record, big-endian: last ID 16 | greatest deleted ID 16 | entries added 8.
 
@@ -33,11 +34,11 @@ public struct StreamID: Hashable, Comparable, Sendable {
         (left.milliseconds, left.sequence) < (right.milliseconds, right.sequence)
     }
 
-    fileprivate init(taking bytes: inout ByteSlice) throws(DatabaseError) {
+    init(taking bytes: inout ByteSlice) throws(DatabaseError) {
         self.init(try bytes.takeOrdered(), try bytes.takeOrdered())
     }
 
-    fileprivate var key: ByteSlice {
+    var key: ByteSlice {
         var writer = ByteWriter(reserving: 16)
         writer.write(ordered: milliseconds)
         writer.write(ordered: sequence)
@@ -95,6 +96,12 @@ public struct StoredStream {
 
     public var exists: Bool { record.exists }
     public var count: Int { record.primary.count }
+    public var groups: StreamGroups { StreamGroups(record) }
+
+    public func entry(_ id: StreamID) throws(DatabaseError) -> StreamEntry? {
+        let cursor = try record.primary.seek(id.key)
+        return cursor.isMatch ? try StreamEntry(cursor.entry()) : nil
+    }
 
     public func count(below id: StreamID, orEqual: Bool = false) throws(DatabaseError) -> Int {
         let cursor = try record.primary.seek(id.key)
@@ -134,7 +141,7 @@ public struct StoredStream {
     }
 
     public func save() throws(DatabaseError) {
-        if history != storedHistory {
+        if history != storedHistory || !record.exists && record.isChanged {
             record.attributes =
                 history.lastID.key + history.greatestDeletedID.key
                 + ByteSlice(ordered: history.entriesAdded)

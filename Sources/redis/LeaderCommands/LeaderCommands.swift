@@ -8,7 +8,8 @@ public enum LeaderCommands {
     public static let native: [LeaderCommand] = [
         ListCommands.all, ListPopCommands.all, SetCommands.all, SetAlgebraCommands.all,
         SortedSetCommands.all, SortedSetRangeCommands.all, SortedSetPopCommands.all,
-        SortedSetAlgebraCommands.all, StreamCommands.all, [StreamRead.command, StreamInfo.command],
+        SortedSetAlgebraCommands.all, StreamCommands.all, StreamInfo.commands,
+        [StreamRead.command], groupCommands,
         Sort.commands, BitCommands.all, BitField.commands,
         [CommonSubsequence.command, Salvage.command],
     ].flatMap { $0 }
@@ -24,6 +25,15 @@ public enum LeaderCommands {
         DataCommand.topLevel.filter { $0.target == .records }.map(LeaderCommand.init(adapting:)) + [
             RecordOperations.identity, KeySize.command,
         ] + KeyTransfer.commands)
+
+    /// Whether the command with this `CommandSpec.name` is of no use below `FormatVersion.consumerGroups`.
+    public static func needsConsumerGroups(_ name: String) -> Bool {
+        name.hasPrefix("xgroup") || groupCommands.contains { $0.spec.name == name }
+    }
+
+    private static let groupCommands =
+        [StreamGroupRead.command] + StreamGroupCommands.all + StreamPendingCommands.all
+        + StreamClaim.commands
 
     /// The name of a command that tells whether the parts of a long read have seen the same hash.
     public static let hashIdentity = "kv.identity"

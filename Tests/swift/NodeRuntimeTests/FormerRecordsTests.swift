@@ -23,6 +23,7 @@ private final class MovingShard: ProgramHost {
     let partitioning = Partitioning.range
     let allowsPages = true
     let allowsLargeFields = true
+    let allowsConsumerGroups = true
     let lackOfSpace: DatabaseError? = nil
     let elapsed = Nanoseconds.zero
     var isObstructed: Bool { !misses.keys.isEmpty }

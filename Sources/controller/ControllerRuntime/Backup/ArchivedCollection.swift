@@ -31,7 +31,7 @@ struct ArchivedCollection {
         let page = try nextPage()
         guard page.count == 0 else { return parts.add(page) }
         isAtEnd = true
-        guard case .stream(_, let stored) = contents else { return parts.finish() }
+        guard case .stream(_, let stored, _) = contents else { return parts.finish() }
         var history = StreamHistory(lastID: Self.id(stored.lastID))
         if withStreamCounters {
             history.greatestDeletedID = Self.id(stored.greatestDeletedID)
@@ -61,7 +61,7 @@ struct ArchivedCollection {
                     KeyEntry.Field(
                         name: Bytes($0.name), value: Bytes($0.value), expires: $0.deadline.finite)
                 })
-        case .stream(let entries, _):
+        case .stream(let entries, _, _):
             return .stream(
                 try Self.readStep(entries) { $0.items.reduce(0) { $0 + $1.count } }.map(Self.item))
         }

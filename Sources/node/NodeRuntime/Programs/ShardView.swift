@@ -54,6 +54,7 @@ final class ShardView: ProgramHost {
     var partitioning: Partitioning { owned.partitioning }
     var allowsPages: Bool { owned.hasWholeSlots }
     var allowsLargeFields: Bool { raft.context.formatVersion >= .largeFields }
+    var allowsConsumerGroups: Bool { raft.context.formatVersion >= .consumerGroups }
     var lackOfSpace: DatabaseError? { raft.disk.lackOfSpace }
     /// Whether the evaluation was cut short by slow disk reads. The next attempt finds what this one read in the
     /// caches.

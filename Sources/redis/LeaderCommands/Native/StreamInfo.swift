@@ -1,37 +1,48 @@
-// XINFO STREAM, which reports the state of a stream that its entries do not show.
+// XINFO, which reports the state of a stream that its entries do not show.
 
 import CollectionCore
 import KVBase
 import RESP
 import RedisCommands
 
-enum StreamInfo {
-    /// The number of entries that the option FULL returns without COUNT.
+struct StreamInfo {
+    static let commands = [
+        subcommand(
+            "stream", -3, "key [FULL [COUNT count]]",
+            "return the length, last ID and counters of a stream"
+        ) { (info, command) throws(DatabaseError) in try info.writeStream(command) },
+        subcommand("groups", 3, "key", "return the consumer groups of a stream") {
+            (info, _) throws(DatabaseError) in try info.writeGroups()
+        },
+        subcommand("consumers", 4, "key group", "return the consumers of a group") {
+            (info, command) throws(DatabaseError) in try info.writeConsumers(command)
+        },
+    ]
+
+    /// The number of entries in each list of the option FULL, without COUNT.
     private static let defaultCount = 10
 
-    static let command = LeaderCommand(
-        CommandSpec(
-            name: "xinfo|stream", arity: -3, group: .stream, access: .reads, keyPosition: 2,
-            syntax: "key [FULL [COUNT count]]",
-            summary: "return the length, last ID and counters of a stream"),
-        timeout: nil, run: run)
+    private let stream: StoredStream
+    private let evaluation: Evaluation
 
-    private static func run(_ command: ParsedCommand, _ evaluation: Evaluation)
-        throws(DatabaseError)
-    {
-        let stream = try StoredStream(command.bytes(2), in: evaluation.store)
-        guard stream.exists else { throw .noSuchKey }
-        let limit = try entryLimit(command)
+    private static func subcommand(
+        _ name: String, _ arity: Int, _ syntax: String, _ summary: String,
+        run: @escaping @Sendable (StreamInfo, ParsedCommand) throws(DatabaseError) -> Void
+    ) -> LeaderCommand {
+        let spec = CommandSpec(
+            name: "xinfo|\(name)", arity: arity, group: .stream, access: .reads, keyPosition: 2,
+            syntax: syntax, summary: summary)
+        return LeaderCommand(spec) { (command, evaluation) throws(DatabaseError) in
+            let stream = try StoredStream(command.bytes(2), in: evaluation.store)
+            guard stream.exists else { throw .noSuchKey }
+            try run(StreamInfo(stream: stream, evaluation: evaluation), command)
+        }
+    }
+
+    private func writeStream(_ command: ParsedCommand) throws(DatabaseError) {
+        let limit = try Self.entryLimit(command)
         let (history, all) = (stream.history, 0..<stream.count)
         let first = try stream.entries(all.prefix(1)).next()
-        func write(_ name: String, _ number: some BinaryInteger) {
-            evaluation.reply.bulk(name)
-            evaluation.reply.integer(Int64(clamping: number))
-        }
-        func write(_ name: String, id: StreamID) {
-            evaluation.reply.bulk(name)
-            evaluation.reply.bulk(id.text)
-        }
         evaluation.reply.map(pairs: limit == nil ? 10 : 9)
         write("length", stream.count)
         // Streams are not stored in radix trees here, but client libraries require both fields.
@@ -45,9 +56,9 @@ enum StreamInfo {
             evaluation.reply.bulk("entries")
             try StreamCommands.write(all.prefix(limit), of: stream, into: evaluation)
             evaluation.reply.bulk("groups")
-            return evaluation.reply.array(count: 0)
+            return try writeFullGroups(limit: limit)
         }
-        write("groups", 0)
+        write("groups", try stream.groups.count())
         let last = try stream.entries(all.suffix(1)).next()
         for (name, entry) in [("first-entry", first), ("last-entry", last)] {
             evaluation.reply.bulk(name)
@@ -59,12 +70,108 @@ enum StreamInfo {
         }
     }
 
+    private func writeGroups() throws(DatabaseError) {
+        let counters = try StreamCounters(stream)
+        try write(stream.groups.all()) { (group) throws(DatabaseError) in
+            try beginMap(pairs: 6, named: group.name)
+            write("consumers", try group.consumerCount())
+            write("pending", try group.pendingCount())
+            write(group.progress, counters)
+        }
+    }
+
+    private func writeConsumers(_ command: ParsedCommand) throws(DatabaseError) {
+        guard let group = try stream.groups.find(command.slice(3)) else {
+            return evaluation.writeMissingGroup(ofSubcommand: command)
+        }
+        try write(group.consumers()) { (consumer) throws(DatabaseError) in
+            try beginMap(pairs: 3, named: consumer.name)
+            write("pending", try group.pendingCount(of: consumer.name))
+            write("idle", consumer.seenTime.age(at: evaluation.store.now))
+        }
+    }
+
+    private func writeFullGroups(limit: Int) throws(DatabaseError) {
+        let counters = try StreamCounters(stream)
+        try write(stream.groups.all()) { (group) throws(DatabaseError) in
+            try beginMap(pairs: 7, named: group.name)
+            write(group.progress, counters)
+            try writePending(of: nil, in: group, limit: limit)
+            evaluation.reply.bulk("consumers")
+            try write(group.consumers()) { (consumer) throws(DatabaseError) in
+                try beginMap(pairs: 4, named: consumer.name)
+                write("seen-time", consumer.seenTime.milliseconds)
+                try writePending(of: consumer.name, in: group, limit: limit)
+            }
+        }
+    }
+
+    /// Writes the count and the first pending entries of a group, or of one consumer.
+    private func writePending(of consumer: ByteSlice?, in group: ConsumerGroup, limit: Int)
+        throws(DatabaseError)
+    {
+        write("pel-count", try group.pendingCount(of: consumer))
+        evaluation.reply.bulk("pending")
+        try write(group.pending(of: consumer), limit: limit) { (entry) throws(DatabaseError) in
+            evaluation.reply.array(count: consumer == nil ? 4 : 3)
+            evaluation.write(entry.id)
+            if consumer == nil { try evaluation.write(entry.consumer) }
+            evaluation.write(Int(clamping: entry.deliveryTime.milliseconds))
+            evaluation.reply.integer(entry.deliveryCount)
+        }
+    }
+
+    // MARK: Fields
+
+    private func write<Element>(
+        _ elements: Elements<Element>, limit: Int = .max,
+        _ body: (Element) throws(DatabaseError) -> Void
+    ) throws(DatabaseError) {
+        try evaluation.writeArray { () throws(DatabaseError) in
+            var count = 0
+            while count < limit, let element = try elements.next() {
+                try body(element)
+                try evaluation.checkReplySize()
+                count += 1
+            }
+            return count
+        }
+    }
+
+    private func beginMap(pairs: Int, named name: ByteSlice) throws(DatabaseError) {
+        evaluation.reply.map(pairs: pairs)
+        evaluation.reply.bulk("name")
+        try evaluation.write(name)
+    }
+
+    private func write(_ progress: GroupProgress, _ counters: StreamCounters) {
+        write("last-delivered-id", id: progress.lastDeliveredID)
+        for (name, count) in [
+            ("entries-read", progress.entriesRead), ("lag", counters.lag(of: progress)),
+        ] {
+            evaluation.reply.bulk(name)
+            if let count { evaluation.reply.integer(count) } else { evaluation.reply.null() }
+        }
+    }
+
+    private func write(_ name: String, _ number: some BinaryInteger) {
+        evaluation.reply.bulk(name)
+        evaluation.reply.integer(Int64(clamping: number))
+    }
+
+    private func write(_ name: String, id: StreamID) {
+        evaluation.reply.bulk(name)
+        evaluation.write(id)
+    }
+
     /// The most entries to return; nil without the option FULL.
     private static func entryLimit(_ command: ParsedCommand) throws(DatabaseError) -> Int? {
         guard command.count > 3 else { return nil }
-        guard command.argument(3, is: "FULL") else { throw .syntax }
+        guard command.argument(3, is: "FULL") else { throw .subcommandSyntax(command) }
         guard command.count > 4 else { return defaultCount }
-        guard command.count == 6, command.argument(4, is: "COUNT") else { throw .syntax }
+        guard command.count == 6, command.argument(4, is: "COUNT") else {
+            throw .subcommandSyntax(command)
+        }
         let count = try command.int(5)
         return count < 0 ? defaultCount : count == 0 ? .max : count
     }

@@ -13,6 +13,8 @@ public protocol ProgramHost: AnyObject {
     var allowsPages: Bool { get }
     /// Whether a page may exceed the size limit of values, to hold a large hash field. True from format version 7.
     var allowsLargeFields: Bool { get }
+    /// Whether consumer groups may be created. True from format version 7.
+    var allowsConsumerGroups: Bool { get }
     /// The error for writes that add data while the disk is too full; otherwise nil.
     var lackOfSpace: DatabaseError? { get }
     /// Whether a record read so far may be outdated. The current command is then discarded, and run again later.

@@ -121,6 +121,7 @@ final class Workspace: RecordStore {
     // MARK: RecordStore
 
     var allowsLargeFields: Bool { host.allowsLargeFields }
+    var allowsConsumerGroups: Bool { host.allowsConsumerGroups }
 
     func value(of key: Bytes) throws(DatabaseError) -> NewValue? {
         guard let value = try valueOrClaim(of: key) else { return nil }

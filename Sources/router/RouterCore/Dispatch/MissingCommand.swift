@@ -6,10 +6,6 @@ enum MissingCommand {
             "GEOADD GEODIST GEOHASH GEOPOS GEOSEARCH GEOSEARCHSTORE GEORADIUS GEORADIUSBYMEMBER",
             "geo commands are not supported: use geohashes as the scores of a sorted set"
         ),
-        (
-            "XREADGROUP XACK XGROUP XCLAIM XAUTOCLAIM XPENDING",
-            "consumer groups are not supported: use XREAD, or a list with BLMOVE as a work queue"
-        ),
         ("FUNCTION FCALL FCALL_RO", "functions are not supported: use EVAL"),
         ("MONITOR", "MONITOR is not supported: SLOWLOG GET lists slow commands"),
         (

@@ -11,6 +11,7 @@ extension CommandTable {
             CommandDefinition($0, $0.name.hasPrefix("evalsha") ? .scriptByDigest : .script)
         }
         + container("xinfo", .stream, "inspect a stream")
+        + container("xgroup", .stream, "manage the consumer groups of a stream")
         + container("script", .scripting, "manage stored Lua scripts") + [
             CommandDefinition(ScriptCommands.load, .scriptLoad),
             CommandDefinition(ScriptCommands.exists, .scriptExists),

@@ -126,6 +126,10 @@ struct HelpCommands {
         if router.knowsFormatVersion, router.formatVersion < .keyIntrospection {
             specs.removeAll { $0.name.hasPrefix("xinfo") }
         }
+        // kvctl copies consumer groups, and tells that an application's commands are supported, if these are listed.
+        if router.knowsFormatVersion, router.formatVersion < .consumerGroups {
+            specs.removeAll { LeaderCommands.needsConsumerGroups($0.name) }
+        }
         pipeline.reply { writer in
             writer.array(count: specs.count)
             for spec in specs { writer.bulk(spec.name) }

@@ -1,0 +1,152 @@
+// The entries of a stream's second tree, which hold its consumer groups. Numbers are big-endian.
+//
+//     key                                              value
+//     0 | group                                        last delivered ID 16 | entries read 8, or -1
+//     1 | length 2 | group | 0 | consumer              seen time 8
+//     1 | length 2 | group | 1 | ID 16                 delivery time 8 | delivery count 8 | consumer
+//     1 | length 2 | group | 2 | length 2 | consumer | ID 16
+//
+// The last kind indexes the pending entries by consumer. The entries of each kind are adjacent, so the difference of two
+// positions counts them.
+
+import KVBase
+
+/// How far a consumer group has read its stream.
+public struct GroupProgress: Hashable, Sendable {
+    public var lastDeliveredID: StreamID
+    /// The number of entries ever added up to `lastDeliveredID`, which is not negative. Nil if it is unknown.
+    public var entriesRead: Int64?
+
+    public init(lastDeliveredID: StreamID, entriesRead: Int64?) {
+        self.lastDeliveredID = lastDeliveredID
+        self.entriesRead = entriesRead
+    }
+}
+
+public struct StreamConsumer: Hashable, Sendable {
+    public var name: ByteSlice
+    /// When it last read or claimed entries.
+    public var seenTime: Timestamp
+
+    public init(name: ByteSlice, seenTime: Timestamp) {
+        self.name = name
+        self.seenTime = seenTime
+    }
+}
+
+/// The delivery of a stream entry that is not acknowledged yet. The entry itself may have been deleted.
+public struct PendingEntry: Hashable, Sendable {
+    public var id: StreamID
+    public var consumer: ByteSlice
+    public var deliveryTime: Timestamp
+    public var deliveryCount: Int64
+
+    public init(id: StreamID, consumer: ByteSlice, deliveryTime: Timestamp, deliveryCount: Int64) {
+        self.id = id
+        self.consumer = consumer
+        self.deliveryTime = deliveryTime
+        self.deliveryCount = deliveryCount
+    }
+}
+
+/// One decoded entry of the tree of consumer groups.
+public struct GroupRecord: Hashable, Sendable {
+    public enum Content: Hashable, Sendable {
+        case progress(GroupProgress)
+        case consumer(StreamConsumer)
+        case pending(PendingEntry)
+        /// The index entry of a consumer's pending entry.
+        case assignment(consumer: ByteSlice, StreamID)
+    }
+
+    public let group: ByteSlice
+    public let content: Content
+
+    init(_ entry: CountedTree.Entry) throws(DatabaseError) {
+        var (key, value) = (entry.key, entry.value)
+        var invalid: DatabaseError { .corruptCollection("a consumer group has an invalid entry") }
+        func name(_ bytes: ByteSlice) throws(DatabaseError) -> ByteSlice {
+            guard bytes.count <= CollectionLimits.groupNameBytesMax else { throw invalid }
+            return bytes
+        }
+        func takeName() throws(DatabaseError) -> ByteSlice {
+            try name(key.take(key.take(2).reduce(0) { $0 << 8 | Int($1) }))
+        }
+        switch key.popFirst() {
+        case GroupKeys.groupsTag:
+            group = try name(key.take(key.count))
+            let id = try StreamID(taking: &value)
+            let count = Int64(bitPattern: try value.takeOrdered())
+            content = .progress(
+                GroupProgress(lastDeliveredID: id, entriesRead: count < 0 ? nil : count))
+        case GroupKeys.membersTag:
+            group = try takeName()
+            switch key.popFirst().flatMap(GroupKeys.Section.init) {
+            case .consumers:
+                content = .consumer(
+                    StreamConsumer(
+                        name: try name(key.take(key.count)),
+                        seenTime: Timestamp(milliseconds: try value.takeOrdered())))
+            case .pending:
+                let time = Timestamp(milliseconds: try value.takeOrdered())
+                let count = Int64(bitPattern: try value.takeOrdered())
+                content = .pending(
+                    PendingEntry(
+                        id: try StreamID(taking: &key), consumer: try name(value.take(value.count)),
+                        deliveryTime: time, deliveryCount: count))
+            case .assignments:
+                content = .assignment(consumer: try takeName(), try StreamID(taking: &key))
+            case .end, nil: throw invalid
+            }
+        default: throw invalid
+        }
+        guard key.isEmpty, value.isEmpty else { throw invalid }
+    }
+}
+
+/// Builds the keys of one consumer group. Names must not exceed `CollectionLimits.groupNameBytesMax`.
+struct GroupKeys {
+    enum Section: UInt8 {
+        case consumers, pending, assignments
+        /// An upper bound of the group's keys, which is never stored.
+        case end
+    }
+
+    static let groupsTag: UInt8 = 0
+    static let membersTag: UInt8 = 1
+
+    /// The key of the group's progress.
+    let group: ByteSlice
+    private let prefix: ByteSlice
+
+    init(_ name: ByteSlice) {
+        group = [Self.groupsTag] + name
+        prefix = [Self.membersTag] + Self.counted(name)
+    }
+
+    func start(of section: Section) -> ByteSlice { prefix + [section.rawValue] }
+    func consumer(_ name: ByteSlice) -> ByteSlice { start(of: .consumers) + name }
+    func pending(_ id: StreamID) -> ByteSlice { start(of: .pending) + id.key }
+
+    func assignment(_ id: StreamID, to consumer: ByteSlice) -> ByteSlice {
+        start(of: .assignments) + Self.counted(consumer) + id.key
+    }
+
+    private static func counted(_ name: ByteSlice) -> ByteSlice {
+        [UInt8(name.count >> 8), UInt8(name.count & 0xFF)] + name
+    }
+}
+
+extension GroupProgress {
+    var stored: ByteSlice {
+        lastDeliveredID.key + ByteSlice(ordered: UInt64(bitPattern: entriesRead ?? -1))
+    }
+}
+
+extension PendingEntry {
+    var stored: ByteSlice {
+        ByteSlice(
+            ordered: deliveryTime.milliseconds,
+            ByteSlice(ordered: UInt64(bitPattern: deliveryCount), consumer))
+    }
+}

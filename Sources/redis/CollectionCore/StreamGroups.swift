@@ -1,0 +1,61 @@
+import KVBase
+
+/// The consumer groups of a stream. Changes take effect when the stream is saved.
+public struct StreamGroups {
+    private let record: CollectionRecord
+
+    init(_ record: CollectionRecord) { self.record = record }
+
+    public func count() throws(DatabaseError) -> Int {
+        record.secondaryCount == 0 ? 0 : try record.secondary.seek([GroupKeys.membersTag]).position
+    }
+
+    /// Returns the groups in the order of their names.
+    public func all() throws(DatabaseError) -> Elements<ConsumerGroup> {
+        Elements(record.secondary.entries(0..<(try count())), decode)
+    }
+
+    public func find(_ name: ByteSlice) throws(DatabaseError) -> ConsumerGroup? {
+        guard name.count <= CollectionLimits.groupNameBytesMax else { return nil }
+        let cursor = try record.secondary.seek(GroupKeys(name).group)
+        return cursor.isMatch ? try decode(cursor.entry()) : nil
+    }
+
+    /// Adds a group without consumers. Precondition: the stream has none of this name.
+    @discardableResult
+    public func create(_ name: ByteSlice, _ progress: GroupProgress) throws(DatabaseError)
+        -> ConsumerGroup
+    {
+        guard record.store.allowsConsumerGroups else {
+            throw DatabaseError(
+                .refused,
+                "consumer groups need format version \(FormatVersion.consumerGroups.rawValue):"
+                    + " finalize the upgrade; see kvctl upgrade status")
+        }
+        try CollectionLimits.check(groupName: name.count)
+        var group = ConsumerGroup(name: name, progress: progress, in: record.secondary)
+        try group.setProgress(progress)
+        return group
+    }
+
+    /// Returns the group, which starts at the beginning of the stream if it was missing.
+    public func findOrCreate(_ name: ByteSlice) throws(DatabaseError) -> ConsumerGroup {
+        if let group = try find(name) { return group }
+        return try create(name, GroupProgress(lastDeliveredID: .min, entriesRead: nil))
+    }
+
+    /// Removes a group with its consumers and pending entries. Returns false if it was missing.
+    public func destroy(_ name: ByteSlice) throws(DatabaseError) -> Bool {
+        guard let group = try find(name) else { return false }
+        try group.remove()
+        return true
+    }
+
+    private func decode(_ entry: CountedTree.Entry) throws(DatabaseError) -> ConsumerGroup {
+        let decoded = try GroupRecord(entry)
+        guard case .progress(let progress) = decoded.content else {
+            throw .corruptCollection("its consumer groups are out of order")
+        }
+        return ConsumerGroup(name: decoded.group, progress: progress, in: record.secondary)
+    }
+}

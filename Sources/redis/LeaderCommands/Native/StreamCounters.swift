@@ -1,0 +1,53 @@
+import CollectionCore
+import KVBase
+
+/// Derives how many entries a consumer group has read and has left, from the counters of its stream. Deletions can
+/// make either unknown, under the same conditions as in Redis 7.0.
+struct StreamCounters {
+    private let history: StoredStream.History
+    private let added: Int64
+    private let length: Int64
+    /// The ID of the first entry; nil if the stream is empty.
+    private let firstID: StreamID?
+
+    init(_ stream: StoredStream) throws(DatabaseError) {
+        history = stream.history
+        added = Int64(clamping: history.entriesAdded)
+        length = Int64(stream.count)
+        firstID = try stream.entries((0..<stream.count).prefix(1)).next()?.id
+    }
+
+    /// The progress of a group once it has been given the entry `id`, which follows its last delivered one.
+    func advancing(_ progress: GroupProgress, to id: StreamID) -> GroupProgress {
+        var count = progress.entriesRead
+        if let known = count, !hasDeletions(from: id) {
+            count = known < .max ? known + 1 : nil
+        } else if added > 0 {
+            count = entriesAdded(through: id)
+        }
+        return GroupProgress(lastDeliveredID: id, entriesRead: count)
+    }
+
+    /// The number of entries that a group has not read yet; nil if it is unknown.
+    func lag(of progress: GroupProgress) -> Int64? {
+        guard added > 0 else { return 0 }
+        if let count = progress.entriesRead, !hasDeletions(from: progress.lastDeliveredID) {
+            return added - count
+        }
+        return entriesAdded(through: progress.lastDeliveredID).map { added - $0 }
+    }
+
+    /// Whether XDEL has left a gap among the remaining entries, at `id` or later.
+    private func hasDeletions(from id: StreamID) -> Bool {
+        guard let firstID, history.greatestDeletedID != .min else { return false }
+        return history.greatestDeletedID >= max(firstID, id)
+    }
+
+    /// The number of entries ever added with IDs up to `id`. It is known only at the ends of the stream.
+    private func entriesAdded(through id: StreamID) -> Int64? {
+        guard id < history.lastID else { return id == history.lastID ? added : nil }
+        guard let firstID else { return added }
+        guard id <= firstID, !hasDeletions(from: .min) else { return nil }
+        return max(0, added - length) + (id == firstID ? 1 : 0)
+    }
+}
