@@ -164,7 +164,7 @@ class Command:
     def with_short_timeout(self, words: list[bytes]) -> list[bytes]:
         """Call again after changing the words of a command that may block."""
         index = self._index(b"timeout")
-        if self.name == "xread":
+        if self.name in ("xread", "xreadgroup"):
             return [SHORT_MILLISECONDS if before == b"BLOCK" and word.isdigit() else word for before, word in zip([b"", *words], words)]
         if index is None or self.group not in (b"list", b"sorted-set") or len(words) < 2:
             return words
@@ -188,7 +188,7 @@ class Command:
             return range(2, len(words))
         if self.name == "sort" and b"STORE" in words[:-1]:
             return range(words.index(b"STORE") + 1, words.index(b"STORE") + 2)
-        if self.name == "xread" and b"STREAMS" in words:
+        if self.name in ("xread", "xreadgroup") and b"STREAMS" in words:
             first = words.index(b"STREAMS") + 1
             return range(first, (first + len(words)) // 2)
         return range(0)

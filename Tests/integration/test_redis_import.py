@@ -205,8 +205,9 @@ def test_obstacles_in_collections(cluster, port):
     # One page of it exceeds the limit of a router's reply.
     old.rpush("heavy", *["v" * 1_000_000] * 10)
     old.xgroup_create("grouped", "readers", mkstream=True)
+    old.xgroup_create("named", "g" * 1025, mkstream=True)
     [done] = load(cluster, port, "--incomplete", code=UNHEALTHY)["databases"]
-    assert findings(done["obstacles"]) == [("consumer-groups", "grouped"), ("size", "late"), ("size", "member")]
+    assert findings(done["obstacles"]) == [("size", "late"), ("size", "member"), ("size", "named")]
     assert done["verified"] == 2 and sorted(client.keys()) == [b"grouped", b"heavy"]
 
 

@@ -276,8 +276,8 @@ def test_auth_without_a_password_answers_as_redis_does(client):
 
 
 @pytest.mark.parametrize("command,advice", [
-    ("XACK a b 1", "BLMOVE"), ("PFADD a b", "SCARD"), ("GEOADD a 1 1 b", "sorted set"),
-    ("XGROUP CREATE a b $", "XREAD"), ("FCALL x 0", "EVAL"), ("MONITOR", "SLOWLOG GET"),
+    ("PFADD a b", "SCARD"), ("GEOADD a 1 1 b", "sorted set"),
+    ("FCALL x 0", "EVAL"), ("MONITOR", "SLOWLOG GET"),
     ("MOVE k 1", "COPY"), ("NONSENSE", "COMMAND LIST")])
 def test_missing_commands_tell_what_to_use_instead(client, command, advice):
     message = error_of(lambda: client.execute_command(*command.split()))
@@ -448,6 +448,10 @@ BZPOPMAX z:3 0.01|BZMPOP 0.01 2 z:1 z:2 MAX|ZREMRANGEBYRANK z:2 0 0|ZREMRANGEBYS
 XADD x:1 1-1 f v|XSETID x:1 5-0 ENTRIESADDED 3 MAXDELETEDID 2-0|XADD x:1 NOMKSTREAM MAXLEN ~ 10 LIMIT 5 * f v|XLEN x:1
 XRANGE x:1 - + COUNT 5|XREVRANGE x:1 + -|XREAD COUNT 1 STREAMS x:1 x:2 0 0|XREAD BLOCK 10 STREAMS x:1 $|XDEL x:1 1-1|XTRIM x:1 MINID 2
 XINFO STREAM x:1|XINFO STREAM x:1 FULL COUNT 1|XINFO HELP
+XGROUP CREATE x:1 g 0 MKSTREAM ENTRIESREAD 0|XGROUP SETID x:1 g 0|XGROUP CREATECONSUMER x:1 g c|XGROUP HELP
+XREADGROUP GROUP g c COUNT 1 BLOCK 10 NOACK STREAMS x:1 >|XACK x:1 g 1-1|XPENDING x:1 g|XPENDING x:1 g IDLE 0 - + 5 c
+XCLAIM x:1 g c 0 1-1 FORCE JUSTID|XAUTOCLAIM x:1 g c 0 0 COUNT 5|XINFO GROUPS x:1|XINFO CONSUMERS x:1 g
+KV.XRESTORE x:1 g 0 -1 CONSUMER c 5 PENDING 1-1 c 5 1|XGROUP DELCONSUMER x:1 g c|XGROUP DESTROY x:1 g
 SETBIT b:1 7 1|GETBIT b:1 7|BITCOUNT b:1|BITCOUNT b:1 0 7 BIT|BITPOS b:1 1 0 -1 BYTE|BITOP XOR b:3 b:1 b:2
 BITFIELD b:1 GET u8 0 OVERFLOW SAT SET i4 8 3 INCRBY u8 0 1|BITFIELD_RO b:1 GET u8 0|LCS b:1 b:3|LCS b:1 b:3 IDX MINMATCHLEN 1 WITHMATCHLEN
 EVAL return(KEYS[1]) 2 b:1 b:2 x|EVAL_RO return(KEYS[1]) 1 b:1|SCRIPT LOAD return(KEYS[1])

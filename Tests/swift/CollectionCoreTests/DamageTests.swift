@@ -70,6 +70,7 @@ extension CollectionElement {
         case .scoredMember(let scored): scored.member
         case .field(let field): field.name
         case .streamEntry(let entry): entry.items.last ?? []
+        case .groupRecord(let record): record.group
         }
     }
 }
@@ -275,7 +276,7 @@ private struct Records {
                 case .list(let elements), .set(let elements): try elements.all().count
                 case .sortedSet(let elements): try elements.all().count
                 case .hash(let elements): try elements.all().count
-                case .stream(let elements, _): try elements.all().count
+                case .stream(let elements, _, _): try elements.all().count
                 }
             #expect(count == 12)
             #expect(names?.count == (sample == .sortedSet ? 24 : 12))

@@ -123,6 +123,31 @@ import Testing
         ZLEXCOUNT z [a (c => :2
         ZREMRANGEBYLEX z - + => :3
         """,
+        "consumer groups": """
+        XGROUP CREATE s g 0 => -ERR
+        XGROUP CREATE s g $ MKSTREAM ENTRIESREAD 0 => +OK
+        XGROUP CREATE s g 0 => -BUSYGROUP
+        XGROUP CREATECONSUMER s g bob => :1
+        XADD s 1 f a => 1-0
+        XADD s 2 f b => 2-0
+        XREADGROUP GROUP h ann STREAMS s > => -NOGROUP
+        XREADGROUP GROUP g ann COUNT 1 BLOCK 5 STREAMS s > => *1 *2 s *1 *2 1-0 *2 f a
+        XINFO GROUPS s => *1 *12 name g consumers :2 pending :1 last-delivered-id 1-0 entries-read :1 lag :1
+        XCLAIM s g bob 0 2 IDLE 9 TIME 999000 RETRYCOUNT 4 FORCE JUSTID LASTID 2 => *1 2-0
+        XPENDING s g => *4 :2 1-0 2-0 *2 *2 ann 1 *2 bob 1
+        XPENDING s g IDLE 5 - + 9 bob => *1 *4 2-0 bob :1000 :4
+        XDEL s 1 => :1
+        XREADGROUP GROUP g ann STREAMS s 0 => *1 *2 s *1 *2 1-0 *-1
+        XAUTOCLAIM s g ann 0 - COUNT 5 => *3 0-0 *1 *2 2-0 *2 f b *1 1-0
+        XACK s g 2 3 => :1
+        KV.XRESTORE s g 2 7 CONSUMER eve 999999 PENDING 1 eve 5 3 => +OK
+        XINFO CONSUMERS s g => *3 *6 name ann pending :0 idle :0 *6 name bob pending :0 idle :0 *6 name eve pending :1 idle :1
+        XGROUP DELCONSUMER s g eve => :1
+        XGROUP SETID s g 0 ENTRIESREAD 1 => +OK
+        XREADGROUP GROUP g ann NOACK STREAMS s > => *1 *2 s *1 *2 2-0 *2 f b
+        XPENDING s g => *4 :0 $-1 $-1 *-1
+        XGROUP DESTROY s g => :1
+        """,
         "streams": """
         XADD s NOMKSTREAM * f v => $-1
         XADD s 5-* f 1 => 5-0
@@ -194,7 +219,7 @@ import Testing
             let client = Client()
             for line in script {
                 let arguments = words(line)
-                let nameLength = line.hasPrefix("XINFO") ? 2 : 1
+                let nameLength = line.hasPrefix("XINFO") || line.hasPrefix("XGROUP") ? 2 : 1
                 var variants = arguments.indices.dropFirst(nameLength - 1).map {
                     Array(arguments[...$0])
                 }

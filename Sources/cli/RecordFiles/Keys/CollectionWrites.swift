@@ -42,6 +42,20 @@ public enum CollectionWrites {
         }
     }
 
+    /// Commands that write the consumer groups of the stream `key`, grouped so that each group fits a transaction.
+    public static func chunks(_ groups: [StreamGroup], of key: Bytes) -> [[[Bytes]]] {
+        var (chunks, count) = ([[[Bytes]]](), 0)
+        for part in groups.flatMap(\.parts) {
+            if chunks.isEmpty || count + part.count > chunkElementsMax {
+                chunks.append([])
+                count = 0
+            }
+            chunks[chunks.count - 1].append(part.command(for: key))
+            count += part.count
+        }
+        return chunks
+    }
+
     /// Returns the commands that finish a stream after its entries are written, by setting its last ID and counters;
     /// none for other types. `isEmpty` means that the stream has no entries, so the commands also create it.
     public static func ending(_ content: KeyEntry.Content, of key: Bytes, isEmpty: Bool)

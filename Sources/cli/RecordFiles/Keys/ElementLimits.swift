@@ -10,6 +10,9 @@ public enum ElementLimits {
     /// The limit for a hash field with its value. Before format version 7, `elementBytesMax` applies instead.
     public static let fieldBytesMax = Limits.valueBytesMax + (60 << 10)
 
+    /// The most bytes in the name of a consumer group or consumer.
+    public static let groupNameBytesMax = 1 << 10
+
     /// Whether `entry` is a hash that does not fit one record as stored.
     public static func exceedsRecord(_ entry: KeyEntry) -> Bool {
         guard case .hash(let fields) = entry.content else { return false }
@@ -45,6 +48,14 @@ public enum ElementLimits {
             check(members.lazy.map(\.member.count), "a member", memberBytesMax)
         case .stream(let items, _): check(items.lazy.map(storedBytes), "an entry", elementBytesMax)
         }
+    }
+
+    /// Describes the size limit that a name in `groups` exceeds, or returns nil.
+    public static func excess(in groups: [StreamGroup]) -> String? {
+        guard groups.contains(where: { $0.names.contains { $0.count > groupNameBytesMax } }) else {
+            return nil
+        }
+        return "a group or consumer name of more than \(groupNameBytesMax) bytes"
     }
 
     private static func storedBytes(of item: StreamItem) -> Int {

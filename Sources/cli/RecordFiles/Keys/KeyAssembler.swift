@@ -20,12 +20,7 @@ public struct KeyAssembler {
     /// returns that part, and starts the next with `page`.
     public mutating func add(_ page: KeyEntry.Content) -> KeyEntry? {
         guard page.count > 0 else { return nil }
-        var full: KeyEntry?
-        if isFull {
-            let content = exchange(&part.content, with: KeyEntry.Content(empty: page.type))
-            full = KeyEntry(key: part.key, content, expires: part.expires, hasMore: true)
-            (byteCount, names, isFirst) = (0, [], false)
-        }
+        let full = takeIfFull()
         byteCount += page.byteCount
         switch (part.content, page) {
         case (.string, .string): part.content = page
@@ -43,6 +38,13 @@ public struct KeyAssembler {
         return full
     }
 
+    /// Like `add` for elements, adds a part of a stream's consumer group.
+    public mutating func add(_ group: StreamGroup) -> KeyEntry? {
+        let full = takeIfFull()
+        part.groups.append(group)
+        return full
+    }
+
     /// Returns the last part, or nil if the key has no elements and is not a stream. `history`
     /// holds a stream's counters, which are raised if entries were added since they were read.
     public func finish(history: StreamHistory? = nil) -> KeyEntry? {
@@ -55,13 +57,25 @@ public struct KeyAssembler {
                 greatestDeletedID: history.greatestDeletedID,
                 entriesAdded: history.entriesAdded.map { max($0, entryCount) })
         }
-        return KeyEntry(key: part.key, .stream(items, history: current), expires: part.expires)
+        var last = part
+        last.content = .stream(items, history: current)
+        return last
+    }
+
+    private mutating func takeIfFull() -> KeyEntry? {
+        guard isFull else { return nil }
+        let empty = KeyEntry.Content(empty: part.content.type)
+        var full = exchange(&part, with: KeyEntry(key: part.key, empty, expires: part.expires))
+        full.hasMore = true
+        (byteCount, names, isFirst) = (0, [], false)
+        return full
     }
 
     private var isFull: Bool {
         // A hash that fits one record stays on one line, which earlier releases can read.
         guard part.content.isCollection else { return byteCount > Limits.valueBytesMax }
-        return part.content.count >= CollectionWrites.chunkElementsMax
+        let count = part.groups.reduce(part.content.count) { $0 + $1.count }
+        return count >= CollectionWrites.chunkElementsMax
             || byteCount >= KeyWrites.chunkBytesMax
     }
 }

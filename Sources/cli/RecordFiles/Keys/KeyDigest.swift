@@ -11,6 +11,7 @@ public struct KeyDigest: Sendable {
     public struct Builder {
         private var digest: KeyDigest?
         /// The hashes of the current hash's, set's or sorted set's elements so far, to skip those that a scan repeats.
+        /// For a stream, those of its groups' names.
         private var seen: Set<UInt64> = []
 
         public init() {}
@@ -37,9 +38,24 @@ public struct KeyDigest: Sendable {
                     sum.append(item.fields.reduce(id) { chain($0, hash($1)) })
                 }
                 sum.history = history
+                for group in part.groups { add(group, to: &sum) }
             }
             if part.hasMore { digest = sum } else { seen = [] }
             return part.hasMore ? nil : sum
+        }
+
+        /// Leaves out the times, which servers report only as ages.
+        private mutating func add(_ group: StreamGroup, to sum: inout KeyDigest) {
+            func hash(_ id: StreamItem.ID) -> UInt64 { chain(id.milliseconds, id.sequence) }
+            let name = self.hash(group.name)
+            let position = chain(hash(group.lastDeliveredID), group.entriesRead ?? .max)
+            let consumers = group.consumers.map { self.hash($0.name) }
+            let pending = group.pending.map {
+                chain(chain(hash($0.id), self.hash($0.consumer)), $0.deliveryCount)
+            }
+            // Each part of a group repeats its position.
+            if seen.insert(name).inserted { sum.groups &+= chain(name, position) }
+            for record in consumers + pending { sum.groups &+= chain(name, record) }
         }
 
         @discardableResult
@@ -65,6 +81,7 @@ public struct KeyDigest: Sendable {
     public private(set) var count = 0
     private var content: UInt64 = 0
     private var fieldTTLs: UInt64 = 0
+    private var groups: UInt64 = 0
     private var history: StreamHistory?
 
     private init(type: KeyType, expires: UInt64?) {
@@ -76,7 +93,9 @@ public struct KeyDigest: Sendable {
     public func difference(from copy: KeyDigest?, tolerance: UInt64 = 0) -> Difference? {
         guard let copy else { return .missing }
         guard type == copy.type else { return .type }
-        guard count == copy.count, content == copy.content else { return .value }
+        guard count == copy.count, content == copy.content, groups == copy.groups else {
+            return .value
+        }
         if let history, let other = copy.history, !history.agrees(with: other) { return .value }
         let (own, other) = (expires ?? .max, copy.expires ?? .max)
         return max(own, other) - min(own, other) <= tolerance && fieldTTLs == copy.fieldTTLs

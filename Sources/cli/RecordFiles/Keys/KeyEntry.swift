@@ -50,6 +50,8 @@ public struct KeyEntry: Hashable, Sendable {
     public var expires: UInt64?
     /// Whether the next entry continues this key.
     public var hasMore: Bool
+    /// The consumer groups of a stream. A large group has parts in several entries.
+    public var groups: [StreamGroup] = []
 
     public init(key: Bytes, _ content: Content, expires: UInt64? = nil, hasMore: Bool = false) {
         self.key = key

@@ -30,6 +30,9 @@ public enum KeyLine {
                 append(#"{"id":"\#(item.id)","fields":"#, fields: item.fields, to: &file)
                 file.append(UInt8(ascii: "}"))
             }
+            if !entry.groups.isEmpty {
+                append(#","groups":"#, each: entry.groups, to: &file, append(_:to:))
+            }
             if let history { append(history, entryCount: earlierElements + items.count, to: &file) }
         }
         if entry.hasMore { file += #","more":true"#.utf8 }
@@ -47,6 +50,22 @@ public enum KeyLine {
         if let count = history.entriesAdded, count != UInt64(entryCount) {
             file += #","entriesAdded":\#(count)"#.utf8
         }
+    }
+
+    private static func append(_ group: StreamGroup, to file: inout Bytes) {
+        append(#"{"name":"#, group.name, to: &file)
+        file += #","lastDeliveredId":"\#(group.lastDeliveredID)""#.utf8
+        if let count = group.entriesRead { file += #","entriesRead":\#(count)"#.utf8 }
+        append(#","consumers":"#, each: group.consumers, to: &file) { consumer, file in
+            append(#"{"name":"#, consumer.name, to: &file)
+            file += #","seenTime":\#(consumer.seenTime)}"#.utf8
+        }
+        append(#","pending":"#, each: group.pending, to: &file) { entry, file in
+            append(#"{"id":"\#(entry.id)","consumer":"#, entry.consumer, to: &file)
+            file += #","deliveryTime":\#(entry.deliveryTime)"#.utf8
+            file += #","deliveryCount":\#(entry.deliveryCount)}"#.utf8
+        }
+        file.append(UInt8(ascii: "}"))
     }
 
     private static func append(_ label: String, fields: [KeyEntry.Field], to file: inout Bytes) {

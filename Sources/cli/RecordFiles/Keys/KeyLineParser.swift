@@ -7,13 +7,20 @@ struct KeyLineParser {
 
     private enum Name: String, CaseIterable {
         case key, type, value, fields, elements, members, entries, expires, more
-        case lastId, maxDeletedId, entriesAdded
+        case lastId, maxDeletedId, entriesAdded, groups
     }
 
     private static let keyMembers = Name.allCases.map { Bytes($0.rawValue.utf8) }
     private static let fieldMembers = ["field", "value", "expires"].map { Bytes($0.utf8) }
     private static let scoreMembers = ["member", "score"].map { Bytes($0.utf8) }
     private static let itemMembers = ["id", "fields"].map { Bytes($0.utf8) }
+    private static let groupMembers = [
+        "name", "lastDeliveredId", "entriesRead", "consumers", "pending",
+    ].map { Bytes($0.utf8) }
+    private static let consumerMembers = ["name", "seenTime"].map { Bytes($0.utf8) }
+    private static let pendingMembers = ["id", "consumer", "deliveryTime", "deliveryCount"].map {
+        Bytes($0.utf8)
+    }
     /// The latest expiry time of a key that routers accept.
     private static let keyExpiryMax = UInt64(Int64.max)
 
@@ -59,6 +66,7 @@ struct KeyLineParser {
         var entry = KeyEntry(key: key, content)
         if !content.isTable { entry.expires = try expiry(remove(.expires), max: Self.keyExpiryMax) }
         if content.type != .string { entry.hasMore = try flag(remove(.more)) }
+        if content.type == .stream { entry.groups = try groups(remove(.groups)) }
         if let (name, member) = found.min(by: { $0.value.position < $1.value.position }) {
             throw problem(member.position, "a \(type) cannot have '\(name.rawValue)'")
         }
@@ -127,6 +135,46 @@ struct KeyLineParser {
                 throw problem(start, "a stream entry needs at least one field")
             }
             return item
+        }
+    }
+
+    private func groups(_ member: Member?) throws(FileProblem) -> [StreamGroup] {
+        guard let member else { return [] }
+        return try array(member, "groups", like: #"{"name":"a","lastDeliveredId":"1-0"}"#) {
+            (position) throws(FileProblem) in
+            let start = position
+            let found = try object(Self.groupMembers, at: &position)
+            return StreamGroup(
+                name: try bytes(found[0], "name", max: ElementLimits.groupNameBytesMax, in: start),
+                lastDeliveredID: try streamID(found[1], "lastDeliveredId", in: start),
+                entriesRead: found[2] == nil ? nil : try natural(found[2], "entriesRead"),
+                consumers: try found[3].map(consumers) ?? [],
+                pending: try found[4].map(pending) ?? [])
+        }
+    }
+
+    private func consumers(_ member: Member) throws(FileProblem) -> [StreamGroup.Consumer] {
+        try array(member, "consumers", like: #"{"name":"a","seenTime":1700000000000}"#) {
+            (position) throws(FileProblem) in
+            let start = position
+            let found = try object(Self.consumerMembers, at: &position)
+            return StreamGroup.Consumer(
+                name: try bytes(found[0], "name", max: ElementLimits.groupNameBytesMax, in: start),
+                seenTime: try natural(found[1], "seenTime", in: start))
+        }
+    }
+
+    private func pending(_ member: Member) throws(FileProblem) -> [StreamGroup.Pending] {
+        let example = #"{"id":"1-0","consumer":"a","deliveryTime":1700000000000,"deliveryCount":1}"#
+        return try array(member, "pending", like: example) { (position) throws(FileProblem) in
+            let start = position
+            let found = try object(Self.pendingMembers, at: &position)
+            return StreamGroup.Pending(
+                id: try streamID(found[0], "id", in: start),
+                consumer: try bytes(
+                    found[1], "consumer", max: ElementLimits.groupNameBytesMax, in: start),
+                deliveryTime: try natural(found[2], "deliveryTime", in: start),
+                deliveryCount: try natural(found[3], "deliveryCount", in: start))
         }
     }
 
@@ -226,13 +274,18 @@ struct KeyLineParser {
         guard lastID != nil || deleted != nil || added != nil else { return nil }
         var history = StreamHistory(lastID: try streamID(lastID, "lastId"))
         if let deleted { history.greatestDeletedID = try streamID(deleted, "maxDeletedId") }
-        if let added {
-            guard let count = literal(added).flatMap({ UInt64($0) }) else {
-                throw problem(added.position, "'entriesAdded' must be a non-negative integer")
-            }
-            history.entriesAdded = count
-        }
+        if let added { history.entriesAdded = try natural(added, "entriesAdded") }
         return history
+    }
+
+    private func natural(_ member: Member?, _ name: String, in object: Int = 0) throws(FileProblem)
+        -> UInt64
+    {
+        guard let member else { throw problem(object, "'\(name)' is missing") }
+        guard let number = literal(member).flatMap({ UInt64($0) }) else {
+            throw problem(member.position, "'\(name)' must be a non-negative integer")
+        }
+        return number
     }
 
     private func flag(_ member: Member?) throws(FileProblem) -> Bool {

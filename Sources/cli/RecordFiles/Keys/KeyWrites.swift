@@ -13,7 +13,7 @@ public enum KeyWrites {
 
     /// Returns the transactions that replace a key with `entry`, in order; usually one. For a table, or a hash with
     /// further parts, the only transaction resets the key to just the `marker` field. The result is empty for a
-    /// collection that is too large for one transaction, which must be built under a temporary key.
+    /// collection that is too large for one transaction or has consumer groups, which must be built under a temporary key.
     public static func transactions(for entry: KeyEntry) -> [[[Bytes]]] {
         let key = entry.key
         let (delete, mark) = ([word("DEL"), key], [word("HSET"), key, marker, []])
@@ -23,7 +23,7 @@ public enum KeyWrites {
             let expiry = entry.expires.map { [word("PXAT"), word("\($0)")] } ?? []
             return [[[word("SET"), key, value] + expiry]]
         case .list, .set, .sortedSet, .stream:
-            guard !entry.hasMore else { return [] }
+            guard !entry.hasMore, entry.groups.isEmpty else { return [] }
             let chunks = CollectionWrites.chunks(entry.content, of: key)
             guard chunks.count <= 1 else { return [] }
             let ending = CollectionWrites.ending(entry.content, of: key, isEmpty: chunks.isEmpty)

@@ -11,6 +11,7 @@ struct ArchivedCollection {
     let key: Bytes
     private(set) var isAtEnd = false
     private let contents: CollectionContents
+    private var groups: ArchivedGroups?
     private var parts: KeyAssembler
 
     /// Precondition: `value.kind.isCollection`.
@@ -24,17 +25,19 @@ struct ArchivedCollection {
             try value.ownDeadline()
         }
         parts = KeyAssembler(key: key, type, expires: deadline.finite)
+        if case .stream(_, _, let stored) = contents { groups = try ArchivedGroups(stored) }
     }
 
     /// Reads the next elements, and returns an entry of the key file if they complete one.
     mutating func advance(withStreamCounters: Bool) throws(DatabaseError) -> KeyEntry? {
         let page = try nextPage()
         guard page.count == 0 else { return parts.add(page) }
+        if let group = try groups?.next() { return parts.add(group) }
         isAtEnd = true
         guard case .stream(_, let stored, _) = contents else { return parts.finish() }
-        var history = StreamHistory(lastID: Self.id(stored.lastID))
+        var history = StreamHistory(lastID: StreamItem.ID(stored.lastID))
         if withStreamCounters {
-            history.greatestDeletedID = Self.id(stored.greatestDeletedID)
+            history.greatestDeletedID = StreamItem.ID(stored.greatestDeletedID)
             history.entriesAdded = stored.entriesAdded
         }
         return parts.finish(history: history)
@@ -71,11 +74,7 @@ struct ArchivedCollection {
         let fields = stride(from: 0, to: entry.items.count - 1, by: 2).map {
             KeyEntry.Field(name: Bytes(entry.items[$0]), value: Bytes(entry.items[$0 + 1]))
         }
-        return StreamItem(id: id(entry.id), fields: fields)
-    }
-
-    private static func id(_ id: StreamID) -> StreamItem.ID {
-        StreamItem.ID(id.milliseconds, id.sequence)
+        return StreamItem(id: StreamItem.ID(entry.id), fields: fields)
     }
 
     private static func readStep<Element>(

@@ -67,7 +67,7 @@ final class Family {
     /// By slot: a value that was recently sent, for scripts to compare.
     var tokens: [Int: String] = [:]
 
-    init(_ layout: Layout, _ history: History, _ mix: Mix) {
+    init(_ layout: Layout, _ history: History, _ mix: Mix, mayHaveStreams: Bool = false) {
         let table: Table? = if case .records(let table) = layout { table } else { nil }
         let number = history.addFamily(table?.guarantee ?? .linearizable)
         // The random prefix spreads new families over all shards.
@@ -87,7 +87,9 @@ final class Family {
             let types: [any DataType.Type] = [
                 Lists.self, Lists.self, Sets.self, SortedSets.self, Scripts.self,
             ]
-            mainType = mix.any(database == 0 ? types : types + [Hashes.self])
+            mainType =
+                mayHaveStreams && mix.oneIn(2)
+                ? Streams.self : mix.any(database == 0 ? types : types + [Hashes.self])
         case .records(let table): keys = records(of: table.name)
         case .fields: keys = records(of: "{\(tag)}:hash") + [key(count)]
         case .fieldsAndRecord(let table):

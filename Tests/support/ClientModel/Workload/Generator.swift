@@ -104,7 +104,8 @@ final class Generator {
             guard key.table == nil else { return [Records.get(key)] }
             let reads = [Strings.get(key), Hashes.getAll(key)]
             guard families[key.family].hasPrograms else { return reads }
-            return reads + [Lists.getAll(key), Sets.getAll(key), SortedSets.getAll(key)]
+            let streams = features.hasStreams ? [Streams.getAll(key), Streams.getPending(key)] : []
+            return reads + [Lists.getAll(key), Sets.getAll(key), SortedSets.getAll(key)] + streams
         }
         reads += tables.map { scan(.whole(table: $0.name), of: $0.name) }
         for database in 0...Features.shardedDatabase {
@@ -213,7 +214,7 @@ final class Generator {
     }
 
     private func addFamily(_ layout: Family.Layout) -> Family {
-        let family = Family(layout, history, mix)
+        let family = Family(layout, history, mix, mayHaveStreams: features.hasStreams)
         if family.mayGrow { growingHashes += 1 }
         families.append(family)
         for key in family.keys { keys[key.container, default: []].append(key) }

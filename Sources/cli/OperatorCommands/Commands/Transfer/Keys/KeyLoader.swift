@@ -138,6 +138,10 @@ final class KeyLoader {
             throw Failure(
                 key: key, "the routers do not support the type \(type.rawValue); upgrade them")
         }
+        if !write.entry.groups.isEmpty, try !connection.hasConsumerGroups() {
+            throw Failure(
+                key: key, "its consumer groups need format version 7; see kvctl upgrade status")
+        }
         // Otherwise, a hash without a TTL in database 0 becomes a table as it grows.
         if ElementLimits.exceedsRecord(write.entry), try !connection.hasLargeHashes(),
             !connection.database.hasTables || write.entry.expires != nil

@@ -155,7 +155,7 @@ struct KeyTransfer {
             case .foreign(let key, let type):
                 throw Failure(key: key, "this kvctl does not know the type \(type)")
             case .consumerGroups(let key):
-                throw Failure(key: key, "this kvctl cannot copy its consumer groups")
+                throw Failure(key: key, "its consumer groups need format version 7")
             case .withdrawn: withdraw()
             }
         }

@@ -142,6 +142,11 @@ final class KeyspaceConnection: KeyServer {
     /// Returns whether the cluster allows the larger hash fields of format version 7. Routers list XINFO from then on.
     func hasLargeFields() throws(Failure) -> Bool { try commandNames().contains("xinfo") }
 
+    /// Returns whether the cluster can store consumer groups, as it can from format version 7.
+    func hasConsumerGroups() throws(Failure) -> Bool {
+        try commandNames().contains(StreamGroup.commandName)
+    }
+
     /// Describes the size limit that a field of `hash` exceeds. Returns nil if the cluster can
     /// store it.
     func pageLimit(exceededBy hash: KeyEntry.Content) throws(Failure) -> String? {

@@ -22,6 +22,8 @@ final class LiveKeys: KeySource {
     /// The most attempts to read a key that keeps changing.
     private static let attemptsMax = 50
 
+    /// Whether streams are read with their consumer groups. If not, `KeyItem.consumerGroups` announces the loss.
+    var readsGroups = true
     /// Whether the server has PEXPIRETIME (Redis 7.0). Times computed from TTLs vary between reads.
     private(set) var hasExpiryTimes = true
     /// Whether the server has TTLs for hash fields (Redis 7.4).
@@ -184,7 +186,9 @@ final class LiveKeys: KeySource {
         var (cursor, page) = (beginning.cursor, beginning.page)
         let key = cursor.key
         var parts = KeyAssembler(key: key, cursor.type, expires: beginning.expires)
-        if beginning.hasGroups { try emit(.consumerGroups(key: key)) }
+        if beginning.hasGroups, !readsGroups { try emit(.consumerGroups(key: key)) }
+        let groups =
+            beginning.hasGroups && readsGroups ? try LiveGroups(of: key, on: connection) : nil
         while true {
             if let page, let full = parts.add(page) { try emit(.entry(full)) }
             if cursor.isAtEnd { break }
@@ -195,6 +199,10 @@ final class LiveKeys: KeySource {
                 throw Failure(key: key, "its type changed while it was read")
             }
             page = .hash(timed)
+        }
+        try groups?.read { (group) throws(Failure) in
+            try signals.check()
+            if let full = parts.add(group) { try emit(.entry(full)) }
         }
         guard let last = parts.finish(history: beginning.history) else { return false }
         try emit(.entry(last))

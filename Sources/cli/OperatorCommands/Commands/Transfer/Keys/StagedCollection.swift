@@ -45,6 +45,9 @@ struct StagedCollection {
         for chunk in CollectionWrites.chunks(part.content, of: staging) {
             try step(chunk.commands, adding: chunk.count)
         }
+        for commands in CollectionWrites.chunks(part.groups, of: staging) {
+            try step(commands, adding: 0)
+        }
         guard !part.hasMore else { return }
         let ending = CollectionWrites.ending(part.content, of: staging, isEmpty: length == nil)
         if !ending.isEmpty { try step(ending, adding: 0) }

@@ -35,6 +35,7 @@ final class RedisKeys: KeySource {
 
     func read(_ emit: (KeyItem) throws(Failure) -> Void) throws(Failure) {
         census.beginPass()
+        live.readsGroups = try target.hasConsumerGroups()
         try live.read { (item) throws(Failure) in
             if case .entry(let entry) = item { census.add(entry) }
             switch item {
@@ -43,7 +44,8 @@ final class RedisKeys: KeySource {
                 if !skipped.contains(key) { try skip(key, ("module", "the module type \(type)")) }
             case .consumerGroups(let key):
                 if !hasSurveyed {
-                    survey.obstacles.add(key, "consumer-groups", "the consumer groups of a stream")
+                    survey.obstacles.add(
+                        key, "consumer-groups", "consumer groups, which need format version 7")
                 }
             case .entry(let entry) where skipped.contains(entry.key): break
             case .entry(let entry):
@@ -86,6 +88,7 @@ final class RedisKeys: KeySource {
         }
         if let excess = ElementLimits.excess(
             in: entry.content, allowsLargeFields: try target.hasLargeFields())
+            ?? ElementLimits.excess(in: entry.groups)
         {
             return ("size", excess)
         }

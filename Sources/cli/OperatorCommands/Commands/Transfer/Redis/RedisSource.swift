@@ -14,7 +14,7 @@ final class RedisSource: KeyServer {
             "AUTH", "HELLO", "SELECT", "PING", "INFO", "TIME", "SCAN", "TYPE", "PEXPIRETIME",
             "PTTL",
             "GETRANGE", "HSCAN",
-            "HPEXPIRETIME", "LRANGE", "SSCAN", "ZSCAN", "XRANGE", "XINFO"))
+            "HPEXPIRETIME", "LRANGE", "SSCAN", "ZSCAN", "XRANGE", "XPENDING", "XINFO"))
     private static let systemAuthorities = "/etc/ssl/certs/ca-certificates.crt"
     private static let tlsFlags = ["from-ca", "from-cert", "from-key"]
 
