@@ -1,9 +1,13 @@
 """Rules that name a database, and the verdict on sharding, through kvctl."""
 
+import json
+
 import pytest
 from conftest import wait_for
 from test_access_cluster import Session, add_user, do
-from test_key_transfer import REFUSED, backed_up
+from test_key_transfer import REFUSED, backed_up, now
+from test_security import Person
+from test_site_restore import ONE_NODE, flush, site
 
 USAGE = 2
 
@@ -50,3 +54,32 @@ def test_the_list_shows_what_sharding_would_break(cluster):
     wait_for(lambda: sharding()["verdict"] == "no", what="the router's report")
     assert sharding()["commands"] == [{"name": "rpoplpush", "refused": 1}]
     assert "50 % of 2 requests" in do(cluster, "database", "list").stdout
+
+
+def test_exports_and_restores_follow_the_scope(cluster, tmp_path):
+    add_user(cluster, "writer", "--allow", "*=write")
+    add_user(cluster, "ops", "--role", "operator", "--allow", "*=read@8", "--allow", "a=read@9", "--allow", "*=read@11")
+    writer, ops = Session(cluster, "writer"), Person(cluster, tmp_path)
+    ops.first_login("ops", "first")
+    for number in ("8", "9", "10"):
+        writer.say("SELECT", number)
+        writer.say("MSET", "a", "1", "b", "2")
+    at = ("--at", now(cluster))
+    for number, expected in (("8", {"a", "b"}), ("9", {"a"}), ("10", set())):
+        for flags in ((), at):
+            exported = do(ops, "keys", "export", "*", "--database", number, *flags)
+            assert {json.loads(line)["key"] for line in exported.stdout.splitlines()} == expected
+            assert ("may read" in exported.stderr) == (number != "8")
+    refused = ops.kvctl("restore-table", "_db10", *at, "--as", "_db11")
+    assert refused.returncode == REFUSED and "may read _db11" in refused.stderr
+
+
+@pytest.mark.extended
+def test_a_cluster_restore_keeps_the_scopes(tmp_path):
+    with site(tmp_path / "lost", *ONE_NODE, "--backup-destination", tmp_path / "backup") as lost:
+        do(lost, "user", "add", "cache", "--no-password", "--allow", "*=all@3", "--allow", "*=read@channels")
+        lost.redis().set("k", "v")
+        flush(lost)
+    with site(tmp_path / "new", *ONE_NODE) as new:
+        do(new, "backup", "restore", "--from", tmp_path / "backup")
+        assert rules(new, "cache") == ["*=all@3", "*=read@channels"]
