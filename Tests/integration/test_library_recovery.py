@@ -61,7 +61,7 @@ class Redis:
 @pytest.fixture(params=["rangekeeper", pytest.param("redis", marks=pytest.mark.extended)])
 def server(request, tmp_path):
     if request.param == "rangekeeper":
-        for cluster in _running(tmp_path / "cluster", "--routers", "2", "--nodes", "3", "--spares", "1"):
+        for cluster in _running(tmp_path / "cluster", "--routers", "2", "--nodes", "4", "--spares", "1"):
             cluster.wait_until_risen()
             yield Rangekeeper(cluster)
         return
