@@ -100,8 +100,9 @@ class Worker:
 
 
 def killed_worker(library, urls, name, directory):
+    # This producer never returns, so Dramatiq has to clean up after it before it reaches the killed worker.
+    library(urls[0], name).submit(range(20))
     queue = library(urls[0], name)
-    queue.submit(range(20))
     with Worker(library.__name__, urls[0], name, directory / f"{name}-killed", "hang") as killed:
         wait_for(lambda: len(killed.jobs()) == CONCURRENCY, 60, "a busy worker")
     yield
