@@ -32,12 +32,12 @@ extension [AccessRule] {
             .map { AccessRule($0.pattern, $0.permissions) }
     }
 
-    /// Whether the rules let a command create a database that does not exist yet. In a rule for all databases `write` is
-    /// enough, as it was before rules had scopes.
+    /// Whether the rules let a command create a database that does not exist yet. In a rule for all databases any
+    /// permission is enough, because released readers rely on waiting for a key in a database that nobody has written.
     public func allowCreating(database: UInt8) -> Bool {
         contains { rule in
             rule.scope == .everywhere
-                ? !rule.permissions.isDisjoint(with: [.write, .create])
+                ? !rule.permissions.isEmpty
                 : rule.scope == .database(database) && rule.permissions.contains(.create)
         }
     }

@@ -66,8 +66,8 @@ import Testing
 
     @Test(arguments: [
         ("", "EVAL_RO return 0", "NOPERM"), ("", "SCRIPT LOAD return", "NOPERM"),
-        ("*=read", "XREAD BLOCK 1 STREAMS s $, WATCH k, LLEN q, GET k", "NOPERM NOPERM 0 nil"),
-        ("*=read", "MULTI, LLEN q, EXEC, PING", "OK QUEUED NOPERM PONG"),
+        ("*=read@5", "XREAD BLOCK 1 STREAMS s $, WATCH k, LLEN q, GET k", "NOPERM NOPERM 0 nil"),
+        ("*=read@5", "MULTI, LLEN q, EXEC, PING", "OK QUEUED NOPERM PONG"),
         ("*=read,write@5", "SET k v, RPUSH q v, HSET h f v", "NOPERM NOPERM NOPERM"),
         ("*=read,write@5", "MULTI, SET k v, EXEC, PING", "OK QUEUED [NOPERM] PONG"),
         ("*=all@1 *=all@channels", "EVAL return 0", "NOPERM"),
@@ -77,6 +77,11 @@ import Testing
         try allow(rules)
         try cluster.expect("SELECT 5, \(script)", "OK \(replies)")
         try cluster.declareSharded(5)
+    }
+
+    @Test func aReaderOfAllDatabasesCanWaitInANewOne() throws {
+        try allow("*=read")
+        try cluster.expect("SELECT 5, WATCH k, MULTI, LLEN q, EXEC", "OK OK OK QUEUED [0]")
     }
 
     @Test func writersCreateADatabaseOrUseADeclaredOne() throws {

@@ -13,7 +13,7 @@ enum DecommissionCommand {
             to 0 so that none of them receives a replica, and drains them one at a time, dead nodes
             first. Then stop each node and run: kvctl node remove NODE
             If it is interrupted, run it again; from format version 7 the controller continues meanwhile.
-            To use a node again instead: kvctl node weight NODE 10, and if it is drained, kvctl node drain NODE --end
+            To use a node again: kvctl node weight NODE 10, and if drained, kvctl node drain NODE --end
             Writes to sloppy tables that only a dead node has are lost.
             Asks for confirmation. Without a terminal, --yes is required.
             """,
