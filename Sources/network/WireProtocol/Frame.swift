@@ -110,6 +110,10 @@ public enum FrameKind: UInt8, Sendable {
     case requestCosts = 67
     /// Router to every controller, from format version 7: a sequence of `ShardingReport`.
     case shardingReports = 80
+    /// Router to node, from format version 7: the blocked commands that have ended, a sequence of `WaitCancellation`.
+    case waitCancellations = 68
+    /// Node to router, from format version 7: the blocked commands that must stop waiting, a sequence of `WaitNotice`.
+    case waitNotices = 69
     /// Router to the pub/sub hub (`HubInput`), and back (`HubEvent`).
     case hubInput = 70
     case hubEvent = 71

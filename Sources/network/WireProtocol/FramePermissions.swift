@@ -11,6 +11,8 @@ public enum FramePermissions {
         case .hello, .goodbye, .ping, .pong, .secure, .renewed: true
         case .requests, .writeInquiry, .hubInput: direction == (.router, .node)
         case .responses, .requestCosts, .writeOutcomes, .hubEvent: direction == (.node, .router)
+        case .waitCancellations: direction == (.router, .node)
+        case .waitNotices: direction == (.node, .router)
         // Tools that are connected to a node hear what it tells routers.
         case .leaderNotice, .finished:
             sender == .node && (receiver == .router || receiver == .operatorTool)

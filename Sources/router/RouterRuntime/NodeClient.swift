@@ -48,6 +48,12 @@ final class NodeClient: RPCConnectionDelegate {
         client?.connection?.send(.writeInquiry) { inquiry.encode(into: &$0) }
     }
 
+    func send(_ cancellations: [WaitCancellation]) {
+        client?.connection?.send(.waitCancellations) { writer in
+            for cancellation in cancellations { cancellation.encode(into: &writer) }
+        }
+    }
+
     func send(_ input: HubInput) {
         client?.connection?.send(.hubInput) { input.encode(into: &$0) }
     }
@@ -91,6 +97,7 @@ final class NodeClient: RPCConnectionDelegate {
         switch kind {
         case .responses: try router.receiveResponses(from: node, body)
         case .requestCosts: try router.receiveCosts(from: node, body)
+        case .waitNotices: try router.receiveWaitNotices(from: node, body)
         case .quorumResponses: try router.receiveQuorumResponses(from: node, body)
         case .writeOutcomes: try router.receiveResolutions(from: node, body)
         case .hubEvent: try router.receiveHubEvent(from: node, body)

@@ -32,6 +32,7 @@ extension RouterLoop: RouterHost {
 
     func send(_ requests: UnsafeRawBufferPointer, to node: NodeID) { nodes[node]?.send(requests) }
     func send(_ inquiry: WriteInquiry, to node: NodeID) { nodes[node]?.send(inquiry) }
+    func send(_ waits: [WaitCancellation], to node: NodeID) { nodes[node]?.send(waits) }
     func send(_ requests: [QuorumRequest], to node: NodeID) { nodes[node]?.send(requests) }
     func send(_ input: HubInput, toHub node: NodeID) { nodes[node]?.send(input) }
 

@@ -24,7 +24,7 @@ import Testing
     @Test mutating func responsesAreHandledInOrder() {
         add(0, [1])
         add(1, [1])
-        queue.receive(.success([7]), for: 1)
+        queue.receive(.success([7]), for: .init(slot: 1))
         let early = queue.takeResponse()
         queue.removeFirst()
         let due = queue.takeResponse()

@@ -91,13 +91,16 @@ private final class Talker: RPCConnectionDelegate {
 
     /// What each may send to each, beside what all may.
     private static let rights: [(from: Hello.Role, to: Hello.Role, kinds: Set<FrameKind>)] = [
-        (.router, .node, [.requests, .writeInquiry, .quorumRequests, .hubInput]),
+        (
+            .router, .node,
+            [.requests, .writeInquiry, .quorumRequests, .hubInput, .waitCancellations]
+        ),
         (
             .node, .router,
             [
                 .responses, .requestCosts, .writeOutcomes, .leaderNotice, .finished,
                 .quorumResponses,
-                .hubEvent,
+                .hubEvent, .waitNotices,
             ]
         ),
         (

@@ -60,6 +60,13 @@ final class InboundConnection: RPCConnectionDelegate {
             }
         case (.writeInquiry, .router):
             try handlers.services.leaderNotices.respond(WriteInquiry(from: &reader), on: connection)
+        case (.waitCancellations, .router):
+            guard let session else { return }
+            while !reader.isAtEnd {
+                let wait = try WaitCancellation(from: &reader)
+                handlers.services.replicas[wait.group]?.programs.waits.cancel(
+                    wait.number, of: session)
+            }
         case (.hubInput, .router):
             guard let session else { return }
             handlers.hub.receive(try HubInput(from: &reader), from: session)
@@ -136,6 +143,9 @@ final class InboundConnection: RPCConnectionDelegate {
     func connectionDidClose(_ connection: RPCConnection, reason: DatabaseError?) {
         if let session {
             handlers.services.intake.sessions.close(session)
+            for replica in handlers.services.replicas.elements {
+                replica.programs.waits.sessionDidClose(session)
+            }
             handlers.hub.sessionDidClose(session)
         }
         handlers.didClose(self)

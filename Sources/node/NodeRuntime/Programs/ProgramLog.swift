@@ -100,7 +100,7 @@ final class ProgramLog {
         else { return false }
         let entry = writes.lastQueuedEntry
         writes.reservations.didLogTransaction(using: keyHashes, in: entry)
-        for effect in output.effects { announce(effect, in: owned) }
+        for effect in output.effects { announce(effect, in: owned, isFinal: false) }
         if output.effects.contains(where: { $0.value?.kind == .page }) {
             unapplied.recordPages(of: owned.shard.table, in: entry)
         }
@@ -109,7 +109,7 @@ final class ProgramLog {
     }
 
     /// Tells the split check, watches and blocked clients about an effect that will be logged.
-    private func announce(_ effect: ProgramEffect, in owned: OwnedShard) {
+    private func announce(_ effect: ProgramEffect, in owned: OwnedShard, isFinal: Bool = true) {
         let (table, store) = (owned.shard.table, raft.store)
         if effect.value?.kind == .page { splitCheck.didStagePage(in: owned.shard.id) }
         guard !waits.isEmpty || !store.absenceWatches.isEmpty,
@@ -119,7 +119,7 @@ final class ProgramLog {
             store.key.set(store.id, table, owned.partitioning, key: $0)
         }
         store.absenceWatches.didCreate(stableHash(store.key.bytes))
-        waits.wake(for: effect, in: table)
+        waits.wake(for: effect, at: store.key.bytes, isFinal: isFinal)
     }
 
     /// Queues the staged effects and results as one log entry, so that a later leader has both or neither.

@@ -10,7 +10,7 @@ import ValueCore
 /// place in the log. The effects of earlier programs are known (`ProgramLog`), but the results of ordinary writes and
 /// shard commands are not, so it waits until those are applied.
 ///
-/// A client with a program in flight has no other request, so programs may be evaluated in any order.
+/// A client has at most one request with a program for each key, so programs may be evaluated in any order.
 final class ProgramQueue {
     private static let bytesMax = 64 << 20
     private static let pollInterval = Nanoseconds.milliseconds(10)
@@ -24,7 +24,7 @@ final class ProgramQueue {
     private let importer: ShardImporter
     private let intake: RequestIntake
     private let scripts: SharedLuaEngine
-    private let waits: ProgramWaits
+    let waits: ProgramWaits
     private let meter: ProgramMeter
     private var jobs: [ProgramJob] = []
     private var jobBytes = 0
@@ -72,7 +72,7 @@ final class ProgramQueue {
 
     /// Call after each applied batch. With `changedState`, shards may have left, so blocked clients are told to retry.
     func didApply(changedState: Bool) {
-        if changedState { waits.wakeAll() }
+        waits.didApply(changedState: changedState)
         log.didApply()
         writes.reservations.didApply(through: raft.store.state.applied.index)
         if raft.store.imports.isEmpty, !former.isEmpty { former = FormerRecords() }

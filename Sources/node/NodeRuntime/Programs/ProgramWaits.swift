@@ -4,61 +4,197 @@ import LeaderCommands
 import NodeCore
 import ShardCore
 import ValueCore
+import WireProtocol
 
-/// Holds a leader's blocking commands that found nothing, until one of their keys is written.
+/// Keeps a leader's blocking commands that found nothing, and tells their routers when to attempt them again.
+///
+/// A *registered* wait gets its response at once and a notice later, and lasts until its router cancels it. Below
+/// `FormatVersion.registeredWaits` a wait is *held* instead: its response is the notice, and comes within a second.
 final class ProgramWaits {
-    private static let blockingMax = Nanoseconds.seconds(1)
+    private typealias ID = BlockedClients.ID
+
+    private struct Entry {
+        let waiter: Waiter
+        let keyHashes: [UInt64]
+        var isAnswered: Bool
+    }
+
+    private static let bytesMax = 64 << 20
+    private static let heldMax = Nanoseconds.seconds(1)
+    /// Set in the numbers of held waits, which the leader chooses.
+    private static let heldFlag: UInt64 = 1 << 63
+    /// How long a cancellation is remembered at least, since it can overtake the request that it cancels.
+    private static let cancellationLifetime = Nanoseconds.seconds(10)
+
+    private static let tooMany = DatabaseError(
+        .overloaded,
+        "too many commands are blocked: they can use at most \(bytesMax >> 20) MiB at a leader")
 
     private let raft: RaftDriver
     private let context: NodeContext
     private let intake: RequestIntake
-    private var blocked = BlockedClients<Waiter>()
+    private var blocked = BlockedClients(bytesMax: ProgramWaits.bytesMax)
+    private var entries: [ID: Entry] = [:]
+    private var heldCount: UInt64 = 0
+    private var cancelled: (recent: Set<ID>, older: Set<ID>) = ([], [])
+    private var isWatchingTurns = false
 
     init(_ raft: RaftDriver, intake: RequestIntake) {
         (self.raft, context, self.intake) = (raft, raft.context, intake)
     }
 
-    var isEmpty: Bool { blocked.isEmpty }
+    var isEmpty: Bool { entries.isEmpty }
 
-    /// Handles a trial run of a blocking command. If it found nothing, the response waits for a write or a timeout.
+    // MARK: Waiting
+
+    /// Handles a trial run of a blocking command. If it found nothing, the command waits for a write to its keys.
     func block(_ job: ProgramJob, _ output: ProgramRunner.Output, in owned: OwnedShard) {
-        guard let wait = output.wait, let blocking = job.program.blocking else {
-            return intake.respond(to: job.waiter, with: ProgramResult())
+        let (program, waiter) = (job.program, job.waiter)
+        guard let wait = output.wait, let blocking = program.blocking,
+            intake.sessions[waiter] != nil
+        else { return respond(to: waiter, .finished) }
+        let keys = wait.keys.map {
+            let routedKey = $0.withUnsafeBytes(owned.partitioning.routedKey)
+            return HashedBytes(StorageLayout.key(raft.store.id, owned.shard.table, routedKey))
         }
-        let id = blocked.add(job.waiter, wait, in: owned.shard.table, since: blocking.since)
-        context.loop.schedule(after: min(blocking.duration, Self.blockingMax)) { [weak self] in
-            guard let self, let waiter = blocked.remove(id) else { return }
-            var result = ProgramResult()
-            result.ending = .blocked(retry: [])
-            intake.respond(to: restarted(waiter), with: result)
+        let id: ID
+        if let number = program.registration {
+            id = ID(router: waiter.generation, number: number & ~Self.heldFlag)
+            guard !cancelled.recent.contains(id), !cancelled.older.contains(id) else {
+                return respond(to: waiter, .finished)
+            }
+            guard blocked.hasRoom(for: id, on: keys, user: program.user) else {
+                return respond(to: waiter, .failed(Self.tooMany))
+            }
+            respond(to: waiter, .blocked(retry: []))
+        } else {
+            heldCount += 1
+            id = ID(router: waiter.generation, number: heldCount | Self.heldFlag)
+            context.loop.schedule(after: min(blocking.duration, Self.heldMax)) { [weak self] in
+                self?.release(id, .blocked(retry: []))
+                self?.remove([id])
+            }
+        }
+        forget(id)
+        let hashes = keys.map { $0.bytes.withUnsafeBytes { stableHash($0) } }
+        entries[id] = Entry(
+            waiter: waiter, keyHashes: hashes, isAnswered: program.registration != nil)
+        raft.store.awaitedKeys.insert(hashes)
+        blocked.add(
+            id, on: keys, consumes: wait.consumes, user: program.user, since: blocking.since)
+    }
+
+    func cancel(_ number: UInt64, of session: RouterSession) {
+        let id = ID(router: session.generation, number: number & ~Self.heldFlag)
+        if cancelled.recent.isEmpty, cancelled.older.isEmpty { expireCancellationsLater() }
+        cancelled.recent.insert(id)
+        remove([id])
+    }
+
+    func sessionDidClose(_ session: RouterSession) {
+        if !isEmpty { remove(blocked.all.filter { $0.router == session.generation }) }
+    }
+
+    private func remove(_ ids: [ID]) {
+        for id in ids { forget(id) }
+        wake(blocked.remove(ids, now: context.now))
+    }
+
+    private func forget(_ id: ID) {
+        guard let entry = entries.removeValue(forKey: id) else { return }
+        raft.store.awaitedKeys.remove(entry.keyHashes)
+    }
+
+    private func expireCancellationsLater() {
+        context.loop.schedule(after: Self.cancellationLifetime) { [weak self] in
+            guard let self else { return }
+            cancelled = (recent: [], older: cancelled.recent)
+            if !cancelled.older.isEmpty { expireCancellationsLater() }
         }
     }
 
-    /// Wakes the commands that wait for the key of an effect that will be logged.
-    func wake(for effect: ProgramEffect, in table: TableID) {
-        guard let kind = effect.value?.kind else { return }
-        for waiter in blocked.wake(.init(table, effect.key), holding: kind) {
-            intake.respond(to: restarted(waiter), with: ProgramResult())
+    // MARK: Waking
+
+    /// Wakes the commands that wait for the storage key of an effect that will be logged. Unless `isFinal`, the effect
+    /// may still be aborted when it is applied.
+    func wake(for effect: ProgramEffect, at key: UnsafeRawBufferPointer, isFinal: Bool) {
+        guard raft.store.awaitedKeys.contains(stableHash(key)) else { return }
+        wake(
+            blocked.didWrite(
+                HashedBytes(Bytes(key)), leaving: effect.value?.kind, isFinal: isFinal,
+                now: context.now))
+    }
+
+    /// Call after each applied batch. With `changedState`, shards may have left or been flushed, so all waits lapse.
+    func didApply(changedState: Bool) {
+        for (key, kind) in raft.store.awaitedKeys.takeWrites() {
+            wake(blocked.didWrite(key, leaving: kind, isFinal: false, now: context.now))
+        }
+        if changedState { lapse { respond(to: $0, .finished) } }
+    }
+
+    /// Ends all waits, because leadership has ended.
+    func abandon() { lapse(answeringHeld: raft.respondNotLeader) }
+
+    private func lapse(answeringHeld answer: (Waiter) -> Void) {
+        guard !isEmpty else { return }
+        for id in blocked.all {
+            if id.number & Self.heldFlag == 0 {
+                notify(id, .lapsed)
+            } else if let waiter = takeHeldWaiter(of: id) {
+                answer(waiter)
+            }
+            forget(id)
+        }
+        blocked = BlockedClients(bytesMax: Self.bytesMax)
+    }
+
+    private func wake(_ ids: [ID]) {
+        for id in ids {
+            if id.number & Self.heldFlag == 0 {
+                notify(id, .written)
+            } else {
+                release(id, .finished)
+            }
+        }
+        guard !isWatchingTurns, let end = blocked.nextTurnEnd else { return }
+        isWatchingTurns = true
+        // Turns that begin in quick succession share a timer.
+        let delay = max(end, context.now + .milliseconds(50)) - context.now
+        context.loop.schedule(after: delay) { [weak self] in
+            guard let self else { return }
+            isWatchingTurns = false
+            wake(blocked.passOverStalled(now: context.now))
         }
     }
 
-    /// Tells all routers to send their commands again, because shards may have left.
-    func wakeAll() {
-        for waiter in blocked.removeAll() {
-            intake.respond(to: restarted(waiter), with: ProgramResult())
+    // MARK: Telling routers
+
+    /// Sends a notice in order with the responses, so that it cannot overtake that of the registration.
+    private func notify(_ id: ID, _ cause: WaitNotice.Cause) {
+        intake.sessions.session(of: entries[id]!.waiter)?.respond(as: .waitNotices) {
+            WaitNotice(number: id.number, cause: cause).encode(into: &$0)
         }
     }
 
-    /// Refuses all waits, because leadership has ended.
-    func abandon() {
-        for waiter in blocked.removeAll() { raft.respondNotLeader(restarted(waiter)) }
+    /// Answers a held wait, unless that has been done.
+    private func release(_ id: ID, _ ending: ProgramResult.Ending) {
+        if let waiter = takeHeldWaiter(of: id) { respond(to: waiter, ending) }
     }
 
-    /// The waiter with its arrival time reset to now, so that the time spent blocked does not count as latency.
-    private func restarted(_ waiter: Waiter) -> Waiter {
-        var waiter = waiter
+    /// Resets the waiter's arrival time, so that the time spent blocked does not count as latency.
+    private func takeHeldWaiter(of id: ID) -> Waiter? {
+        guard let entry = entries[id], !entry.isAnswered else { return nil }
+        entries[id]!.isAnswered = true
+        var waiter = entry.waiter
         waiter.received = context.now.microseconds
         return waiter
+    }
+
+    private func respond(to waiter: Waiter, _ ending: ProgramResult.Ending) {
+        var result = ProgramResult()
+        result.ending = ending
+        intake.respond(to: waiter, with: result)
     }
 }
 

@@ -189,6 +189,7 @@ extension ReplicaStore {
     func carryOut(
         _ decision: WriteDecision, _ value: UnsafeRawBufferPointer, _ hash: UInt64, flags: UInt8 = 0
     ) {
+        if awaitedKeys.contains(hash) { awaitedKeys.didWrite(key.bytes, decision, flags: flags) }
         switch decision.effect {
         case .put: changes.put(key.bytes, hash: hash, decision.sequencer, value, flags: flags)
         case .putNew(let value):

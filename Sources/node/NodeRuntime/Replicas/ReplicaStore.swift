@@ -43,6 +43,7 @@ final class ReplicaStore {
     /// Whether `install` has switched to another store, and the switch is not durable yet.
     @exclusivity(unchecked) var isSwitching = false
     @exclusivity(unchecked) var absenceWatches = AbsenceWatches()
+    @exclusivity(unchecked) var awaitedKeys = AwaitedKeys()
     var sizes = StoreSizes()
 
     /// Wraps a store that exists in the engine, or that `create` is about to write. It does not access the engine.

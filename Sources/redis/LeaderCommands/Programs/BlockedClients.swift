@@ -1,75 +1,210 @@
 import KVBase
+import SecurityCore
 import ValueCore
 
-/// The clients whose blocking commands wait at a leader for a write to their keys. Waking is only a hint for the router
-/// to resend the command, so a lost wake-up costs time, never an element.
-public struct BlockedClients<Waiter> {
-    /// Identifies a blocked client. A client that has been blocked longer has a lower ticket.
-    public struct Ticket: Hashable, Comparable {
-        fileprivate let since: UInt64
-        fileprivate let serial: UInt64
+/// Decides which of the clients that are blocked at a leader a write wakes.
+///
+/// A write wakes all readers of a key, but only the oldest of its consumers, the clients that remove what they find. A
+/// woken client stays here until it is added again or removed, so that its turn can pass on if it takes nothing.
+///
+/// Invariant: while a key may have elements and a consumer sleeps on it, another of its consumers has the turn.
+public struct BlockedClients {
+    public struct ID: Hashable, Sendable {
+        /// Identifies the connection of the client's router.
+        public let router: UInt32
+        public let number: UInt64
 
-        public static func < (left: Ticket, right: Ticket) -> Bool {
+        public init(router: UInt32, number: UInt64) {
+            (self.router, self.number) = (router, number)
+        }
+    }
+
+    /// A woken consumer loses its turn after this time, since its router may have stalled.
+    public static let turnMax = Nanoseconds.seconds(1)
+    /// The approximate memory of a client, and of each of its keys besides the name.
+    private static let overheadBytes = 192
+
+    /// A client's place in its queues. One that has been blocked longer has a lower ticket.
+    private struct Ticket: Comparable {
+        let since: UInt64
+        let serial: UInt64
+        let id: ID
+
+        static func < (left: Ticket, right: Ticket) -> Bool {
             (left.since, left.serial) < (right.since, right.serial)
         }
     }
 
+    private enum State: Equatable {
+        case asleep
+        case hasTurn(since: Instant)
+        /// The client was woken, but no other waits for it.
+        case awake
+    }
+
+    private struct Client {
+        let ticket: Ticket
+        let queues: [QueueID]
+        let user: String
+        let byteCount: Int
+        var state = State.asleep
+    }
+
     private struct QueueID: Hashable {
-        let key: UnappliedEffects.Key
+        let key: HashedBytes
         let consumes: Bool
     }
 
-    private var clients: [Ticket: (waiter: Waiter, queues: Set<QueueID>)] = [:]
-    /// The tickets of each queue, which are sorted and never empty.
-    private var queues: [QueueID: [Ticket]] = [:]
+    private struct Queue {
+        /// The tickets of the sleeping clients, in ascending order.
+        var asleep: [Ticket] = []
+        var clientCount = 0
+        var turnCount = 0
+        /// Whether the key may have elements for consumers.
+        var isReady = false
+    }
+
+    private let bytesMax: Int
+    private var clients: [ID: Client] = [:]
+    private var queues: [QueueID: Queue] = [:]
+    /// The turns in the order in which they began, including those that have ended since.
+    private var turns: ArraySlice<(id: ID, since: Instant)> = []
+    private var shares = FairShares<String>()
     private var serial: UInt64 = 0
 
-    public init() {}
+    /// `bytesMax` is the memory that users share, as `hasRoom` applies it.
+    public init(bytesMax: Int) { self.bytesMax = bytesMax }
 
     public var isEmpty: Bool { clients.isEmpty }
 
-    public mutating func add(_ waiter: Waiter, _ wait: Wait, in table: TableID, since: UInt64)
-        -> Ticket
-    {
+    /// When `passOverStalled` must be called next; nil if there is no need.
+    public var nextTurnEnd: Instant? { turns.first.map { $0.since + Self.turnMax } }
+
+    /// The clients, oldest first.
+    public var all: [ID] { clients.values.map(\.ticket).sorted().map(\.id) }
+
+    // MARK: Arriving and leaving
+
+    public func hasRoom(for id: ID, on keys: [HashedBytes], user: String) -> Bool {
+        clients[id] != nil || shares.admits(Self.byteCount(of: keys), for: user, limit: bytesMax)
+    }
+
+    /// Puts a client to sleep that has just found nothing at `keys`. One that is here already keeps its place.
+    public mutating func add(
+        _ id: ID, on keys: [HashedBytes], consumes: Bool, user: String, since: UInt64
+    ) {
         serial += 1
-        let ticket = Ticket(since: since, serial: serial)
-        let ids = Set(
-            wait.keys.map { QueueID(key: .init(table, HashedBytes($0)), consumes: wait.consumes) })
-        clients[ticket] = (waiter, ids)
-        for id in ids {
-            let index = queues[id]?.partitioningIndex(where: { $0 >= ticket }) ?? 0
-            queues[id, default: []].insert(ticket, at: index)
+        let ticket = take(id)?.ticket ?? Ticket(since: since, serial: serial, id: id)
+        var seen: Set<HashedBytes> = []
+        let names = keys.filter { seen.insert($0).inserted }.map {
+            QueueID(key: $0, consumes: consumes)
         }
-        return ticket
-    }
-
-    /// Removes a waiter and returns it; nil if it was woken already.
-    public mutating func remove(_ ticket: Ticket) -> Waiter? {
-        guard let client = clients.removeValue(forKey: ticket) else { return nil }
-        for id in client.queues {
-            guard let index = queues[id]?.partitioningIndex(where: { $0 >= ticket }) else {
-                continue
-            }
-            queues[id]!.remove(at: index)
-            if queues[id]!.isEmpty { queues[id] = nil }
+        let byteCount = Self.byteCount(of: keys)
+        clients[id] = Client(ticket: ticket, queues: names, user: user, byteCount: byteCount)
+        shares.add(byteCount, to: user)
+        for name in names {
+            var queue = queues.removeValue(forKey: name) ?? Queue()
+            queue.asleep.insert(ticket, at: queue.asleep.partitioningIndex { $0 >= ticket })
+            queue.clientCount += 1
+            queue.isReady = false
+            queues[name] = queue
         }
-        return client.waiter
     }
 
-    /// Removes and returns the clients to wake after a write to `key`: all readers of a stream, or the oldest client
-    /// that pops from a list or sorted set. If that one leaves elements, its own write wakes the next.
-    public mutating func wake(_ key: UnappliedEffects.Key, holding kind: ValueKind) -> [Waiter] {
-        let woken: [Ticket]? =
-            switch kind {
-            case .stream: queues.removeValue(forKey: QueueID(key: key, consumes: false))
-            case .list, .sortedSet: queues[QueueID(key: key, consumes: true)].map { [$0[0]] }
-            default: nil
+    /// Removes clients, and returns those to which their turns pass.
+    public mutating func remove(_ ids: [ID], now: Instant) -> [ID] {
+        let left = ids.compactMap { take($0) }.flatMap(\.queues)
+        return left.compactMap { passTurn(in: $0, now: now) }
+    }
+
+    private mutating func take(_ id: ID) -> Client? {
+        guard clients[id] != nil else { return nil }
+        enter(.awake, id)
+        let client = clients.removeValue(forKey: id)!
+        shares.add(-client.byteCount, to: client.user)
+        for name in client.queues {
+            queues[name]!.clientCount -= 1
+            if queues[name]!.clientCount == 0 { queues[name] = nil }
+        }
+        return client
+    }
+
+    private static func byteCount(of keys: [HashedBytes]) -> Int {
+        keys.reduce(overheadBytes) { $0 + overheadBytes + $1.bytes.count }
+    }
+
+    // MARK: Waking
+
+    /// Returns the clients to wake after a write that leaves a value of this kind at `key`, or none if `kind` is nil.
+    /// If a consumer leaves elements, its own write wakes the next.
+    ///
+    /// Unless `isFinal`, the write may yet be aborted or may not be the key's latest, so the key may still have elements.
+    public mutating func didWrite(
+        _ key: HashedBytes, leaving kind: ValueKind?, isFinal: Bool, now: Instant
+    ) -> [ID] {
+        var woken: [ID] = []
+        // Readers also wake for a deletion, since it ends the wait of a consumer group.
+        if let readers = queues[QueueID(key: key, consumes: false)]?.asleep.map(\.id) {
+            // The last is the cheapest to remove from its queues.
+            for id in readers.reversed() { enter(.awake, id) }
+            woken = readers
+        }
+        let name = QueueID(key: key, consumes: true)
+        guard kind == .list || kind == .sortedSet else {
+            if isFinal { queues[name]?.isReady = false }
+            return woken
+        }
+        queues[name]?.isReady = true
+        if let id = wakeOldest(in: name, now: now) { woken.append(id) }
+        return woken
+    }
+
+    /// Ends the turns that have lasted for `turnMax`, and returns the clients to wake. These include the other
+    /// consumers of the same router, each of which would otherwise delay the key for another turn.
+    public mutating func passOverStalled(now: Instant) -> [ID] {
+        var woken: [ID] = []
+        while let turn = turns.first, turn.since + Self.turnMax <= now {
+            turns.removeFirst()
+            guard let client = clients[turn.id], client.state == .hasTurn(since: turn.since)
+            else { continue }
+            enter(.awake, turn.id)
+            for name in client.queues where queues[name]!.isReady {
+                let others = queues[name]!.asleep.map(\.id).filter { $0.router == turn.id.router }
+                for id in others.reversed() { enter(.awake, id) }
+                woken += others
+                if let id = passTurn(in: name, now: now) { woken.append(id) }
             }
-        return woken?.compactMap { remove($0) } ?? []
+        }
+        // A slice retains the elements that were removed from it.
+        if turns.startIndex > turns.count { turns = Array(turns)[...] }
+        return woken
     }
 
-    public mutating func removeAll() -> [Waiter] {
-        defer { (clients, queues) = ([:], [:]) }
-        return clients.sorted { $0.key < $1.key }.map(\.value.waiter)
+    private mutating func passTurn(in name: QueueID, now: Instant) -> ID? {
+        guard queues[name]?.isReady == true, queues[name]?.turnCount == 0 else { return nil }
+        return wakeOldest(in: name, now: now)
+    }
+
+    private mutating func wakeOldest(in name: QueueID, now: Instant) -> ID? {
+        guard let id = queues[name]?.asleep.first?.id else { return nil }
+        enter(.hasTurn(since: now), id)
+        turns.append((id, now))
+        return id
+    }
+
+    /// Changes a client's state to any but `asleep`, and updates its queues.
+    private mutating func enter(_ state: State, _ id: ID) {
+        let client = clients[id]!
+        clients[id]!.state = state
+        for name in client.queues {
+            switch client.state {
+            case .asleep:
+                let index = queues[name]!.asleep.partitioningIndex { $0 >= client.ticket }
+                queues[name]!.asleep.remove(at: index)
+            case .hasTurn: queues[name]!.turnCount -= 1
+            case .awake: break
+            }
+            if case .hasTurn = state { queues[name]!.turnCount += 1 }
+        }
     }
 }

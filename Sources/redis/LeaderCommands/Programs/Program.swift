@@ -20,7 +20,7 @@ public struct Program: Sendable {
     public struct Blocking: Sendable {
         /// When the client was blocked, in nanoseconds since 1970. The oldest waiter is woken first.
         public var since: UInt64
-        /// The longest time that the leader waits for a write before it responds.
+        /// The longest time that the leader holds the response of a wait that is not registered.
         public var duration: Nanoseconds
 
         public init(since: UInt64, duration: Nanoseconds) {
@@ -36,6 +36,7 @@ public struct Program: Sendable {
         case user = 2
         case channelRules = 30
         case reportsShardingObstacles = 31
+        case registration = 35
     }
 
     public var version: RESPVersion
@@ -64,6 +65,8 @@ public struct Program: Sendable {
     public var user = ""
     public var watched: [WatchedKey] = []
     public var blocking: Blocking?
+    /// The number under which a `wait` registers its command. If nil, the leader holds the response instead.
+    public var registration: UInt64?
     /// The commands, encoded in RESP.
     public var commands: Bytes = []
 
@@ -89,6 +92,10 @@ public struct Program: Sendable {
             writer.write(blocking.duration.count)
         }
         writer.write(commands)
+        if let registration {
+            writer.write(Field.registration.rawValue)
+            writer.write(registration)
+        }
         if convertsHashes { writer.write(Field.convertsHashes.rawValue) }
         if !user.isEmpty {
             writer.write(Field.user.rawValue)
@@ -124,6 +131,7 @@ public struct Program: Sendable {
         commands = try reader.readBytes()
         while !reader.isAtEnd {
             switch try reader.readEnum(Field.self) {
+            case .registration: registration = try reader.readUInt64()
             case .convertsHashes: convertsHashes = true
             case .user: user = try reader.readString()
             case .channelRules: channelRules = try [AccessRule](from: &reader)

@@ -6,9 +6,13 @@ import ValueCore
 
 /// Sends MGET, MSET, DEL and EXISTS of several keys as one atomic operation, where one group holds all the keys and
 /// they fit into a transaction. Unlike EXEC, they wait only for commands that name the same keys (`MultiKeyQueue`).
+///
+/// In a sharded database, a command across hash slots gets such an operation for each slot with several of its keys.
 final class MultiKeyExecutor {
     /// The `Destination.part` of the operation that carries all keys.
     private static let allKeysPart = UInt32.max - 1
+    /// The `Destination.part` of a piece is the index of its first key, counted from the start of this range.
+    private static let pieceParts: Range<UInt32> = 1 << 30..<1 << 31
 
     private let router: Router
     private let connection: Connection
@@ -39,7 +43,28 @@ final class MultiKeyExecutor {
     var isEmpty: Bool { queue.isEmpty }
 
     func isWaiting(for destination: Destination) -> Bool {
-        destination.part == Self.allKeysPart && !isEmpty
+        !isEmpty
+            && (destination.part == Self.allKeysPart
+                || queue.pieces[Self.id(of: destination)] != nil)
+    }
+
+    private static func id(of destination: Destination) -> MultiKeyQueue.ID {
+        let isPiece = pieceParts.contains(destination.part)
+        return .init(
+            slot: destination.slot,
+            piece: isPiece ? Int(destination.part - pieceParts.lowerBound) : nil)
+    }
+
+    /// The destination of the operation that carries all keys of a queued command.
+    private func destination(of queued: MultiKeyQueue.Command) -> Destination {
+        pipeline.destination(
+            queued.slot,
+            queued.id.piece.map { Self.pieceParts.lowerBound + UInt32($0) } ?? Self.allKeysPart)
+    }
+
+    /// The destination of the result for the queued command's key at `index`.
+    private func destination(of queued: MultiKeyQueue.Command, key index: Int) -> Destination {
+        pipeline.destination(queued.slot, UInt32(queued.parts?[index] ?? index))
     }
 
     // MARK: Sending
@@ -51,12 +76,17 @@ final class MultiKeyExecutor {
         else { return false }
         let isRead = id.traits.readsManyKeys
         let keys = command.keyPositions(id).map { stableHash(command[$0]) }
+        if keyspace.isSharded {
+            let slots = SlotGroups(command.keyPositions(id).map { HashSlot.of(command[$0]) })
+            // Keys in slots of their own are atomic however they are sent.
+            if slots.count > 1, !slots.shared.isEmpty {
+                try execute(command, id, keys: keys, by: slots)
+                return true
+            }
+        }
         let plan = plan(command, id)
-        let hasOthers =
-            pipeline.replies.ring.count - pipeline.replies.ring.stashedCount > queue.count
         if queue.blocks(keys, isSnapshotRead: isRead && plan != nil)
-            || plan != nil && hasOthers
-                && router.core.mayHavePending(Set(keys), of: pipeline.client)
+            || plan != nil && mayHavePending(keys)
         {
             pipeline.postpone(command, .waitingForEarlier)
             return true
@@ -68,16 +98,80 @@ final class MultiKeyExecutor {
         command.encode(into: &encoded)
         let queued = MultiKeyQueue.Command(
             slot: slot, encoded: encoded, keys: keys, isWrite: !isRead)
+        start(queued, plan)
+        return true
+    }
+
+    /// Sends or defers a command across hash slots. `keys` are the hashes of its keys.
+    private func execute(
+        _ command: ParsedCommand, _ id: CommandID, keys: [UInt64], by slots: SlotGroups
+    )
+        throws(DatabaseError)
+    {
+        guard !queue.blocks(keys, isSnapshotRead: false),
+            !mayHavePending(slots.shared.joined().map { keys[$0] })
+        else { return pipeline.postpone(command, .waitingForEarlier) }
+        let slot = try collector.open(command, id, parts: keys.count).slot
+        // A read that fails for its size is answered at once.
+        for parts in slots.shared where pipeline.replies.ring.isOpen(slot) {
+            let piece = MultiKeyQueue.Command(
+                slot: slot, parts: parts, encoded: command.encoded(keys: parts, id),
+                keys: parts.map { keys[$0] }, isWrite: !id.traits.readsManyKeys)
+            CommandReader.read(piece.encoded) { command in
+                guard let plan = plan(command, id) else {
+                    return sendEachKey(of: piece, command, id)
+                }
+                start(piece, plan)
+            }
+        }
+        for part in slots.alone where pipeline.replies.ring.isOpen(slot) {
+            send(key: part, of: command, id, pipeline.destination(slot, UInt32(part)))
+        }
+    }
+
+    /// Whether an earlier operation on a single key may be pending on a key with one of these hashes.
+    private func mayHavePending(_ keys: [UInt64]) -> Bool {
+        pipeline.replies.ring.count - pipeline.replies.ring.stashedCount > queue.wholeCount
+            && router.core.mayHavePending(Set(keys), of: pipeline.client)
+    }
+
+    private func start(_ queued: MultiKeyQueue.Command, _ plan: TransactionPlan) {
         queue.append(queued)
         // Usage counts each key as a request. `submit` and `receive` count the first.
-        for _ in keys.dropFirst() {
+        for _ in 1..<queued.keyCount {
             usage.charge(
-                plan.route!, isWrite: !isRead, 0, pipeline.destination(slot, 0),
-                isAdditionalKey: true)
+                plan.route!, isWrite: queued.method != .snapshotRead, 0,
+                pipeline.destination(queued.slot, 0), isAdditionalKey: true)
         }
-        usage.addRecords(keys.count - 1)
+        usage.addRecords(queued.keyCount - 1)
         send(plan, for: queued)
-        return true
+    }
+
+    /// Sends a piece that exceeds the limits of a transaction as one operation per key. `command` has only its keys.
+    private func sendEachKey(
+        of piece: MultiKeyQueue.Command, _ command: ParsedCommand, _ id: CommandID
+    ) {
+        let parts = piece.parts!
+        let indexes =
+            id.traits.needsCollection
+            ? collector.distinct(parts, of: piece.slot) { command.bytes(1 + $0) }
+            : Array(parts.indices)
+        for index in indexes where pipeline.replies.ring.isOpen(piece.slot) {
+            send(key: index, of: command, id, destination(of: piece, key: index))
+        }
+    }
+
+    /// Precondition: the map has the table of the selected database.
+    private func send(
+        key index: Int, of command: ParsedCommand, _ id: CommandID, _ destination: Destination
+    ) {
+        let position = 1 + index * id.definition.spec.keyStep
+        let (key, route) = (command[position], keyspace.keyRoute(command[position])!)
+        if id.traits.readsManyKeys {
+            sender.look(at: key, route, id.traits.projection!, destination)
+        } else {
+            sender.submit(RecordUpdate(command.action(id, at: position)), route, key, destination)
+        }
     }
 
     /// Whether the command names a key of a multi-key command in flight.
@@ -123,7 +217,7 @@ final class MultiKeyExecutor {
         plan.encode().withUnsafeBytes {
             sender.submit(
                 queued.method == .snapshotRead ? .readRecords : .transact, [], nil, plan.route!,
-                .noBytes, $0, pipeline.destination(queued.slot, Self.allKeysPart))
+                .noBytes, $0, destination(of: queued))
         }
     }
 
@@ -136,6 +230,12 @@ final class MultiKeyExecutor {
             }
             let plan =
                 queued.method == .perKey ? nil : plan(command, id, ignoring: queued.droppedTable)
+            if plan == nil, queued.parts != nil {
+                // The later pieces of its command must not wait for it. No queued command shares its keys, and
+                // `RequestRouter` orders it with those to come.
+                queue.removeFirst()
+                return sendEachKey(of: queued, command, id)
+            }
             if plan == nil { queued.method = .perKey }
             queue.retryFirst(as: queued)
             if let plan { return send(plan, for: queued) }
@@ -167,23 +267,23 @@ final class MultiKeyExecutor {
         _ destination: Destination, _ response: OperationResponse,
         to receiver: some ResponseReceiver
     ) {
-        let slot = destination.slot
+        let (slot, queued) = (destination.slot, Self.id(of: destination))
+        let keyCount = queue.pieces[queued] ?? Int(pipeline.replies[slot].remaining)
         if let error = response.databaseError {
             if let table = error.table, router.core.claimant(table) == .unknown {
                 return router.ask(about: table) { [weak self] failure in
                     self?.pipeline.respond(destination, failure ?? error)
                 }
             }
-            queue.receive(.failure(error), for: slot)
+            queue.receive(.failure(error), for: queued)
         } else if pipeline.commandID(slot).traits.projection?.hasValue == true,
             // Per key, because the session estimates the size of future values from it.
-            !pipeline.admitsValue(
-                of: response.payload.count / Int(pipeline.replies[slot].remaining))
+            !pipeline.admitsValue(of: response.payload.count / keyCount)
         {
-            queue.receive(.failure(.outputBufferFull), for: slot)
+            queue.receive(.failure(.outputBufferFull), for: queued)
         } else {
             byteCount += response.payload.count
-            queue.receive(.success(Bytes(response.payload)), for: slot)
+            queue.receive(.success(Bytes(response.payload)), for: queued)
         }
         drain(to: receiver)
     }
@@ -195,7 +295,8 @@ final class MultiKeyExecutor {
         defer { queue.isDraining = false }
         while let queued = queue.first {
             guard pipeline.replies.ring.isOpen(queued.slot) else {
-                // It was answered key by key.
+                // It was answered key by key, or it is a piece of a read that has failed for its size.
+                if case .success(let payload) = queue.takeResponse() { byteCount -= payload.count }
                 queue.removeFirst()
                 continue
             }
@@ -246,7 +347,7 @@ final class MultiKeyExecutor {
     }
 
     private func retryLater(_ queued: MultiKeyQueue.Command) {
-        let destination = pipeline.destination(queued.slot, Self.allKeysPart)
+        let destination = destination(of: queued)
         router.host.schedule(after: .milliseconds(20)) { [weak self] in
             self?.router.tick()
             self?.pipeline.respond(
@@ -259,7 +360,7 @@ final class MultiKeyExecutor {
         to receiver: some ResponseReceiver
     ) {
         guard let parts = try? OperationResponse.found(payload).parts(),
-            parts.count == pipeline.replies[queued.slot].remaining
+            parts.count == queued.keyCount
         else {
             return fail(
                 queued,
@@ -269,20 +370,34 @@ final class MultiKeyExecutor {
         }
         queue.removeFirst()
         for (part, response) in parts.enumerated() {
-            receiver.receive(pipeline.destination(queued.slot, UInt32(part)), response)
+            receiver.receive(destination(of: queued, key: part), response)
         }
     }
 
     private func fail(_ queued: MultiKeyQueue.Command, _ error: DatabaseError) {
         queue.removeFirst()
-        pipeline.replies[queued.slot].remaining = 1
-        pipeline.respond(pipeline.destination(queued.slot, 0), error)
+        pipeline.replies[queued.slot].remaining -= UInt32(queued.keyCount - 1)
+        pipeline.respond(destination(of: queued, key: 0), error)
     }
 }
 
 extension ParsedCommand {
     fileprivate func keyPositions(_ id: CommandID) -> StrideThrough<Int> {
         id.definition.spec.keyPositions(in: count)!
+    }
+
+    /// Encodes the command with only the keys at these indexes, and their values.
+    fileprivate func encoded(keys indexes: [Int], _ id: CommandID) -> Bytes {
+        let step = id.definition.spec.keyStep
+        var bytes: Bytes = []
+        CommandEncoder.appendHeader(1 + indexes.count * step, to: &bytes)
+        CommandEncoder.append(argument: self[0], to: &bytes)
+        for index in indexes {
+            for offset in 1...step {
+                CommandEncoder.append(argument: self[index * step + offset], to: &bytes)
+            }
+        }
+        return bytes
     }
 
     fileprivate func action(_ id: CommandID, at position: Int) -> RecordUpdate.Action {

@@ -6,6 +6,9 @@ import KVBase
 ///
 /// Responses are handled oldest first. A command that is sent again may see newer data than the reads behind it, so
 /// those that share a key with it are sent again too.
+///
+/// A command across hash slots has a *piece* here for each hash slot with several of its keys. A piece shares no key
+/// with another command, even if both only read.
 struct MultiKeyQueue: Sendable {
     /// The ways to send a command, in the order in which they are tried.
     enum Method: Sendable {
@@ -15,8 +18,16 @@ struct MultiKeyQueue: Sendable {
         case perKey
     }
 
+    struct ID: Hashable, Sendable {
+        let slot: UInt32
+        /// For a piece, the index of its first key in the client's command.
+        var piece: Int?
+    }
+
     struct Command: Sendable {
         let slot: UInt32
+        /// For a piece, the indexes of its keys in the client's command. `encoded` then has only those keys.
+        let parts: [Int]?
         let encoded: Bytes
         var method: Method
         /// A dropped table whose name is one of the keys. The write ignores the record that still reserves the name.
@@ -26,50 +37,60 @@ struct MultiKeyQueue: Sendable {
         fileprivate let isWrite: Bool
 
         /// `keys` are the hashes of the command's keys.
-        init(slot: UInt32, encoded: Bytes, keys: [UInt64], isWrite: Bool) {
+        init(slot: UInt32, parts: [Int]? = nil, encoded: Bytes, keys: [UInt64], isWrite: Bool) {
             self.slot = slot
+            self.parts = parts
             self.encoded = encoded
             self.keys = keys
             self.isWrite = isWrite
             method = isWrite ? .transaction : .snapshotRead
         }
+
+        var id: ID { ID(slot: slot, piece: parts?[0]) }
+        var keyCount: Int { keys.count }
     }
 
     typealias Response = Result<Bytes, DatabaseError>
 
     private var commands: ArraySlice<Command> = []
-    private var responses: [UInt32: Response] = [:]
+    private var responses: [ID: Response] = [:]
+    /// The number of keys of each piece.
+    private(set) var pieces: [ID: Int] = [:]
     /// For the hash of each key, the newest queued command that names it.
-    private var users: [UInt64: (slot: UInt32, isWrite: Bool)] = [:]
+    private var users: [UInt64: (slot: UInt32, isExclusive: Bool)] = [:]
     /// Keys of the commands that were sent again since the queue was last empty.
     private var retriedKeys: Set<UInt64> = []
     /// Whether `MultiKeyExecutor.drain` is running. Handling one response can produce another, and must not recurse.
     var isDraining = false
 
     var isEmpty: Bool { commands.isEmpty }
-    var count: Int { commands.count }
+    /// The number of commands that are not pieces.
+    var wholeCount: Int { commands.count - pieces.count }
     var first: Command? { commands.first }
 
     /// Whether a new command on `keys` must wait for those in the queue.
     func blocks(_ keys: [UInt64], isSnapshotRead: Bool) -> Bool {
         // Otherwise each read of a steady pipeline would outdate the next one.
         if isSnapshotRead, !retriedKeys.isEmpty { return true }
-        return keys.contains { key in users[key].map { $0.isWrite || !isSnapshotRead } ?? false }
+        return keys.contains { key in users[key].map { $0.isExclusive || !isSnapshotRead } ?? false
+        }
     }
 
     /// Adds a command that is being sent. Precondition: `blocks` is false for its keys.
     mutating func append(_ command: Command) {
         commands.append(command)
-        for key in command.keys { users[key] = (command.slot, command.isWrite) }
+        if command.parts != nil { pieces[command.id] = command.keyCount }
+        let isExclusive = command.isWrite || command.parts != nil
+        for key in command.keys { users[key] = (command.slot, isExclusive) }
     }
 
-    mutating func receive(_ response: Response, for slot: UInt32) {
-        responses[slot] = response
+    mutating func receive(_ response: Response, for id: ID) {
+        responses[id] = response
     }
 
     /// The response to the first command, if it has arrived.
     mutating func takeResponse() -> Response? {
-        first.flatMap { responses.removeValue(forKey: $0.slot) }
+        first.flatMap { responses.removeValue(forKey: $0.id) }
     }
 
     /// Whether the first command is a read that must be sent again, because an earlier command on one of its keys was
@@ -88,6 +109,7 @@ struct MultiKeyQueue: Sendable {
 
     mutating func removeFirst() {
         let command = commands.removeFirst()
+        if command.parts != nil { pieces[command.id] = nil }
         guard !isEmpty else {
             (commands, users, retriedKeys) = ([], [:], [])
             return

@@ -92,7 +92,12 @@ final class ReplyCollector {
         let mayExceed =
             positions.count * Limits.valueBytesMax > ReplyLimits.bytesMax
             && !transaction.isPlanning && partial[slot] != nil
-        let parts = mayExceed ? distinctParts(positions, of: command, slot) : nil
+        let parts =
+            mayExceed
+            ? distinct(Array(0..<positions.count), of: slot) {
+                command.bytes(positions.lowerBound + $0)
+            }
+            : nil
         for index in 0..<(parts?.count ?? positions.count)
         where index == 0 || pipeline.replies.ring.isOpen(slot) {
             let part = parts?[index] ?? index
@@ -102,12 +107,11 @@ final class ReplyCollector {
         }
     }
 
-    private func distinctParts(_ positions: Range<Int>, of command: ParsedCommand, _ slot: UInt32)
-        -> [Int]
-    {
-        var firstParts = [Bytes: Int](minimumCapacity: positions.count)
-        let parts = (0..<positions.count).filter { part in
-            let key = command.bytes(positions.lowerBound + part)
+    /// Returns the indexes of those parts in `candidates` that must be read. The others repeat a key, and get its value too.
+    func distinct(_ candidates: [Int], of slot: UInt32, key: (_ index: Int) -> Bytes) -> [Int] {
+        var firstParts = [Bytes: Int](minimumCapacity: candidates.count)
+        let indexes = candidates.indices.filter { index in
+            let (key, part) = (key(index), candidates[index])
             guard let first = firstParts[key] else {
                 firstParts[key] = part
                 return true
@@ -115,8 +119,8 @@ final class ReplyCollector {
             partial[slot]!.repeats[first, default: []].append(part)
             return false
         }
-        pipeline.replies[slot].remaining = UInt32(parts.count)
-        return parts
+        pipeline.replies[slot].remaining -= UInt32(candidates.count - indexes.count)
+        return indexes
     }
 
     // MARK: Responses

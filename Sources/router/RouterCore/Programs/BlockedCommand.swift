@@ -1,38 +1,90 @@
 import KVBase
 import LeaderCommands
+import ShardCore
+import WireProtocol
 
 /// The state of a blocking command such as BLPOP, which alternates between attempts to run and waits at the leader for
 /// a write. A wait removes no element, so none is lost if the client leaves. A timeout is reported only while no
 /// attempt is in flight.
 struct BlockedCommand {
+    private enum Phase {
+        /// The current or next request attempts the command.
+        case attempting
+        /// The current or next request is a `wait`, which the leader holds.
+        case waiting
+        /// The current or next request is a `wait`, which registers the command at the leader.
+        case registering
+        /// The command is registered, and has no request.
+        case asleep
+    }
+
     let slot: UInt32
-    let deadline: Instant
     /// The reply for a timeout; nil until an attempt has found nothing.
     private(set) var timeoutReply: Bytes?
-    /// Whether the current or next request to the leader only waits for a write, instead of attempting the command.
-    private(set) var isWaiting = false
+    /// The slot that was charged with the first attempt's program, once that has found nothing.
+    private(set) var chargedSlot: UInt32?
+
+    private let router: Router
+    private let client: UInt32
+    private let deadline: Instant
     private let since: UInt64
+    private var phase = Phase.attempting
 
     /// A `timeout` of zero is no limit.
-    init(slot: UInt32, timeout: Nanoseconds, now: Instant, wallClock: UInt64) {
-        self.slot = slot
-        let isUnlimited = timeout == .zero || timeout >= Instant.distantFuture - now
-        deadline = isUnlimited ? .distantFuture : now + timeout
-        since = wallClock
+    init(slot: UInt32, timeout: Nanoseconds, client: UInt32, _ router: Router) {
+        (self.slot, self.client, self.router) = (slot, client, router)
+        let isUnlimited = timeout == .zero || timeout >= Instant.distantFuture - router.now
+        deadline = isUnlimited ? .distantFuture : router.now + timeout
+        since = router.host.wallClock
     }
 
-    mutating func didFindNothing(timeoutReply: Bytes) {
+    /// Whether no attempt is in flight or due, so that the command can end without losing an element.
+    var isWaiting: Bool { phase != .attempting }
+    var isAsleep: Bool { phase == .asleep }
+    var hasTimedOut: Bool { router.now >= deadline }
+
+    mutating func didFindNothing(timeoutReply: Bytes, chargedSlot: UInt32) {
         self.timeoutReply = timeoutReply
-        isWaiting = true
+        if self.chargedSlot == nil { self.chargedSlot = chargedSlot }
+        phase = router.formatVersion >= .registeredWaits ? .registering : .waiting
     }
 
-    mutating func wake() { isWaiting = false }
-
-    /// Returns the parameters of the next wait at the leader, which lasts at most half of `requestDeadline`; nil if the
-    /// command must be attempted instead. Precondition: `deadline` has not passed.
-    func wait(now: Instant, requestDeadline: Nanoseconds) -> Program.Blocking? {
-        guard isWaiting else { return nil }
-        return Program.Blocking(
-            since: since, duration: min(deadline - now, Nanoseconds(requestDeadline.count / 2)))
+    /// Turns the command's next program into a `wait`, unless an attempt is due. Precondition: it has not timed out.
+    func prepare(
+        _ program: inout Program, key: Bytes, in database: DatabaseID, at location: ShardLocation
+    ) {
+        guard isWaiting else { return }
+        // A held wait must end before its request does.
+        let held = min(
+            deadline - router.now, Nanoseconds(router.core.tuning.requestDeadline.count / 2))
+        program.blocking = Program.Blocking(since: since, duration: held)
+        guard phase == .registering else { return }
+        program.registration = router.waits.number(
+            for: client, key: key, in: database, at: location, deadline: deadline, router.core.map)
     }
+
+    /// Handles the response to a `wait`, and throws if the leader has refused to register the command. After any other
+    /// failure the command is attempted, which reports an error that persists.
+    mutating func receive(_ response: OperationResponse) throws(DatabaseError) {
+        let result = response.error == nil ? try? ProgramResult(response.payload) : nil
+        switch result?.ending {
+        case .blocked where phase == .waiting: break
+        case .blocked:
+            guard let node = router.answering?.node else { return }
+            phase = .asleep
+            router.waits.didRegister(client, at: node, router.core.map)
+        case .failed(let error): throw error
+        default: phase = .attempting
+        }
+    }
+
+    /// Ends the sleep if the registry has woken the command, and returns whether it has.
+    mutating func wake() -> Bool {
+        guard let cause = router.waits.cause(of: client) else { return false }
+        phase = cause == .written ? .attempting : .registering
+        return true
+    }
+
+    /// Call when the command is answered or dropped.
+    func end() { router.waits.cancel(client, router.core.map) }
 }

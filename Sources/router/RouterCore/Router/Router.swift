@@ -54,6 +54,7 @@ public final class Router {
     private(set) lazy var subscribers = Subscribers(router: self)
     private(set) lazy var keyCounter = KeyCounter(router: self)
 
+    let waits = WaitRegistry()
     var cursors: CursorTable
     /// The source of randomness for RANDOMKEY and HRANDFIELD.
     var generator: SeededRandom
@@ -177,6 +178,7 @@ public final class Router {
             statistics.abandonedRequests += session.requestsWaiting(over: Self.clientTimeoutMin)
         }
         core.closeClient(session.pipeline.client)
+        waits.cancel(session.pipeline.client, core.map)
         if quorum.pendingOperations > 0 { quorum.closeClient(session.pipeline.client) }
         subscribers.removeAll(of: session.pipeline.client)
         clients.remove(session)
@@ -201,6 +203,7 @@ public final class Router {
         tick()
         let wasOpen = core.isOpen(node)
         core.nodeDidClose(node, hasFinished: hasFinished, now: now, into: &effects)
+        waits.nodeDidClose(node)
         quorum.nodeDidClose(node, now: now, core.map, into: &quorumEffects)
         hub.nodeDidClose(node, hasFinished: hasFinished)
         if wasRefused, !wasOpen { host.reportUnreachable(node) }
@@ -227,6 +230,13 @@ public final class Router {
                 claimant: OperationResponse(response).claimant, now: now, into: &effects)
             deliver(response, verdict, from: node)
         }
+    }
+
+    public func receiveWaitNotices(from node: NodeID, _ body: UnsafeRawBufferPointer)
+        throws(DatabaseError)
+    {
+        var reader = ByteReader(body)
+        while !reader.isAtEnd { waits.receive(try WaitNotice(from: &reader), from: node) }
     }
 
     /// A node reports the CPU time of requests that it has yet to answer.
@@ -382,7 +392,7 @@ public final class Router {
     public var nextWake: Instant {
         min(
             core.nextWake ?? .distantFuture, quorum.nextWake ?? .distantFuture, hub.nextWake,
-            links.nextWake)
+            links.nextWake, waits.nextWake)
     }
 
     /// Whether no client, pending operation or pub/sub request remains, which completes a shutdown.
@@ -395,12 +405,15 @@ public final class Router {
     public func advance() {
         tick()
         core.advance(now: now, into: &effects)
+        waits.advance(now: now)
         quorum.advance(now: now, core.map, into: &quorumEffects)
     }
 
     public func endTurn() {
         tick()
         if shutdown != .none { keyCounter.stop() }
+        waits.follow(core.map, routeVersion: core.routeVersion)
+        for client in waits.takeWoken() { clients[client]?.pipeline.markResumable() }
         // A reply may resume a session, whose commands may fail at once, and so on. This ends, because every round
         // consumes buffered commands.
         repeat {
@@ -412,6 +425,7 @@ public final class Router {
             || hub.hasRejected
         if clients.hasUnflushed || core.hasUnsent { statistics.busyTurns += 1 }
         core.flush { node, body in host.send(body, to: node) }
+        waits.flush { host.send($0, to: $1) }
         flushQuorum()
         hub.flush()
         if let report = links.takeReport(now: now) { host.report(report) }

@@ -23,6 +23,7 @@ public protocol RouterHost: AnyObject {
     /// Sends a frame of encoded operations. `requests` is valid only during the call, which must not access the router.
     func send(_ requests: UnsafeRawBufferPointer, to node: NodeID)
     func send(_ inquiry: WriteInquiry, to node: NodeID)
+    func send(_ waits: [WaitCancellation], to node: NodeID)
     func send(_ requests: [QuorumRequest], to node: NodeID)
     func send(_ input: HubInput, toHub node: NodeID)
     /// Connects to the map's new nodes, and disconnects from removed ones.

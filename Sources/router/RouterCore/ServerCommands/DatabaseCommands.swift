@@ -92,9 +92,10 @@ final class DatabaseCommands {
     // MARK: Hash slots
 
     /// Whether the keys share a hash slot, where the database is sharded. If not, this replies with an error.
+    /// `MultiKeyExecutor` divides its commands by slot, and EXEC has checked those of a transaction.
     func admitsKeys(of command: ParsedCommand, _ id: CommandID) -> Bool {
         guard id.definition.spec.lastKeyPosition != nil || id.definition.spec.findKeys != nil,
-            keyspace.isSharded
+            !id.traits.isMultiKey, keyspace.isSharded
         else { return true }
         return admits(Self.slots(of: command, id))
     }

@@ -95,7 +95,8 @@ final class LazyExecutors {
     var programs: ProgramExecutor {
         if let programs = existing.programs { return programs }
         let programs = ProgramExecutor(
-            connection, keyspace, pipeline, tableWaiter, replay, scripts, programSender, evaluator)
+            connection, keyspace, pipeline, usage, tableWaiter, replay, scripts, programSender,
+            evaluator)
         return store(programs, in: &existing.programs)
     }
 

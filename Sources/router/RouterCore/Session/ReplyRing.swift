@@ -10,9 +10,11 @@ struct ReplyRing: Sendable {
         var kind: UInt16
         /// `CommandReplay` retains the command, to run it again if its key has become a table.
         var isRetained = false
+        /// The command is blocked. It has been charged once, and its waits and futile attempts cost nothing more.
+        var isExemptFromQuotas = false
         /// The number of the command's operations that have no response yet.
         var remaining: UInt32
-        /// A count over the responses so far, or a `RecordDetail`, depending on the command.
+        /// A count over the responses so far, a `RecordDetail` or a virtual range, depending on the command.
         var tally: UInt32 = 0
         /// The CPU time that nodes have spent executing the command since `opened`, in microseconds.
         var executedMicros: UInt32 = 0

@@ -97,7 +97,15 @@ final class UsageRecorder {
         router.meter.add(time: time, of: shard, by: ticket)
     }
 
+    /// Charges quotas for the reply of a blocked command that has ended, and for whatever the slot uses from now on.
+    func endExemption(of slot: UInt32, replyBytes: Int) {
+        guard exchange(&pipeline.replies[slot].isExemptFromQuotas, with: false) else { return }
+        guard router.quotas.hasQuotas, replyBytes > 0 else { return }
+        chargeQuotas(.response(bytes: replyBytes), slot: slot)
+    }
+
     private func chargeQuotas(_ charge: QuotaCharge, slot: UInt32) {
+        guard !pipeline.replies[slot].isExemptFromQuotas else { return }
         // `TransactionCharges` accounts for EXEC.
         guard pipeline.commandID(slot).traits.handler != .transaction else { return }
         chargeQuotas(charge, table: pipeline.replies[slot].table)

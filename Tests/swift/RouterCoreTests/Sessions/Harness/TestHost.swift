@@ -293,6 +293,7 @@ final class TestHost: RouterHost {
     func send(_ inquiry: WriteInquiry, to node: NodeID) {
         Issue.record("leaders never change during a write")
     }
+    func send(_ waits: [WaitCancellation], to node: NodeID) { Issue.record("no programs") }
     func send(_ requests: [QuorumRequest], to node: NodeID) { Issue.record("no quorum tables") }
     func requestSequencerID(_ completion: @escaping (NodeID?) -> Void) {
         Issue.record("no quorum tables")
