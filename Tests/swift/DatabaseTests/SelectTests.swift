@@ -70,9 +70,12 @@ import Testing
         try cluster.declareSharded(3)
         // Slots 3300 and 3168 are both in the first shard.
         for command in [
-            "MSET b 1 f 1", "MSETNX b 1 f 1", "MGET b f", "DEL b f", "RENAME b f", "WATCH b f",
+            "MSETNX b 1 f 1", "RENAME b f", "WATCH b f",
         ] {
             try cluster.expect("SELECT 3, \(command)", "OK CROSSSLOT")
+        }
+        for command in ["MSET b 1 f 1", "MGET b f", "DEL b f"] {
+            try cluster.expect("SELECT 3, MULTI, \(command), EXEC", "OK OK QUEUED CROSSSLOT")
         }
         try cluster.expect(
             "SELECT 3, MULTI, SET b 1, SET f 1, EXEC, WATCH b, MULTI, SET f 1, EXEC, DBSIZE",

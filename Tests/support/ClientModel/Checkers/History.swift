@@ -61,12 +61,21 @@ final class History {
             guard exchange.result != nil || exchange.isUnknown else { return }
             return try add(exchange, observed: exchange.result)
         }
+        let keyCount = exchange.command.keys.count
         var observed = [Reply?](repeating: nil, count: parts.count)
         switch (combination, exchange.result) {
         case (_, nil), (.ok, .ok?): break
         case (.array, .array(let elements)) where elements.count == parts.count: observed = elements
-        case (.sum, .integer(let sum)) where (0...parts.count).contains(sum):
-            if sum % parts.count == 0 { observed = parts.map { _ in .flag(sum > 0) } }
+        case (.concatenation, .array(let elements)) where elements.count == keyCount:
+            var rest = elements[...]
+            observed = parts.map { part in
+                defer { rest.removeFirst(part.keys.count) }
+                return .array(Array(rest.prefix(part.keys.count)))
+            }
+        case (.sum, .integer(let sum)) where (0...keyCount).contains(sum):
+            if sum % keyCount == 0 {
+                observed = parts.map { .integer(sum > 0 ? $0.keys.count : 0) }
+            }
         default: throw exchange.violation("unexpected reply")
         }
         for (command, reply) in zip(parts, observed) {

@@ -18,7 +18,11 @@ struct Command {
     }
 
     /// How the replies of parts make up the reply of a command.
-    enum Combination { case array, sum, ok }
+    enum Combination {
+        case array, sum, ok
+        /// Each part returns an array with an element for each of its keys.
+        case concatenation
+    }
 
     /// An unconditional write, for tables whose reads are not linearizable.
     struct Assignment {
@@ -68,6 +72,7 @@ struct Command {
             let replies = parts.indices.map { parts[$0].model(&store, observed?[$0]) }
             switch combination {
             case .array: return .array(replies)
+            case .concatenation: preconditionFailure("only independent parts are concatenated")
             case .sum: return .integer(replies.reduce(0) { $0 + ($1.number ?? 0) })
             case .ok: return .ok
             }

@@ -84,6 +84,8 @@ final class Generator {
             let isTransaction = mix.oneIn(3) && mix.choose(["MULTI": true, "no MULTI": false])
             if isTransaction, family.hasLeader, formatVersion >= 2 {
                 commands += transaction(in: family, for: client)
+            } else if key.database == Features.shardedDatabase, mix.oneIn(8) {
+                commands.append(acrossSlots(family))
             } else if key.table == nil, key.database != Features.shardedDatabase, mix.oneIn(30) {
                 commands.append(acrossFamilies(key))
             } else {
@@ -153,6 +155,28 @@ final class Generator {
         return mix.oneIn(2)
             ? Strings.get(both, isAtomic: false)
             : Strings.set(both.map { ($0, mix.value()) }, isAtomic: false)
+    }
+
+    /// Names keys of up to three families of the sharded database. Each has one hash tag, so its part is atomic.
+    private func acrossSlots(_ family: Family) -> Command {
+        let others = families.suffix(16).filter {
+            $0 !== family && $0.database == family.database && !isTooUncertain($0)
+        }
+        let chosen = [family] + (others.isEmpty ? [] : mix.some(others).prefix(2))
+        let name = mix.choose(["MGET", "MSET", "DEL", "EXISTS"]) { "\($0) across slots" }
+        let parts = chosen.map { family -> Command in
+            let keys = mix.some(family.keys)
+            switch name {
+            case "MGET": return Strings.get(keys, isAtomic: true)
+            case "MSET": return Strings.set(keys.map { ($0, mix.value()) }, isAtomic: true)
+            default:
+                let each = keys.map(name == "DEL" ? Keys.delete : Keys.exists)
+                return .combining([name] + keys.map(\.name), each, .sum, isAtomic: true)
+            }
+        }
+        return .combining(
+            [name] + parts.flatMap { $0.words.dropFirst() }, parts,
+            name == "MGET" ? .concatenation : name == "MSET" ? .ok : .sum, isAtomic: false)
     }
 
     private func scan(_ family: Family, _ key: Key) -> Command {
