@@ -46,6 +46,10 @@ struct BlockedCommand {
     mutating func didFindNothing(timeoutReply: Bytes, chargedSlot: UInt32) {
         self.timeoutReply = timeoutReply
         if self.chargedSlot == nil { self.chargedSlot = chargedSlot }
+        beginWait()
+    }
+
+    private mutating func beginWait() {
         phase = router.formatVersion >= .registeredWaits ? .registering : .waiting
     }
 
@@ -68,7 +72,7 @@ struct BlockedCommand {
     mutating func receive(_ response: OperationResponse) throws(DatabaseError) {
         let result = response.error == nil ? try? ProgramResult(response.payload) : nil
         switch result?.ending {
-        case .blocked where phase == .waiting: break
+        case .blocked where phase == .waiting: beginWait()
         case .blocked:
             guard let node = router.answering?.node else { return }
             phase = .asleep
