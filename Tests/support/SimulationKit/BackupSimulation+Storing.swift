@@ -107,7 +107,7 @@ extension BackupSimulation {
                 for _ in 0..<batch.count {
                     switch try batch.next() {
                     case .command(let command) where command.endsSpan: return Sequencer?.none
-                    case .command, .importRecord, .range: continue
+                    case .command, .importRecord, .range, .commit: continue
                     case .write(let operation) where operation.code == .transact:
                         var reader = ByteReader(operation.value)
                         for part in try Transaction(from: &reader).operations {

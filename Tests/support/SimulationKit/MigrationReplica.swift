@@ -171,7 +171,7 @@ struct MigrationReplica {
                                 index: LogIndex(UInt64(applied)), sequencer: sequencer)
                             if let event { result.events.append(event) }
                         case .importRecord(let record): try apply(record, sequencer)
-                        case .range: break
+                        case .range, .commit: break
                         case .write(let operation) where operation.code == .transact:
                             result.writes += try transact(operation, sequencer, &outcome)
                         case .write(let operation):

@@ -18,11 +18,12 @@ public struct ChangedKeys: Sendable {
     private var heirs: [ShardID: ShardID] = [:]
 
     /// `shards` is the group's state after the last entry. Returns nil if whole shards came or went, since their earlier writes
-    /// cannot be found then.
+    /// cannot be found then, and likewise if a large commit has written records or is about to.
     public init?(
         _ entries: some Collection<LogEntry>, shards: SortedRecords<ShardID, OwnedShard>
     ) {
         self.shards = shards
+        guard shards.elements.allSatisfy({ $0.commit?.decision == nil }) else { return nil }
         do throws(DatabaseError) {
             // Commands come first, because the keys written before a merge are now in another shard.
             for entry in entries where entry.kind == .command {
@@ -44,6 +45,7 @@ public struct ChangedKeys: Sendable {
         mark = max(
             mark,
             try Self.forEachStep(of: entry) { (step) throws(DatabaseError) in
+                if case .commit(let step) = step, step.endsSpan { isFound = false }
                 guard case .command(let command) = step else { return }
                 if command.endsSpan { isFound = false }
                 if case .shard(.merge(let heir, _, let neighbour, _)) = command {

@@ -46,6 +46,11 @@ public struct DiskSpace: Sendable {
         return commit.rawValue - last.index.rawValue <= free / UInt64(entryBytes)
     }
 
+    /// Whether so many more bytes can be written before the disk is full.
+    public func hasRoom(for bytes: Int) -> Bool {
+        total == 0 || free >= Self.floor(of: total) + UInt64(bytes)
+    }
+
     /// Whether free space must be measured early, because clients can write more in a second than is left.
     public var isMeasurementDue: Bool { loggedBytes >= loggedBytesMax }
 

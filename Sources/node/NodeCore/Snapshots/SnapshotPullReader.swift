@@ -40,6 +40,7 @@ public struct SnapshotPullReader {
     private let sink: any SnapshotSink
     private let bounds: Bounds
     private let applied: LogPosition
+    /// The key ranges of the shards, and of the parts of their large commits.
     private let shards: KeyRangeSet
     /// The key ranges of the shards that are fenced or importing, whose tombstones must be sent.
     private let moving: KeyRangeSet
@@ -56,7 +57,10 @@ public struct SnapshotPullReader {
         self.sink = sink
         self.bounds = bounds
         applied = view.state.applied
-        shards = keys(of: view.state.shards.elements)
+        let parts = view.state.shards.elements.filter(\.isLocked).map {
+            StorageLayout.commitParts(view.store, of: $0.shard.id).withoutStore
+        }
+        shards = keys(of: view.state.shards.elements).union(KeyRangeSet(parts))
         moving = keys(of: view.state.shards.elements.filter { $0.phase != .owned })
     }
 

@@ -11,6 +11,7 @@ public enum LoggedStep {
     case importRecord(ImportedRecord)
     case command(LogCommand)
     case range(RangeStep)
+    case commit(CommitStep)
 
     /// Throws when the bytes are not what a leader may log: their effect is undefined.
     init(_ encoding: OperationEncoding) throws(DatabaseError) {
@@ -18,6 +19,8 @@ public enum LoggedStep {
             self = .importRecord(try ImportedRecord(encoding))
         } else if encoding.code == RangeStep.code {
             self = .range(try RangeStep(encoding))
+        } else if encoding.code == CommitStep.code {
+            self = .commit(try CommitStep(encoding))
         } else if let command = try LogCommand(encoding) {
             self = .command(command)
         } else {
@@ -71,7 +74,8 @@ extension LogEntry {
                 switch step {
                 case .write(let operation) where operation.needsSpace: return true
                 case .importRecord(let record) where !record.isTombstone: return true
-                case .write, .importRecord, .command, .range: continue
+                case .commit(let step) where step.needsSpace: return true
+                case .write, .importRecord, .command, .range, .commit: continue
                 }
             }
             return false

@@ -63,6 +63,7 @@ public struct GroupState: Sendable {
     public mutating func apply(
         _ command: LogCommand, sequencer: Sequencer
     ) throws(DatabaseError) -> CommandEffect {
+        try checkUnlocked(for: command)
         var effect = CommandEffect()
         switch command {
         case .createShard(let owned): try create(owned)
@@ -190,13 +191,17 @@ public struct GroupState: Sendable {
         }
     }
 
-    /// Encodes only the import cursors. They change with every chunk, and the whole state of a group with many shards
-    /// is too large to write that often.
+    /// Encodes only the import cursors and the progress of large commits. They change with every chunk or part, and the
+    /// whole state of a group with many shards is too large to write that often.
     public func encodeCursors(into writer: inout ByteWriter) {
         writer.write(list: shards.elements.filter(\.isImporting)) { writer, held in
             writer.write(held.shard.id)
             writer.write(held.shard.epoch)
             if case .importing(_, _, let cursor) = held.phase { writer.write(cursor) }
+        }
+        for held in shards.elements where held.isLocked {
+            writer.write(held.shard.id)
+            held.commit?.encode(into: &writer)
         }
     }
 
@@ -214,6 +219,12 @@ public struct GroupState: Sendable {
                 cursor.map({ compareBytes(known, $0) < 0 }) ?? true
             else { continue }
             held.phase = .importing(from: source, floor: floor, cursor: cursor)
+            shards.set(held, for: id)
+        }
+        while !reader.isAtEnd {
+            let (id, progress) = (try reader.read(ShardID.self), try LargeCommit(from: &reader))
+            guard var held = shards[id] else { continue }
+            held.commit?.mergeProgress(of: progress)
             shards.set(held, for: id)
         }
     }
@@ -247,6 +258,14 @@ extension SortedRecords where ID == ShardID, Record == OwnedShard {
     /// no other state.
     @inlinable
     public func owned(_ id: ShardID, _ epoch: Epoch) throws(DatabaseError) -> OwnedShard {
+        let owned = try ownedOrLocked(id, epoch)
+        if owned.isLocked { throw .locked(id) }
+        return owned
+    }
+
+    /// Like `owned`, for callers that use no record and so need not wait for a large commit.
+    @inlinable @inline(__always)
+    public func ownedOrLocked(_ id: ShardID, _ epoch: Epoch) throws(DatabaseError) -> OwnedShard {
         guard let owned = self[id] else {
             throw DatabaseError(.staleEpoch, "shard \(id) is not in this group")
         }

@@ -31,6 +31,16 @@ public struct OwnedShard: Hashable, Sendable {
     /// The lowest epoch of requests that are served. Finishing a move raises the shard's epoch, but must not fail
     /// requests in flight.
     public var lowestEpoch: Epoch
+    @usableFromInline var lock = Lock.none
+
+    /// The case is indirect for the same reason as in `ShardPhase`.
+    @usableFromInline enum Lock: Hashable, Sendable {
+        case none
+        indirect case commit(LargeCommit)
+    }
+
+    /// The byte that precedes the phase in the encoding of a locked shard, from format version 7.
+    private static let lockedMark: UInt8 = 4
 
     public init(shard: Shard, partitioning: Partitioning, phase: ShardPhase = .owned) {
         self.shard = shard
@@ -38,6 +48,16 @@ public struct OwnedShard: Hashable, Sendable {
         self.phase = phase
         lowestEpoch = shard.epoch
     }
+
+    /// The large commit that has locked the shard, if any.
+    public var commit: LargeCommit? {
+        get { if case .commit(let commit) = lock { commit } else { nil } }
+        set { lock = newValue.map(Lock.commit) ?? .none }
+    }
+
+    /// Whether a large commit is under way, so that the records may be a mix of two states and must not be used.
+    @inlinable
+    public var isLocked: Bool { if case .none = lock { false } else { true } }
 
     /// The bytes of the shard's boundary keys in the group's state, including the key range of a restore.
     var boundsByteCount: Int {
@@ -82,6 +102,10 @@ public struct OwnedShard: Hashable, Sendable {
         shard.encode(into: &writer)
         partitioning.encode(into: &writer)
         writer.write(lowestEpoch)
+        if let commit {
+            writer.write(Self.lockedMark)
+            commit.encode(into: &writer)
+        }
         switch phase {
         case .owned: writer.write(UInt8(0))
         case .fenced(let group, let floor, let isWhole):
@@ -106,7 +130,12 @@ public struct OwnedShard: Hashable, Sendable {
         shard = try Shard(from: &reader)
         partitioning = try Partitioning(from: &reader)
         lowestEpoch = try reader.read()
-        switch try reader.readUInt8() {
+        var kind = try reader.readUInt8()
+        if kind == Self.lockedMark {
+            lock = .commit(try LargeCommit(from: &reader))
+            kind = try reader.readUInt8()
+        }
+        switch kind {
         case 0: phase = .owned
         case 1:
             phase = .fenced(
@@ -120,7 +149,7 @@ public struct OwnedShard: Hashable, Sendable {
             phase = .importing(
                 from: .archive(try ArchivedRecords(from: &reader)),
                 floor: try reader.readSequencer(), cursor: try reader.readOptionalBytes())
-        case let kind:
+        default:
             throw DatabaseError(
                 .malformed, "corrupt or unsupported data: unknown shard phase \(kind)")
         }

@@ -2,6 +2,7 @@
 //
 // Record:  key   = store 4 (big-endian) | table 4 (big-endian) | routed key
 //          value = sequencer 16 | flags 1 | [deadline 8] | value
+// Part:    key   = store 4 | 00 00 00 00 | shard 4 | part 4, value as of a record (`LargeCommit`). Format version 7.
 // State:   key   = store 4 | FF FF FF FF | one letter
 // Catalog: key   = 00 00 00 00 | "g" | group 4 | replica 4, value = store 4
 // Removed: key   = 00 00 00 00 | "x" | group 4 | replica 4, value = ranges still to be deleted
@@ -56,6 +57,17 @@ public enum StorageLayout {
         KeyRange(
             start: bigEndian(store.rawValue) + StreamKey.stored(range.start),
             end: range.end.map { bigEndian(store.rawValue) + StreamKey.stored($0) })
+    }
+
+    /// The key of a part of a large commit. Parts lie among the records, under a table ID that is never used, so that
+    /// snapshots carry them.
+    public static func partKey(_ store: StoreID, _ shard: ShardID, ofCommit part: UInt32) -> Bytes {
+        key(store, .none, bigEndian(shard.rawValue) + bigEndian(part))
+    }
+
+    /// The parts of one shard's large commit.
+    public static func commitParts(_ store: StoreID, of shard: ShardID) -> KeyRange {
+        KeyRange(start: partKey(store, shard, ofCommit: 0), end: partKey(store, shard, ofCommit: .max))
     }
 
     /// The records of all tables in a store.

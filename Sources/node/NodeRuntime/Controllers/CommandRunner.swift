@@ -94,7 +94,13 @@ final class CommandRunner {
         case .setAside(let group, let replica, let reason):
             lifecycle.setAside(group, replica, because: reason, waiter)
         case .write(let operation): services.intake.carryOut(operation, waiter)
-        case .mark(let group): try leader(of: group).logMark(waiter)
+        case .mark(let group):
+            let replica = try leader(of: group)
+            // The watermark would not advance.
+            guard replica.store.firstIncompleteCommit == nil else {
+                throw DatabaseError.locked(replica.store.lockedShards[0])
+            }
+            replica.logMark(waiter)
         case .renewPages(let group, let table, let range):
             services.backup.pages?.renew(range, of: table, in: group)
             controllers.finish(waiter, error: nil)

@@ -44,9 +44,11 @@ final class ChangeCapture {
             term = entry.term
             terms.append(LogPosition(index: entry.index, term: term))
         }
+        // No recovery point may include a large commit before all its records are captured.
+        let incomplete = replica.store.firstIncompleteCommit
         let run = GroupRun(
             group: replica.backedUpGroup, before: before, terms: terms, through: last.index,
-            mark: replica.mark,
+            mark: incomplete.map { min($0.previous, replica.mark) } ?? replica.mark,
             events: replica.isRaftGroup
                 ? changes.events : changes.events.map { $0.inStream(of: replica.id) })
         let start = changes.recorded.isEmpty ? 0 : changes.batch.retainOperations()
@@ -55,7 +57,7 @@ final class ChangeCapture {
         parts.append(
             AppliedChanges.Part(
                 run: run, start: start, noted: count..<noted.count, floors: changes.recordedFloors))
-        if changes.endsSpan, replica.isRaftGroup {
+        if changes.endsSpan || incomplete != nil, replica.isRaftGroup {
             checkpointGate.didApplyShardCommand(in: run.group, through: last.index)
         }
         if changes.batch.retainedByteCount >= Self.deliveryBytes { deliver() }

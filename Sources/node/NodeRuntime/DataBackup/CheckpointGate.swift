@@ -4,8 +4,8 @@ import EventLoop
 import KVBase
 
 /// After a crash, the changes of entries that an engine has made durable are rebuilt from its records (`SpanSource`).
-/// That is impossible across a command that adds, removes or flushes a shard. A checkpoint therefore passes such a
-/// command only once the changes up to it are uploaded or spooled. Owned by the event loop.
+/// That is impossible across a command that adds, removes or flushes a shard, and within a large commit. A checkpoint
+/// therefore passes such an entry only once the changes up to it are uploaded or spooled. Owned by the event loop.
 final class CheckpointGate {
     /// Makes the changes of each group durable up to an index, and then calls back on the loop. Calls finish in order.
     typealias Spool = (_ ends: [GroupID: LogIndex], _ completion: @escaping () -> Void) -> Void

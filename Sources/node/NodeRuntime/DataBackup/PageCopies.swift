@@ -80,6 +80,7 @@ final class PageCopies {
         let shard = due.owned.shard
         guard let replica = replicas.replica(backedUpAs: due.group), !replica.isFailed,
             !replica.isInstallingSnapshot, replica.mark != .zero,
+            replica.store.firstIncompleteCommit == nil,
             replica.store.backedUpShards[shard.id] == due.owned
         else { return rest(.seconds(1)) }
         do throws(DatabaseError) {

@@ -36,4 +36,13 @@ extension Disk {
             "the disk \(path) is full (\(size.freeBytes >> 20) MiB free): only deletions are"
                 + " accepted until space is freed")
     }
+
+    /// Why a large commit cannot write so many more bytes here, or nil.
+    func lackOfSpace(for bytes: Int) -> DatabaseError? {
+        guard lackOfSpace != nil || !space.hasRoom(for: bytes) else { return nil }
+        return DatabaseError(
+            .full,
+            "the disk \(path) has too little space (\(size.freeBytes >> 20) MiB free) for the changes"
+                + " of this script or transaction; nothing was applied")
+    }
 }

@@ -60,7 +60,7 @@ final class HubServer {
         guard let replica = leader(in: batch.term), !context.refusesRequests,
             replica.core.canServeReads(at: context.now)
         else { return .notLeader }
-        let owned = try? replica.store.state.owned(batch.shard, batch.epoch)
+        let owned = try? replica.store.state.shards.ownedOrLocked(batch.shard, batch.epoch)
         return owned == nil ? .staleEpoch : .serving
     }
 

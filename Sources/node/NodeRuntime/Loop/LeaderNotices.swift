@@ -49,8 +49,12 @@ struct LeaderNotices {
         guard let replica = replicas[inquiry.group], !replica.isFailed, replica.core.canPropose,
             replica.core.term == inquiry.term
         else { return }
+        // A decided commit will take effect. The router asks again, and gets the result once it is finished.
+        let store = replica.store
+        let incomplete = store.lockedShards.compactMap { store.state.shards[$0]?.commit }
+            .filter { $0.decision != nil && $0.number?.router == inquiry.router }.map(\.number?.serial)
         var fates = zip(inquiry.writes, replica.writes.settledWrites.fates(of: inquiry))
-            .makeIterator()
+            .filter { !incomplete.contains($0.0.serial) }.makeIterator()
         var next = fates.next()
         while next != nil {
             connection.send(.writeOutcomes) { writer in

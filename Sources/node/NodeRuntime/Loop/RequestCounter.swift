@@ -44,6 +44,11 @@ final class RequestCounter {
         costs.load.count(owned, group: group, isWrite: isWrite, bytes: bytes, routedKey: routedKey)
     }
 
+    /// Makes a request that was counted before pay for more bytes in this turn's log entries.
+    func countLogged(bytes: Int, _ owned: OwnedShard, _ waiter: Waiter) {
+        if costs.isMeasuring { unchargedWrites.add(costRequest(owned, waiter), bytes: bytes) }
+    }
+
     func count(_ reads: ReadTally) {
         for run in reads.runs {
             admittedReads += UInt64(run.count)

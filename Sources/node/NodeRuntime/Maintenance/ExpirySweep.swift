@@ -110,7 +110,7 @@ final class ExpirySweep {
         guard let replica = replicas.replica(of: cursor.group), replica.core.canPropose,
             !replica.isFailed,
             !replica.isInstallingSnapshot, let owned = replica.store.state.shards[cursor.shard],
-            owned.phase == .owned
+            owned.phase == .owned, !owned.isLocked
         else { return nil }
         return (replica, owned)
     }

@@ -58,6 +58,7 @@ final class PageSweep {
                 replica.store.state.shards.elements
                     .filter {
                         tables.contains($0.shard.table) && $0.phase == .owned && $0.hasWholeSlots
+                            && !$0.isLocked
                     }
                     .map { (replica, $0) }
             }

@@ -11,6 +11,10 @@ struct NodeLimits {
     /// The most entry bytes that a replica applies in one turn, except for a single larger entry. That is about 5 ms of
     /// work, so that heartbeats and votes stay on time, and more than arrives in a turn under full load.
     var applyBytesMax = 256 << 10
+    /// Effects of a program that cost more than this need a large commit. `CommitParts` defines the cost.
+    var singleCommitBytesMax = 2 << 20
+    /// The most that one part of a large commit costs, except for a single larger record.
+    var commitPartBytesMax = 128 << 10
     /// A follower accepts no entries beyond this many unapplied bytes, so that a stalled engine cannot exhaust memory.
     var backlogBytesMax = 256 << 20
     /// The most bytes of one step of background work, whatever the disk's budget allows.

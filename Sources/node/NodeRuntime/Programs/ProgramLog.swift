@@ -9,6 +9,7 @@ import ValueCore
 /// programs can build on them.
 final class ProgramLog {
     @exclusivity(unchecked) private(set) var unapplied = UnappliedEffects()
+    let commits: LargeCommits
 
     private let raft: RaftDriver
     private let writes: WritePipeline
@@ -24,6 +25,7 @@ final class ProgramLog {
 
     init(_ raft: RaftDriver, writes: WritePipeline, waits: ProgramWaits, meter: ProgramMeter) {
         (self.raft, self.writes, self.waits, self.meter) = (raft, writes, waits, meter)
+        commits = LargeCommits(raft, writes: writes)
     }
 
     var knowsUnapplied: Bool {
@@ -47,6 +49,7 @@ final class ProgramLog {
 
     /// Throws if the shard must not be split, because it has pages of collections or may get some.
     func checkSplit(of shard: ShardID) throws(DatabaseError) {
+        if commits.holds(shard) { throw .locked(shard) }
         try splitCheck.check(shard, of: raft, unapplied: knowsUnapplied ? unapplied : nil)
     }
 
@@ -59,10 +62,11 @@ final class ProgramLog {
         (results, resultBytes, unapplied) = ([], 0, UnappliedEffects())
         unknownThrough = LogPosition(index: raft.core.lastPosition.index, term: raft.core.term)
         for waiter in waiters { raft.respondNotLeader(waiter) }
+        commits.abandon()
     }
 
     /// Stages the effects and the result for the log. Even a result without effects may depend on unapplied ones, or
-    /// the time.
+    /// the time. Effects that are too large for one entry begin a large commit. Precondition: `!commits.holds(job.shard)`.
     func stage(_ output: ProgramRunner.Output, of job: ProgramJob, in owned: OwnedShard)
         throws(DatabaseError)
     {
@@ -73,6 +77,14 @@ final class ProgramLog {
         // No replica could apply it.
         guard result.count <= Limits.programBytesMax + (512 << 10) else {
             throw DatabaseError(.tooLarge, "the replies are too large; nothing was applied")
+        }
+        if commits.isNeeded(for: output.effects) {
+            // The program may have read what is staged.
+            logStaged()
+            // The lock wakes all blocked clients, and the effects are too many to look for pages.
+            splitCheck.didStagePage(in: job.shard)
+            commits.begin(output.effects, result: result, of: job)
+            return meter.count(output, of: job, in: owned)
         }
         for effect in output.effects {
             unapplied.stage(effect, of: owned.shard.table, in: job.shard, job.epoch)

@@ -32,6 +32,13 @@ final class EngineChanges {
         var changedCount: Bool
     }
 
+    /// A large commit that was finished, aborted or refused.
+    struct EndedCommit {
+        var id: UInt64
+        /// The program's result, without a waiter. It is nil if the commit took no effect.
+        var result: Outcome?
+    }
+
     /// A record that was written or deleted for a client.
     struct RecordedChange {
         /// The record's position in `batch`.
@@ -45,7 +52,7 @@ final class EngineChanges {
     /// What the store is once the batch is written.
     @exclusivity(unchecked) var contents = StoreContents(
         id: StoreID(0), state: GroupState(membership: .empty))
-    /// Whether the batch changes the store's garbage, or the group's state other than an import cursor.
+    /// Whether the batch changes the store's garbage, or the group's state other than what `encodeCursors` writes.
     var changedState = false
     var movedCursor = false
     var changedSweeps = false
@@ -68,6 +75,7 @@ final class EngineChanges {
     /// Numbered writes that took effect, or whose condition did not hold.
     @exclusivity(unchecked) var settled: [RequestNumber] = []
     var commands: [Applied] = []
+    @exclusivity(unchecked) var endedCommits: [EndedCommit] = []
     /// Whether a command asks for the digest of a shard as this batch leaves it.
     @exclusivity(unchecked) var asksForDigest = false
 
@@ -83,7 +91,7 @@ final class EngineChanges {
     /// What happened to key ranges, if `recordsChanges`.
     var events: [RangeEvent] = []
     /// Whether the batch has a command, even a refused one, that adds, removes or flushes a shard
-    /// (`LogCommand.endsSpan`).
+    /// (`LogCommand.endsSpan`), or writes records of a large commit.
     var endsSpan = false
     /// The highest sequencer that the entries were logged with.
     var mark = Sequencer.zero
@@ -105,6 +113,7 @@ final class EngineChanges {
         settled.removeAll(keepingCapacity: true)
         previousBytes = 0
         commands.removeAll()
+        if !endedCommits.isEmpty { endedCommits = [] }
         ingested.removeAll()
         (changedState, movedCursor, changedSweeps) = (false, false, false)
         (entersCatalog, asksForDigest, endsSpan) = (false, false, false)

@@ -69,9 +69,10 @@ extension GroupReplica {
         services.backup.capture?.record(raft.backlog.entries[..<count], of: self, behind: before)
         raft.backlog.didApply(count)
         // What follows may lend the changes to another store.
-        let commands = changes.commands
+        let (commands, endedCommits) = (changes.commands, changes.endedCommits)
         let (changedState, movedCursor) = (changes.changedState, changes.movedCursor)
         writes.complete(changes, applying: began, applied: ended)
+        programs.log.commits.didApply(ending: endedCommits)
         for command in commands { services.didApply(command, at: self) }
         if changedState, !store.garbage.isEmpty { services.maintenance.garbage.add(self) }
         step(.applied(store.state.applied.index))

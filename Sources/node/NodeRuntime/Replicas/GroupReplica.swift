@@ -198,6 +198,7 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
     func propose() {
         defer { writes.counter.unchargedWrites.removeAll() }
         if writes.holds.hasReleased { admitReleased() }
+        if !programs.log.commits.isIdle { programs.log.commits.advance() }
         guard writes.requests.hasUnlogged || programs.hasWaiting else { return }
         let wallClock = writes.nextWallClock
         if programs.hasWaiting { programs.evaluate(wallClock: wallClock) }

@@ -112,6 +112,7 @@ final class LogApplier {
                         try store.deleteFlushed(by: command, sequencer)
                         store.apply(command, sequencer, waiter)
                     case .range(let step): try store.apply(step, sequencer, waiter)
+                    case .commit(let step): try store.apply(step, sequencer)
                     }
                     done += 1
                 }

@@ -25,6 +25,15 @@ extension ReplicaStore {
         }
         guard let owned = try? locateInBatch(operation.shard, operation.epoch, operation.key)
         else { return end(waiter, Self.movedOn(operation.shard), .zero) }
+        try apply(operation, in: owned, sequencer, waiter, inherited: inherited)
+    }
+
+    /// Applies a write of one record of `owned`. Precondition: `self.key` holds its key.
+    @inline(__always)
+    func apply(
+        _ operation: ClientOperation, in owned: OwnedShard, _ sequencer: Sequencer,
+        _ waiter: Waiter?, inherited: RequestNumber? = nil
+    ) throws(DatabaseError) {
         let hash = stableHash(key.bytes)
         if operation.code == .store {
             guard StoredRecord(sequencer, body: operation.value)?.isTombstone == false else {

@@ -42,6 +42,7 @@ extension ReplicaStore {
         case .range(let step):
             guard case .request(let content) = step.action else { return }
             addKey(content, in: step.shard, to: &wanted)
+        case .commit: break
         // Copies come in the order of their keys, so that one block serves many.
         case .importRecord, .command: break
         }

@@ -33,6 +33,8 @@ final class ReplicaStore {
     @exclusivity(unchecked) private(set) var contents: StoreContents
     /// Shards that are being copied here.
     private(set) var imports: [ShardID]
+    /// Shards with a large commit under way.
+    private(set) var lockedShards: [ShardID]
     /// The cached value of `state.byteCount`.
     private(set) var stateBytes: Int
     /// Nil unless the replica belongs to a quorum table.
@@ -60,6 +62,7 @@ final class ReplicaStore {
         self.engineKind = engineKind
         self.changes = changes
         imports = contents.state.imports
+        lockedShards = contents.state.lockedShards
         stateBytes = contents.state.byteCount
     }
 
@@ -157,6 +160,7 @@ final class ReplicaStore {
         contents = next
         guard changes.changedState else { return }
         imports = next.state.imports
+        lockedShards = next.state.lockedShards
         stateBytes = next.state.byteCount
     }
 
@@ -208,6 +212,10 @@ final class ReplicaStore {
 extension GroupState {
     fileprivate var imports: [ShardID] {
         shards.elements.filter(\.isImporting).map(\.shard.id)
+    }
+
+    fileprivate var lockedShards: [ShardID] {
+        shards.elements.filter(\.isLocked).map(\.shard.id)
     }
 }
 

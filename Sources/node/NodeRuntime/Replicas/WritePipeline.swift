@@ -427,7 +427,8 @@ final class WritePipeline {
         for outcome in changes.outcomes { reply(outcome) }
     }
 
-    private func reply(_ outcome: EngineChanges.Outcome) {
+    /// Responds with the outcome of an applied write, and remembers it if another replica logged the write.
+    func reply(_ outcome: EngineChanges.Outcome) {
         if let number = outcome.inherited, (outcome.error?.code).settlesWrite {
             settledWrites.record(
                 SettledWrites.Outcome(

@@ -31,8 +31,10 @@ struct RecordModel {
         guard !store.changes.recorded.isEmpty else { return }
         let writable = (Array(known.shards.elements) + store.state.shards.elements)
             .filter(\.isWritable).map { Self.range(of: $0.shard) }
+        // The records of a large commit have the sequencer of its decision, which is below the floor.
+        let incomplete = known.shards.elements.compactMap { $0.commit?.decision?.sequencer }
         for (key, value, sequencer) in Self.writes(in: store.changes)
-        where !overlaps || sequencer > known.floor {
+        where !overlaps || sequencer > known.floor || incomplete.contains(sequencer) {
             while let next = flushes.first, next.sequencer <= sequencer {
                 flush(flushes.removeFirst())
             }

@@ -1,0 +1,218 @@
+import EventLoop
+import KVBase
+import LeaderCommands
+import NodeCore
+import ReplicationCore
+import ShardCore
+
+/// Logs the steps of large commits while its replica leads (docs/internals/programs.md#large-commits).
+///
+/// The next step follows from the group's applied state, so a new leader continues where the former one stopped: it
+/// completes a commit that is decided, and aborts any other. Repeated steps have no effect.
+final class LargeCommits {
+    /// The request of a program that was evaluated here.
+    private struct Request {
+        let shard: ShardID
+        let waiter: Waiter
+        /// The parts that are not logged yet. It is nil from the decision on, when the commit may take effect.
+        var parts: CommitParts?
+    }
+
+    /// The most steps of all commits that are logged but not applied. Writes to other shards wait for these.
+    private static let windowMax = 4
+    private static let pollInterval = Nanoseconds.milliseconds(50)
+    /// How long a former leader waits for the outcome of its commits without applying an entry.
+    private static let silenceMax = Nanoseconds.seconds(5)
+    private static let outcomeUnknown = DatabaseError(
+        .unknownOutcome, "the leader changed before the request completed")
+
+    private let raft: RaftDriver
+    private let store: ReplicaStore
+    private let context: NodeContext
+    private let writes: WritePipeline
+    /// By `LargeCommit.id`.
+    private var requests: [UInt64: Request] = [:]
+    /// By `LargeCommit.id`: how many of the steps after the decision are logged.
+    private var loggedStepCounts: [UInt64: UInt32] = [:]
+    /// By `LargeCommit.id`: the entry of the last step.
+    private var lastEntries: [UInt64: LogIndex] = [:]
+    /// The entries of the steps that are not applied yet, in order.
+    private var window: [LogIndex] = []
+    /// Lets the commits take turns.
+    private var turn = 0
+    private var discarded: [CommitParts] = []
+    private var lastApplied = Instant.origin
+    private var isPolling = false
+
+    init(_ raft: RaftDriver, writes: WritePipeline) {
+        (self.raft, store, context, self.writes) = (raft, raft.store, raft.context, writes)
+    }
+
+    var isIdle: Bool { requests.isEmpty && store.lockedShards.isEmpty }
+
+    /// Whether a commit has locked the shard, or is about to. No program may be evaluated on it meanwhile.
+    func holds(_ shard: ShardID) -> Bool {
+        !isIdle
+            && (store.lockedShards.contains(shard) || requests.values.contains { $0.shard == shard })
+    }
+
+    /// Whether the effects need a large commit.
+    func isNeeded(for effects: [ProgramEffect]) -> Bool {
+        guard CommitParts.exceeds(effects, context.limits.singleCommitBytesMax),
+            context.formatVersion >= .largeCommits
+        else { return false }
+        // A full disk has no room for parts, but must accept the programs that free space.
+        return raft.disk.lackOfSpace == nil
+            || CommitParts.exceeds(effects, Limits.programWriteBytesMax, recordBytes: 48)
+    }
+
+    // MARK: Events
+
+    /// Queues the entry that locks the shard. The program must have seen the state at that place in the log.
+    func begin(_ effects: [ProgramEffect], result: Bytes, of job: ProgramJob) {
+        let id = context.random.next()
+        requests[id] = Request(
+            shard: job.shard, waiter: job.waiter,
+            parts: CommitParts(effects, result: result, group: store.group, job.shard, job.epoch))
+        log(CommitStep(.begin(job.number), of: id, in: job.shard, job.epoch))
+        raft.markDirty()
+    }
+
+    /// Call after each applied batch, with the commits that it has ended.
+    func didApply(ending ended: [EngineChanges.EndedCommit]) {
+        for end in ended {
+            (loggedStepCounts[end.id], lastEntries[end.id]) = (nil, nil)
+            let request = remove(end.id)
+            if var outcome = end.result {
+                outcome.waiter = request?.waiter ?? .noOne
+                writes.reply(outcome)
+            } else if let request {
+                raft.respondNotLeader(request.waiter)
+            }
+        }
+        guard !isIdle else { return }
+        lastApplied = context.now
+        if raft.isLeader { raft.markDirty() }
+    }
+
+    /// Refuses the programs whose commits are not decided, because leadership ended or a proposal was refused. The others
+    /// get their responses when this replica applies the outcome, whichever replica logs it.
+    func abandon() {
+        (window, loggedStepCounts, lastEntries) = ([], [:], [:])
+        for id in requests.keys.sorted() {
+            if requests[id]?.parts != nil {
+                raft.respondNotLeader(remove(id)!.waiter)
+            } else if raft.isFailed {
+                raft.refuse(remove(id)!.waiter, Self.outcomeUnknown)
+            }
+        }
+        if !isIdle { pollSoon() }
+    }
+
+    // MARK: Logging
+
+    /// Queues as many steps as the window allows. Call it before the turn's entries are proposed.
+    func advance() {
+        guard raft.isLeader, !raft.isFailed else { return }
+        pollSoon()
+        guard raft.core.canPropose else { return }
+        window.removeAll { $0 <= store.state.applied.index }
+        let shards = store.lockedShards
+        var idleCount = 0
+        while window.count < Self.windowMax, idleCount < shards.count {
+            turn = (turn + 1) % shards.count
+            idleCount = logNextStep(in: store.state.shards[shards[turn]]!) ? 0 : idleCount + 1
+        }
+    }
+
+    /// Returns false if the shard's commit has to wait for its logged steps.
+    private func logNextStep(in owned: OwnedShard) -> Bool {
+        let commit = owned.commit!
+        let action: CommitStep.Action
+        if let decision = commit.decision {
+            let next = max(loggedStepCounts[commit.id] ?? 0, commit.appliedPartCount)
+            guard next <= decision.effectPartCount else { return false }
+            loggedStepCounts[commit.id] = next + 1
+            action = next < decision.effectPartCount ? .apply(part: next) : .finish
+        } else if requests[commit.id]?.parts != nil {
+            return stageNextPart(of: commit, in: owned)
+        } else {
+            guard lastEntries[commit.id] ?? .none <= store.state.applied.index else { return false }
+            // No decision is on its way, or it was logged before `abandon`. In that case the abort has no effect.
+            action = .abort
+        }
+        log(CommitStep(action, of: commit.id, in: owned.shard.id, owned.shard.epoch))
+        return true
+    }
+
+    /// Logs the next part of a program that was evaluated here, or the decision once all parts are stored.
+    private func stageNextPart(of commit: LargeCommit, in owned: OwnedShard) -> Bool {
+        let (id, shard) = (commit.id, owned.shard)
+        // Until a part's space is reclaimed, its records take as much again.
+        if let lack = raft.disk.lackOfSpace(for: requests[id]!.parts!.byteCount) {
+            raft.refuse(remove(id)!.waiter, lack)
+            return true
+        }
+        if requests[id]!.parts!.isExhausted {
+            guard commit.stagedPartCount == requests[id]!.parts!.count else { return false }
+            let count = requests[id]!.parts.take()!.effectPartCount
+            log(CommitStep(.decide(effectPartCount: count), of: id, in: shard.id, shard.epoch))
+            return true
+        }
+        guard !raft.disk.allowance.isUsedUp(unstaged: writes.requests.unloggedBytes, at: context.now)
+        else { return false }
+        let part = requests[id]!.parts!.count
+        let content = requests[id]!.parts!.take(costMax: context.limits.commitPartBytesMax)
+        content.withUnsafeBytes {
+            log(CommitStep(.stage(part: part, content: $0), of: id, in: shard.id, shard.epoch))
+        }
+        writes.counter.countLogged(bytes: content.count, owned, requests[id]!.waiter)
+        return true
+    }
+
+    private func log(_ step: CommitStep) {
+        window.append(writes.beginEntry())
+        lastEntries[step.id] = window.last
+        writes.extendEntry(step.encoded(for: store.group), .noOne)
+    }
+
+    // MARK: Cleaning up
+
+    /// Removes a request, and frees its effects over the next turns.
+    private func remove(_ id: UInt64) -> Request? {
+        guard var request = requests.removeValue(forKey: id) else { return nil }
+        if let parts = request.parts.take() {
+            discarded.append(parts)
+            if discarded.count == 1 { discardSoon() }
+        }
+        return request
+    }
+
+    private func discardSoon() {
+        context.loop.schedule(after: .milliseconds(1)) { [weak self] in
+            guard let self else { return }
+            if !discarded[0].discardSome() { discarded.removeFirst() }
+            if !discarded.isEmpty { discardSoon() }
+        }
+    }
+
+    private func pollSoon() {
+        guard !isPolling else { return }
+        isPolling = true
+        context.loop.schedule(after: Self.pollInterval) { [weak self] in self?.poll() }
+    }
+
+    /// Resumes a leader that could not propose, and gives up the requests whose outcome this replica does not learn.
+    private func poll() {
+        isPolling = false
+        guard !raft.isFailed else { return }
+        let isCutOff = !raft.isLeader && context.now - lastApplied > Self.silenceMax
+        for id in requests.keys.sorted() where requests[id]!.parts == nil {
+            // A snapshot may have skipped the end of the commit.
+            let isSkipped = store.state.shards[requests[id]!.shard]?.commit?.id != id
+            if isSkipped || isCutOff { raft.refuse(remove(id)!.waiter, Self.outcomeUnknown) }
+        }
+        if raft.isLeader, !isIdle { raft.markDirty() }
+        if !requests.isEmpty { pollSoon() }
+    }
+}
