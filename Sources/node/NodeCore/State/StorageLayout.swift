@@ -67,7 +67,8 @@ public enum StorageLayout {
 
     /// The parts of one shard's large commit.
     public static func commitParts(_ store: StoreID, of shard: ShardID) -> KeyRange {
-        KeyRange(start: partKey(store, shard, ofCommit: 0), end: partKey(store, shard, ofCommit: .max))
+        KeyRange(
+            start: partKey(store, shard, ofCommit: 0), end: partKey(store, shard, ofCommit: .max))
     }
 
     /// The records of all tables in a store.

@@ -52,7 +52,8 @@ struct LeaderNotices {
         // A decided commit will take effect. The router asks again, and gets the result once it is finished.
         let store = replica.store
         let incomplete = store.lockedShards.compactMap { store.state.shards[$0]?.commit }
-            .filter { $0.decision != nil && $0.number?.router == inquiry.router }.map(\.number?.serial)
+            .filter { $0.decision != nil && $0.number?.router == inquiry.router }.map(
+                \.number?.serial)
         var fates = zip(inquiry.writes, replica.writes.settledWrites.fates(of: inquiry))
             .filter { !incomplete.contains($0.0.serial) }.makeIterator()
         var next = fates.next()

@@ -22,8 +22,9 @@ struct CommitParts {
     private let shard: ShardID
     private let epoch: Epoch
 
-    init(_ effects: [ProgramEffect], result: Bytes, group: GroupID, _ shard: ShardID, _ epoch: Epoch)
-    {
+    init(
+        _ effects: [ProgramEffect], result: Bytes, group: GroupID, _ shard: ShardID, _ epoch: Epoch
+    ) {
         (self.effects, self.result) = (effects, result[...])
         (self.group, self.shard, self.epoch) = (group, shard, epoch)
     }

@@ -38,6 +38,9 @@ final class LargeCommits {
     private var lastEntries: [UInt64: LogIndex] = [:]
     /// The entries of the steps that are not applied yet, in order.
     private var window: [LogIndex] = []
+    /// The shards that a commit has locked or is about to lock, while this replica leads. Their programs and requests
+    /// wait in `ShardHolds`.
+    private(set) var heldShards: Set<ShardID> = []
     /// Lets the commits take turns.
     private var turn = 0
     private var discarded: [CommitParts] = []
@@ -48,13 +51,7 @@ final class LargeCommits {
         (self.raft, store, context, self.writes) = (raft, raft.store, raft.context, writes)
     }
 
-    var isIdle: Bool { requests.isEmpty && store.lockedShards.isEmpty }
-
-    /// Whether a commit has locked the shard, or is about to. No program may be evaluated on it meanwhile.
-    func holds(_ shard: ShardID) -> Bool {
-        !isIdle
-            && (store.lockedShards.contains(shard) || requests.values.contains { $0.shard == shard })
-    }
+    var isIdle: Bool { requests.isEmpty && store.lockedShards.isEmpty && heldShards.isEmpty }
 
     /// Whether the effects need a large commit.
     func isNeeded(for effects: [ProgramEffect]) -> Bool {
@@ -75,7 +72,7 @@ final class LargeCommits {
             shard: job.shard, waiter: job.waiter,
             parts: CommitParts(effects, result: result, group: store.group, job.shard, job.epoch))
         log(CommitStep(.begin(job.number), of: id, in: job.shard, job.epoch))
-        raft.markDirty()
+        updateHolds()
     }
 
     /// Call after each applied batch, with the commits that it has ended.
@@ -92,7 +89,7 @@ final class LargeCommits {
         }
         guard !isIdle else { return }
         lastApplied = context.now
-        if raft.isLeader { raft.markDirty() }
+        updateHolds()
     }
 
     /// Refuses the programs whose commits are not decided, because leadership ended or a proposal was refused. The others
@@ -106,7 +103,19 @@ final class LargeCommits {
                 raft.refuse(remove(id)!.waiter, Self.outcomeUnknown)
             }
         }
-        if !isIdle { pollSoon() }
+        guard !isIdle else { return }
+        updateHolds()
+        pollSoon()
+    }
+
+    /// Begins and ends the holds, and lets a leader continue at the end of the turn.
+    private func updateHolds() {
+        let leads = raft.isLeader && !raft.isFailed
+        let wanted = leads ? Set(store.lockedShards + requests.values.map(\.shard)) : []
+        for shard in wanted.subtracting(heldShards) { writes.holds.begin(shard) }
+        for shard in heldShards.subtracting(wanted) { writes.holds.end(shard) }
+        if leads || wanted != heldShards, !raft.isFailed { raft.markDirty() }
+        heldShards = wanted
     }
 
     // MARK: Logging
@@ -159,7 +168,8 @@ final class LargeCommits {
             log(CommitStep(.decide(effectPartCount: count), of: id, in: shard.id, shard.epoch))
             return true
         }
-        guard !raft.disk.allowance.isUsedUp(unstaged: writes.requests.unloggedBytes, at: context.now)
+        guard
+            !raft.disk.allowance.isUsedUp(unstaged: writes.requests.unloggedBytes, at: context.now)
         else { return false }
         let part = requests[id]!.parts!.count
         let content = requests[id]!.parts!.take(costMax: context.limits.commitPartBytesMax)
@@ -212,7 +222,7 @@ final class LargeCommits {
             let isSkipped = store.state.shards[requests[id]!.shard]?.commit?.id != id
             if isSkipped || isCutOff { raft.refuse(remove(id)!.waiter, Self.outcomeUnknown) }
         }
-        if raft.isLeader, !isIdle { raft.markDirty() }
+        if !isIdle { updateHolds() }
         if !requests.isEmpty { pollSoon() }
     }
 }

@@ -49,7 +49,7 @@ final class ProgramLog {
 
     /// Throws if the shard must not be split, because it has pages of collections or may get some.
     func checkSplit(of shard: ShardID) throws(DatabaseError) {
-        if commits.holds(shard) { throw .locked(shard) }
+        if commits.heldShards.contains(shard) { throw .locked(shard) }
         try splitCheck.check(shard, of: raft, unapplied: knowsUnapplied ? unapplied : nil)
     }
 
@@ -66,7 +66,7 @@ final class ProgramLog {
     }
 
     /// Stages the effects and the result for the log. Even a result without effects may depend on unapplied ones, or
-    /// the time. Effects that are too large for one entry begin a large commit. Precondition: `!commits.holds(job.shard)`.
+    /// the time. Effects that are too large for one entry begin a large commit, which holds the shard until it ends.
     func stage(_ output: ProgramRunner.Output, of job: ProgramJob, in owned: OwnedShard)
         throws(DatabaseError)
     {

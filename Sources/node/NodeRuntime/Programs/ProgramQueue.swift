@@ -134,13 +134,13 @@ final class ProgramQueue {
     private func attempt(_ job: inout ProgramJob, wallClock: UInt64, isStateKnown: Bool) -> Bool {
         guard let session = intake.sessions[job.waiter] else { return true }
         do throws(DatabaseError) {
-            let owned = try raft.store.state.owned(job.shard, job.epoch)
             guard !writes.holds.contains(job.shard) else {
                 // Reservations are shared with other shards, whose writes must go on.
                 job.reservation = KeyReservations.Request()
                 job.deadline = context.now + ShardCopies.operationWait
                 return false
             }
+            let owned = try raft.store.state.owned(job.shard, job.epoch)
             guard context.now < job.deadline else {
                 throw DatabaseError(
                     .unavailable,

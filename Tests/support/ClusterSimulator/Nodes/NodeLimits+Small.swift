@@ -14,6 +14,8 @@ extension NodeLimits {
         limits.tuning.restoreBytesMax = 4 << 10
         limits.tuning.spillSegmentBytes = 8 << 10
         limits.applyBytesMax = 256 << random.below(6)
+        limits.singleCommitBytesMax = limits.applyBytesMax
+        limits.commitPartBytesMax = 1 << 10
         limits.backlogBytesMax = 64 << 10
         limits.grantBytesMax = 64 << random.below(6)
         limits.sliceBytesMax = 64 << random.below(6)

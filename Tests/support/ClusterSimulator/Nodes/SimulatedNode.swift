@@ -150,6 +150,19 @@ public final class SimulatedNode {
         server?.replicas.elements.filter(\.isRaftGroup).map(ReplicaSummary.init) ?? []
     }
 
+    /// The number of stored parts of large commits, in all replicas. Zero at rest.
+    public var commitPartCount: Int {
+        var count = 0
+        for replica in server?.replicas.elements ?? [] {
+            let parts = StorageLayout.range(replica.store.id, .none, .all)
+            try? replica.store.engine.scan(parts) { _, _ in
+                count += 1
+                return true
+            }
+        }
+        return count
+    }
+
     /// Requests that a connected router still waits for, and unconfirmed reads. Zero at rest.
     public var pendingRequests: Int {
         guard let server, let monitor = server.observer as? NodeMonitor else { return 0 }
@@ -178,6 +191,11 @@ public final class SimulatedNode {
         didSet {
             for disk in disks { disk.foreignBytes = isDiskTight ? disk.capacity - (4 << 30) : 0 }
         }
+    }
+
+    /// Lets other programs use the disks, except for so many bytes.
+    public func leaveFree(bytes: UInt64) {
+        for disk in disks { disk.foreignBytes = disk.capacity - bytes }
     }
 
     public var isDiskFull: Bool {

@@ -32,7 +32,8 @@ final class TestCluster {
     init(
         engine: EngineKind? = nil, nodes: Int = 3, spares: Int = 1, routers: Int = 1,
         groups: Int = 2, disks: Int = 1,
-        hasController: Bool = true, hasBackup: Bool = false, nodeSettings: [String: String] = [:]
+        hasController: Bool = true, hasBackup: Bool = false, hasHandovers: Bool = false,
+        nodeSettings: [String: String] = [:]
     ) throws {
         let directory = ScratchDirectory()
         var configuration = ClusterConfiguration(
@@ -44,6 +45,7 @@ final class TestCluster {
                 "gray.detection": "off", "traffic.detection": "off",
             ],
             runtimeSettings: hasController ? ["split.hot": "off", "rebalance": "off"] : [:])
+        configuration.hasHandovers = hasHandovers
         if hasBackup {
             let path = directory.subdirectory("backup")
             configuration.nodeSettings["data-backup.to"] = path

@@ -17,7 +17,20 @@ struct AppliedWrites {
 
     /// By number without the term: a write may be sent again to the next leader.
     private var applied: [RequestNumber: Logged] = [:]
+    /// The first steps of large commits, which take effect in a later batch and maybe a later term.
+    private var begunCommits: [RequestNumber: Logged] = [:]
     private var highestEpochs: [ShardID: Epoch] = [:]
+
+    /// Call before `take` with each batch that may begin a large commit.
+    mutating func noteCommits(in entries: ArraySlice<LogEntry>, of group: GroupID) {
+        Self.forEachStep(in: entries) { step, position in
+            guard case .commit(let step) = step, case .begin(let number?) = step.action else {
+                return
+            }
+            begunCommits[number] = Logged(
+                group: group, position: position, shard: step.shard, epoch: step.epoch)
+        }
+    }
 
     /// `settled`: the writes of `entries` that took effect, or whose condition did not hold.
     mutating func take(
@@ -29,7 +42,8 @@ struct AppliedWrites {
         }
         let attempts = Self.lastAttempts(in: entries, of: group)
         for var number in settled {
-            guard let write = attempts[number], write.position.term.rawValue == number.leaderTerm
+            guard let write = attempts[number] ?? begunCommits[number],
+                write.position.term.rawValue == number.leaderTerm
             else {
                 throw Violation(description: "\(number) took effect in another term")
             }
@@ -53,19 +67,25 @@ struct AppliedWrites {
         -> [RequestNumber: Logged]
     {
         var attempts: [RequestNumber: Logged] = [:]
+        forEachStep(in: entries) { step, position in
+            guard case .write(let write) = step, let number = write.number else { return }
+            attempts[number] = Logged(
+                group: group, position: position, shard: write.shard, epoch: write.epoch)
+        }
+        return attempts
+    }
+
+    private static func forEachStep(
+        in entries: ArraySlice<LogEntry>, _ body: (LoggedStep, LogPosition) -> Void
+    ) {
         for entry in entries where entry.kind == .command {
             // The replica has just decoded it.
             try! entry.payload.withRawBytes { (payload) throws(DatabaseError) in
                 var batch = try CommandBatch(payload)
                 for _ in 0..<batch.count {
-                    guard case .write(let write) = try batch.next(), let number = write.number
-                    else { continue }
-                    attempts[number] = Logged(
-                        group: group, position: LogPosition(index: entry.index, term: entry.term),
-                        shard: write.shard, epoch: write.epoch)
+                    body(try batch.next(), LogPosition(index: entry.index, term: entry.term))
                 }
             }
         }
-        return attempts
     }
 }

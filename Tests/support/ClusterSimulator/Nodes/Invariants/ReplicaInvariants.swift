@@ -111,6 +111,7 @@ public final class ReplicaInvariants {
         }
         if store.state.applied.index > known.applied.index {
             check(.history, replica) { (_) throws(Violation) in
+                if store.changes.changedState { writes.noteCommits(in: entries, of: replica.group) }
                 try writes.take(store.changes.settled, in: entries, of: replica.group)
             }
             check(.ownership, replica) { (_) throws(Violation) in

@@ -1,0 +1,295 @@
+// Scripts whose effects span many log entries, with a fault in each phase of their commit.
+
+import AdminAPI
+import ClusterSimulator
+import ControllerCore
+import KVBase
+import NodeCore
+import RESP
+import ShardCore
+import Testing
+
+/// A database in which each run of a script rewrites 3 MiB of strings, replaces a list and deletes a key.
+private final class Generations: OpaqueInFailures {
+    static let table = "_db1"
+    private static let keyCount = 48
+    private static let write = """
+        local n = redis.call('INCR', 'generation')
+        for i = 1, \(keyCount) do
+          redis.call('SET', 'key' .. i, n)
+          redis.call('SETRANGE', 'key' .. i, 65000, 'x')
+        end
+        redis.call('DEL', 'list', 'only' .. (n - 1))
+        redis.call('SET', 'only' .. n, n)
+        for i = 1, 20 do redis.call('RPUSH', 'list', n .. string.rep('x', 1000)) end
+        return n
+        """
+    /// Returns the generation, or the name of a key that disagrees with it.
+    private static let read = """
+        local n = redis.call('GET', 'generation')
+        for i = 1, \(keyCount) do
+          if redis.call('GETRANGE', 'key' .. i, 0, 0) ~= n then return 'key' .. i end
+        end
+        local list = redis.call('LRANGE', 'list', 0, -1)
+        for i = 1, 20 do if list[i]:sub(1, 1) ~= n then return 'list' end end
+        if redis.call('EXISTS', 'only' .. (n - 1), 'only' .. (n + 1)) > 0 then return 'only' end
+        return redis.call('GET', 'only' .. n)
+        """
+
+    let cluster: TestCluster
+    private(set) var members: Members
+    private var reply: RESPReply?
+    private var connection: RedisConnection?
+
+    /// Writes generation 1.
+    init(_ cluster: TestCluster) throws {
+        self.cluster = cluster
+        try cluster.redis("SELECT", "1")
+        try #require(cluster.redis("EVAL", Self.write, "0") == "1")
+        members = try cluster.members(of: Self.table)
+        try cluster.waitUntilReplicated()
+    }
+
+    static func generation(in cluster: TestCluster, database: Int = 1) throws -> String {
+        var reply: RESPReply?
+        try cluster.poll("database \(database)") {
+            reply = try cluster.pipeline([["SELECT", "\(database)"], ["EVAL", read, "0"]])[1]
+            return reply?.isRejection == false
+        }
+        return try #require(reply).string
+    }
+
+    func commit(on node: String) -> LargeCommit? {
+        cluster.simulation.node(named: node)?.replicas.lazy
+            .flatMap(\.state.shards.elements).compactMap(\.commit).first
+    }
+
+    /// Starts to write the next generation, and stops when the leader has reached the phase.
+    func begin(until phase: LargeCommitTests.Phase) throws {
+        members = try cluster.members(of: Self.table)
+        reply = nil
+        connection = cluster.simulation.connect()
+        connection?.send([["SELECT", "1"], ["EVAL", Self.write, "0"]]) { [weak self] in
+            self?.reply = $0?.last
+        }
+        try cluster.wait("the phase \(phase)") {
+            commit(on: members.leader).map(phase.isReached) == true
+        }
+    }
+
+    func waitForReply() throws -> String {
+        try cluster.wait("the script's reply") { reply != nil }
+        return try #require(reply).string
+    }
+
+    /// Checks that the database is whole, and that nothing is left of the commit.
+    func expect(generation: Int, sourceLocation: SourceLocation = #_sourceLocation) throws {
+        #expect(try Self.generation(in: cluster) == "\(generation)", sourceLocation: sourceLocation)
+        try cluster.poll("the deletion of all parts") {
+            cluster.simulation.nodes.allSatisfy { $0.commitPartCount == 0 }
+        }
+    }
+}
+
+@Suite struct LargeCommitTests {
+    enum Phase: CaseIterable {
+        case locked, staging, staged, decided, applying, applied
+
+        func isReached(by commit: LargeCommit) -> Bool {
+            switch self {
+            case .locked: true
+            case .staging: commit.stagedPartCount >= 10
+            case .staged: commit.stagedPartCount >= 49
+            case .decided: commit.decision != nil
+            case .applying: commit.appliedPartCount >= 10
+            case .applied: commit.appliedPartCount + 2 >= commit.decision?.effectPartCount ?? .max
+            }
+        }
+    }
+
+    @Test func otherShardsGoOnWhileReadsOfTheShardWaitForTheEnd() throws {
+        let cluster = try TestCluster(groups: 1)
+        let table = try ModelTable(cluster)
+        let data = try Generations(cluster)
+        let reader = cluster.simulation.connect()
+        let term = cluster.simulation.node(named: data.members.leader)?.replicas[0].term
+        try data.begin(until: .locked)
+        var read: [RESPReply]?
+        reader.send([["SELECT", "1"], ["GETRANGE", "key1", "0", "0"], ["GET", "only1"]]) {
+            read = $0
+        }
+        try cluster.redis("SELECT", "0")
+        var (staging, applying) = (0, 0)
+        while let commit = data.commit(on: data.members.leader) {
+            #expect(read == nil)
+            try table.put([key(staging + applying): "v"])
+            if commit.decision == nil { staging += 1 } else { applying += 1 }
+        }
+        #expect(staging > 2 && applying > 2)
+        #expect(try data.waitForReply() == "2")
+        try cluster.wait("the reads") { read != nil }
+        #expect(read?.map(\.string) == ["OK", "2", "nil"])
+        #expect(cluster.simulation.node(named: data.members.leader)?.replicas[0].term == term)
+        try table.verify()
+        try data.expect(generation: 2)
+    }
+
+    @Test(arguments: Phase.allCases)
+    func theScriptRunsOnceThroughACrashOfTheLeader(phase: Phase) throws {
+        let data = try Generations(TestCluster(groups: 1))
+        try data.begin(until: phase)
+        try data.cluster.crash(data.members.leader)
+        #expect(try data.waitForReply() == "2")
+        try data.cluster.start(data.members.leader)
+        try data.cluster.waitUntilReplicated()
+        try data.cluster.makeLeader(data.members.leader, of: Generations.table)
+        try data.expect(generation: 2)
+    }
+
+    @Test(arguments: [Phase.staging, .applying])
+    func theScriptRunsOnceThroughALeaderTransfer(phase: Phase) throws {
+        let data = try Generations(TestCluster(groups: 1))
+        let cluster = data.cluster
+        // The commit must outlast the controller's command.
+        for node in cluster.simulation.nodes { node.diskLatencyMax = .milliseconds(20) }
+        try data.begin(until: phase)
+        let successor = data.members.followers[0]
+        let transfer = try cluster.begin(
+            API.TransferLeader(group: data.members.group, node: successor))
+        try cluster.wait("the successor") {
+            cluster.simulation.node(named: successor)?.replicas[0].isLeader == true
+        }
+        try #require(data.commit(on: successor) != nil)
+        #expect(try data.waitForReply() == "2")
+        try transfer.waitForEnd()
+        try data.expect(generation: 2)
+    }
+
+    @Test(arguments: [Phase.staging, .applying], EngineKind.allCases)
+    func aRestartOfAllNodesKeepsOnlyADecidedCommit(phase: Phase, engine: EngineKind) throws {
+        let cluster = try TestCluster(engine: engine, groups: 1, nodeSettings: .shortLog())
+        try cluster.admin(
+            API.CreateTable(name: Generations.table, engine: engine == .lsm ? "LSM" : "BTREE"))
+        let data = try Generations(cluster)
+        try data.begin(until: phase)
+        // Without its router, nobody repeats the script.
+        try cluster.restart(data.members.all + ["router-1"])
+        try cluster.run(for: .seconds(3))
+        try data.expect(generation: phase == .staging ? 1 : 2)
+    }
+
+    @Test(arguments: [Phase.staging, .applying])
+    func aSnapshotCarriesTheParts(phase: Phase) throws {
+        let cluster = try TestCluster(groups: 1, nodeSettings: .shortLog())
+        let data = try Generations(cluster)
+        let (lagging, other) = (data.members.followers[0], data.members.followers[1])
+        try cluster.crash(lagging)
+        try data.begin(until: .locked)
+        try #require(data.waitForReply() == "2")
+        try cluster.waitForLogTruncation()
+        try data.begin(until: phase)
+        // The commit hardly advances until the lagging follower can acknowledge entries.
+        let slow = try #require(cluster.simulation.node(named: other))
+        slow.stallDisk(for: .seconds(3))
+        try cluster.start(lagging)
+        try cluster.waitForLog(.snapshotInstalled, by: [lagging])
+        try #require(data.commit(on: lagging).map(phase.isReached) == true)
+        #expect(try data.waitForReply() == "3")
+        try cluster.waitUntilReplicated()
+        try cluster.makeLeader(lagging, of: Generations.table)
+        try data.expect(generation: 3)
+    }
+
+    @Test(arguments: [Phase.staging, .applying], [false, true])
+    func aMoveWaitsForTheCommit(phase: Phase, isHandover: Bool) throws {
+        let cluster = try TestCluster(spares: 0, hasHandovers: isHandover)
+        let data = try Generations(cluster)
+        let shard = try cluster.shards(of: Generations.table)[0]
+        for node in cluster.simulation.nodes { node.diskLatencyMax = .milliseconds(20) }
+        try data.begin(until: phase)
+        let move = try cluster.begin(API.Move(shard: shard.id), until: .switching)
+        try #require(data.commit(on: data.members.leader) != nil)
+        #expect(try data.waitForReply() == "2")
+        try move.waitForEnd()
+        #expect(try cluster.shards(of: Generations.table)[0].group != shard.group)
+        try data.expect(generation: 2)
+    }
+
+    @Test func aShardThatIsBeingCopiedTakesACommit() throws {
+        let cluster = try TestCluster(spares: 0, nodeSettings: ["copy.rate": "256KiB"])
+        let data = try Generations(cluster)
+        for index in 0..<8 {
+            try cluster.redis("SET", "a\(index)", cluster.randomValue(bytes: 500_000))
+        }
+        let move = try cluster.begin(API.Move(shard: cluster.shards(of: Generations.table)[0].id))
+        try move.waitForCopy()
+        try data.begin(until: .applying)
+        try #require(move.step == .copying)
+        #expect(try data.waitForReply() == "2")
+        try move.waitForEnd()
+        try data.expect(generation: 2)
+    }
+
+    @Test func aFlushWaitsForTheCommit() throws {
+        let data = try Generations(TestCluster(groups: 1))
+        for node in data.cluster.simulation.nodes { node.diskLatencyMax = .milliseconds(20) }
+        try data.begin(until: .decided)
+        try data.cluster.redis("FLUSHDB")
+        #expect(try data.waitForReply() == "2")
+        #expect(try data.cluster.redis("DBSIZE") == "0")
+    }
+
+    @Test func aDiskThatFillsUpAbortsTheCommit() throws {
+        let data = try Generations(TestCluster(groups: 1))
+        for node in data.cluster.simulation.nodes { node.diskLatencyMax = .milliseconds(200) }
+        try data.begin(until: .locked)
+        let leader = try #require(data.cluster.simulation.node(named: data.members.leader))
+        leader.leaveFree(bytes: 512 << 20)
+        #expect(try data.waitForReply().hasPrefix("OOM"))
+        try data.expect(generation: 1)
+    }
+
+    @Test(arguments: [Phase.staging, .applying])
+    func anUnsafeQuorumRecoveryKeepsAllOrNothing(phase: Phase) throws {
+        let cluster = try TestCluster(groups: 1)
+        let data = try Generations(cluster)
+        try data.begin(until: phase)
+        let lost = [data.members.leader, data.members.followers[1]]
+        try cluster.crash(lost + ["router-1"])
+        cluster.simulation.replicaInvariants.isPastLost = true
+        try cluster.start("router-1")
+        try cluster.poll("the lost nodes to be declared down") {
+            try cluster.admin(API.ListNodes()).nodes.count { $0.state == "down" } == 2
+        }
+        let survivor = try #require(data.commit(on: data.members.followers[0]))
+        try cluster.complete(API.RecoverGroup(group: data.members.group))
+        try data.expect(generation: survivor.decision == nil ? 1 : 2)
+    }
+
+    @Test func aBackupThatEndsWithinACommitRestoresNoneOfIt() throws {
+        let cluster = try TestCluster(spares: 0, groups: 1, hasBackup: true)
+        let data = try Generations(cluster)
+        let backup = BackupOperator(cluster.simulation)
+        try backup.backUp()
+        let before = backup.objects(ofKind: "c")
+        try data.begin(until: .applying)
+        let nodes = cluster.simulation.nodes
+        for from in nodes {
+            for to in nodes where to !== from { cluster.simulation.block(from: from, to: to) }
+        }
+        try cluster.run(for: .seconds(5))
+        for node in nodes { try #require(data.commit(on: node.name)?.appliedPartCount ?? 0 > 0) }
+        try #require(backup.objects(ofKind: "c") != before)
+        let site = try TestCluster(spares: 0, groups: 1)
+        _ = try BackupOperator(site.simulation).restoreSite(from: backup.copyBackup(as: "lost"))
+        #expect(try Generations.generation(in: site) == "1")
+
+        // The records that were applied before the crash are in no log entry.
+        cluster.simulation.healNetwork()
+        try cluster.restart(data.members.all)
+        try data.expect(generation: 2)
+        try backup.backUp()
+        try backup.restore(Generations.table, at: "latest", as: "_db2")
+        #expect(try Generations.generation(in: cluster, database: 2) == "2")
+    }
+}
