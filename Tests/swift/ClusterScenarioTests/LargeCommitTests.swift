@@ -1,4 +1,4 @@
-// Scripts whose effects span many log entries, with a fault in each phase of their commit.
+// Transactions whose effects span many log entries, with a fault in each phase of their commit.
 
 import AdminAPI
 import ClusterSimulator
@@ -9,54 +9,55 @@ import RESP
 import ShardCore
 import Testing
 
-/// A database in which each run of a script rewrites 3 MiB of strings, replaces a list and deletes a key.
+/// A database in which each transaction rewrites 3 MiB of strings, replaces a list and deletes a key.
 private final class Generations: OpaqueInFailures {
     static let table = "_db1"
     private static let keyCount = 48
-    private static let write = """
-        local n = redis.call('INCR', 'generation')
-        for i = 1, \(keyCount) do
-          redis.call('SET', 'key' .. i, n)
-          redis.call('SETRANGE', 'key' .. i, 65000, 'x')
-        end
-        redis.call('DEL', 'list', 'only' .. (n - 1))
-        redis.call('SET', 'only' .. n, n)
-        for i = 1, 20 do redis.call('RPUSH', 'list', n .. string.rep('x', 1000)) end
-        return n
-        """
-    /// Returns the generation, or the name of a key that disagrees with it.
-    private static let read = """
-        local n = redis.call('GET', 'generation')
-        for i = 1, \(keyCount) do
-          if redis.call('GETRANGE', 'key' .. i, 0, 0) ~= n then return 'key' .. i end
-        end
-        local list = redis.call('LRANGE', 'list', 0, -1)
-        for i = 1, 20 do if list[i]:sub(1, 1) ~= n then return 'list' end end
-        if redis.call('EXISTS', 'only' .. (n - 1), 'only' .. (n + 1)) > 0 then return 'only' end
-        return redis.call('GET', 'only' .. n)
-        """
 
     let cluster: TestCluster
     private(set) var members: Members
+    private var begunCount = 1
     private var reply: RESPReply?
     private var connection: RedisConnection?
 
     /// Writes generation 1.
     init(_ cluster: TestCluster) throws {
         self.cluster = cluster
-        try cluster.redis("SELECT", "1")
-        try #require(cluster.redis("EVAL", Self.write, "0") == "1")
+        try #require(cluster.pipeline(Self.transaction(writing: 1)).last?.strings.first == "1")
         members = try cluster.members(of: Self.table)
         try cluster.waitUntilReplicated()
     }
 
-    static func generation(in cluster: TestCluster, database: Int = 1) throws -> String {
-        var reply: RESPReply?
-        try cluster.poll("database \(database)") {
-            reply = try cluster.pipeline([["SELECT", "\(database)"], ["EVAL", read, "0"]])[1]
-            return reply?.isRejection == false
+    /// The transaction that writes generation `n`. Its first reply counts how often any generation was written.
+    private static func transaction(writing n: Int) -> [[String]] {
+        var commands = [["SELECT", "1"], ["MULTI"], ["INCR", "generation"]]
+        for index in 0..<keyCount {
+            commands += [
+                ["SET", "key\(index)", "\(n)"], ["SETRANGE", "key\(index)", "66000", "x"],
+            ]
         }
-        return try #require(reply).string
+        let elements = Array(repeating: "\(n)" + String(repeating: "x", count: 1_000), count: 20)
+        return commands + [
+            ["DEL", "list", "only\(n - 1)"], ["SET", "only\(n)", "\(n)"],
+            ["RPUSH", "list"] + elements,
+            ["EXEC"],
+        ]
+    }
+
+    /// Returns the generations of all records, each once.
+    static func generation(in cluster: TestCluster, database: Int = 1) throws -> String {
+        let reads =
+            [["SELECT", "\(database)"], ["MULTI"], ["GET", "generation"]]
+            + (0..<keyCount).map { ["GETRANGE", "key\($0)", "0", "0"] }
+            + [["LRANGE", "list", "0", "-1"], ["MGET", "only1", "only2", "only3"], ["EXEC"]]
+        var replies: [RESPReply]?
+        try cluster.poll("database \(database)") {
+            replies = try cluster.pipeline(reads).last?.elements
+            return replies != nil
+        }
+        let values = try #require(replies).flatMap { $0.elements ?? [$0] }.compactMap(\.text)
+        #expect(values.count == 1 + keyCount + 20 + 1)
+        return Set(values.map { $0.prefix(1) }).sorted().joined(separator: " and ")
     }
 
     func commit(on node: String) -> LargeCommit? {
@@ -67,9 +68,9 @@ private final class Generations: OpaqueInFailures {
     /// Starts to write the next generation, and stops when the leader has reached the phase.
     func begin(until phase: LargeCommitTests.Phase) throws {
         members = try cluster.members(of: Self.table)
-        reply = nil
+        (reply, begunCount) = (nil, begunCount + 1)
         connection = cluster.simulation.connect()
-        connection?.send([["SELECT", "1"], ["EVAL", Self.write, "0"]]) { [weak self] in
+        connection?.send(Self.transaction(writing: begunCount)) { [weak self] in
             self?.reply = $0?.last
         }
         try cluster.wait("the phase \(phase)") {
@@ -78,8 +79,8 @@ private final class Generations: OpaqueInFailures {
     }
 
     func waitForReply() throws -> String {
-        try cluster.wait("the script's reply") { reply != nil }
-        return try #require(reply).string
+        try cluster.wait("the reply") { reply != nil }
+        return try #require(reply?.strings.first ?? reply?.string)
     }
 
     /// Checks that the database is whole, and that nothing is left of the commit.
@@ -99,7 +100,7 @@ private final class Generations: OpaqueInFailures {
             switch self {
             case .locked: true
             case .staging: commit.stagedPartCount >= 10
-            case .staged: commit.stagedPartCount >= 49
+            case .staged: commit.stagedPartCount >= 48
             case .decided: commit.decision != nil
             case .applying: commit.appliedPartCount >= 10
             case .applied: commit.appliedPartCount + 2 >= commit.decision?.effectPartCount ?? .max
@@ -135,7 +136,7 @@ private final class Generations: OpaqueInFailures {
     }
 
     @Test(arguments: Phase.allCases)
-    func theScriptRunsOnceThroughACrashOfTheLeader(phase: Phase) throws {
+    func aTransactionRunsOnceThroughACrashOfTheLeader(phase: Phase) throws {
         let data = try Generations(TestCluster(groups: 1))
         try data.begin(until: phase)
         try data.cluster.crash(data.members.leader)
@@ -147,7 +148,7 @@ private final class Generations: OpaqueInFailures {
     }
 
     @Test(arguments: [Phase.staging, .applying])
-    func theScriptRunsOnceThroughALeaderTransfer(phase: Phase) throws {
+    func aTransactionRunsOnceThroughALeaderTransfer(phase: Phase) throws {
         let data = try Generations(TestCluster(groups: 1))
         let cluster = data.cluster
         // The commit must outlast the controller's command.
@@ -169,10 +170,10 @@ private final class Generations: OpaqueInFailures {
     func aRestartOfAllNodesKeepsOnlyADecidedCommit(phase: Phase, engine: EngineKind) throws {
         let cluster = try TestCluster(engine: engine, groups: 1, nodeSettings: .shortLog())
         try cluster.admin(
-            API.CreateTable(name: Generations.table, engine: engine == .lsm ? "LSM" : "BTREE"))
+            API.CreateTable(name: Generations.table, engine: engine.description))
         let data = try Generations(cluster)
         try data.begin(until: phase)
-        // Without its router, nobody repeats the script.
+        // Without its router, nobody repeats the transaction.
         try cluster.restart(data.members.all + ["router-1"])
         try cluster.run(for: .seconds(3))
         try data.expect(generation: phase == .staging ? 1 : 2)
@@ -245,7 +246,7 @@ private final class Generations: OpaqueInFailures {
         try data.begin(until: .locked)
         let leader = try #require(data.cluster.simulation.node(named: data.members.leader))
         leader.leaveFree(bytes: 512 << 20)
-        #expect(try data.waitForReply().hasPrefix("OOM"))
+        #expect(try data.waitForReply().hasPrefix("TRYAGAIN"))
         try data.expect(generation: 1)
     }
 

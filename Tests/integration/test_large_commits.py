@@ -1,0 +1,60 @@
+"""A transaction whose changes exceed a log entry takes effect whole, even if its leader dies meanwhile."""
+
+from concurrent.futures import ThreadPoolExecutor
+
+import redis
+from conftest import wait_for
+
+KEYS = [f"key:{index}" for index in range(96)]
+VALUE_BYTES = 256 << 10
+
+
+def write(client, generation):
+    """Rewrites 24 MiB with a few bytes of commands, and returns the number of writes so far."""
+    transaction = client.pipeline()
+    transaction.incr("writes")
+    transaction.rpush("history", generation)
+    for key in KEYS:
+        transaction.set(key, generation)
+        transaction.setrange(key, VALUE_BYTES - 1, "x")
+    return transaction.execute()[0]
+
+
+def generations(client):
+    transaction = client.pipeline()
+    transaction.get("writes")
+    transaction.lindex("history", -1)
+    for key in KEYS:
+        transaction.getrange(key, 0, 0)
+    return set(transaction.execute())
+
+
+def test_a_large_commit_is_atomic_when_its_leader_is_killed(fresh_cluster):
+    cluster = fresh_cluster
+    client = cluster.redis(timeout=120, db=1)
+    assert write(client, 1) == 1
+    assert generations(client) == {b"1"}
+    assert client.strlen(KEYS[-1]) == VALUE_BYTES
+
+    cluster.wait_until_equal()
+    leader = cluster.group_of("_db1")["leader"]
+    directory = cluster.directory / leader
+
+    def stored_bytes():
+        return sum(path.stat().st_blocks * 512 for path in directory.rglob("*") if path.is_file())
+
+    before = stored_bytes()
+    with ThreadPoolExecutor() as pool:
+        second = pool.submit(write, cluster.redis(timeout=120, db=1), 2)
+        wait_for(lambda: second.done() or stored_bytes() > before + (4 << 20), what="the first parts")
+        cluster.keep_away(leader)
+        try:
+            assert second.result() == 2
+            allowed = [{b"2"}]
+        except redis.ResponseError as error:
+            # The election may outlast the router's deadline.
+            assert str(error).split()[0] in ("UNKNOWN", "UNAVAILABLE"), error
+            allowed = [{b"1"}, {b"2"}]
+    cluster.start(leader)
+    cluster.wait_until_equal()
+    assert wait_for(lambda: generations(client), what="the database") in allowed
