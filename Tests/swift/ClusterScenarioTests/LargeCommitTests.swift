@@ -281,7 +281,7 @@ private final class Generations: OpaqueInFailures {
         try cluster.run(for: .seconds(5))
         for node in nodes { try #require(data.commit(on: node.name)?.appliedPartCount ?? 0 > 0) }
         try #require(backup.objects(ofKind: "c") != before)
-        let site = try TestCluster(spares: 0, groups: 1)
+        let site = try TestCluster(spares: 0, groups: 1, site: 1)
         _ = try BackupOperator(site.simulation).restoreSite(from: backup.copyBackup(as: "lost"))
         #expect(try Generations.generation(in: site) == "1")
 

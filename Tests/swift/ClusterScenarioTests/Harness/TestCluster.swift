@@ -28,16 +28,18 @@ final class TestCluster {
     private var generator = SeededRandom(seed: seed)
     private var connections: [Int: RedisConnection] = [:]
 
-    /// With an `engine`, nodes run RocksDB and LMDB. Otherwise their engines are simulated.
+    /// With an `engine`, nodes run RocksDB and LMDB. Otherwise their engines are simulated. Each `site` has its own
+    /// cluster ID.
     init(
         engine: EngineKind? = nil, nodes: Int = 3, spares: Int = 1, routers: Int = 1,
         groups: Int = 2, disks: Int = 1,
         hasController: Bool = true, hasBackup: Bool = false, hasHandovers: Bool = false,
-        nodeSettings: [String: String] = [:]
+        nodeSettings: [String: String] = [:], site: UInt64 = 0
     ) throws {
         let directory = ScratchDirectory()
         var configuration = ClusterConfiguration(
-            seed: Self.seed, nodes: nodes, spares: spares, controllers: hasController ? 1 : 0,
+            seed: Self.seed &+ site, nodes: nodes, spares: spares,
+            controllers: hasController ? 1 : 0,
             routers: routers,
             disksPerNode: disks, realEngines: engine != nil, nodeSettings: nodeSettings,
             controllerSettings: [
