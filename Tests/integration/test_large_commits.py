@@ -1,5 +1,6 @@
 """A transaction whose changes exceed a log entry takes effect whole, even if its leader dies meanwhile."""
 
+import os
 from concurrent.futures import ThreadPoolExecutor
 
 import redis
@@ -15,8 +16,7 @@ def write(client, generation):
     transaction.incr("writes")
     transaction.rpush("history", generation)
     for key in KEYS:
-        transaction.set(key, generation)
-        transaction.setrange(key, VALUE_BYTES - 1, "x")
+        transaction.setrange(key, 0, generation)
     return transaction.execute()[0]
 
 
@@ -32,6 +32,8 @@ def generations(client):
 def test_a_large_commit_is_atomic_when_its_leader_is_killed(fresh_cluster):
     cluster = fresh_cluster
     client = cluster.redis(timeout=120, db=1)
+    for key in KEYS:
+        client.set(key, os.urandom(VALUE_BYTES))
     assert write(client, 1) == 1
     assert generations(client) == {b"1"}
     assert client.strlen(KEYS[-1]) == VALUE_BYTES

@@ -23,6 +23,11 @@ private final class Generations: OpaqueInFailures {
     /// Writes generation 1.
     init(_ cluster: TestCluster) throws {
         self.cluster = cluster
+        try cluster.redis("SELECT", "1")
+        // Each value fills more than half of a part.
+        for index in 0..<Self.keyCount {
+            try cluster.redis("SET", "key\(index)", cluster.randomValue(bytes: 66_000))
+        }
         try #require(cluster.pipeline(Self.transaction(writing: 1)).last?.strings.first == "1")
         members = try cluster.members(of: Self.table)
         try cluster.waitUntilReplicated()
@@ -31,11 +36,7 @@ private final class Generations: OpaqueInFailures {
     /// The transaction that writes generation `n`. Its first reply counts how often any generation was written.
     private static func transaction(writing n: Int) -> [[String]] {
         var commands = [["SELECT", "1"], ["MULTI"], ["INCR", "generation"]]
-        for index in 0..<keyCount {
-            commands += [
-                ["SET", "key\(index)", "\(n)"], ["SETRANGE", "key\(index)", "66000", "x"],
-            ]
-        }
+        commands += (0..<keyCount).map { ["SETRANGE", "key\($0)", "0", "\(n)"] }
         let elements = Array(repeating: "\(n)" + String(repeating: "x", count: 1_000), count: 20)
         return commands + [
             ["DEL", "list", "only\(n - 1)"], ["SET", "only\(n)", "\(n)"],
