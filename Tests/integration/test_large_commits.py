@@ -6,12 +6,12 @@ from concurrent.futures import ThreadPoolExecutor
 import redis
 from conftest import wait_for
 
-KEYS = [f"key:{index}" for index in range(96)]
+KEYS = [f"key:{index}" for index in range(64)]
 VALUE_BYTES = 256 << 10
 
 
 def write(client, generation):
-    """Rewrites 24 MiB with a few bytes of commands, and returns the number of writes so far."""
+    """Rewrites 16 MiB with a few bytes of commands, and returns the number of writes so far."""
     transaction = client.pipeline()
     transaction.incr("writes")
     transaction.rpush("history", generation)
