@@ -154,7 +154,7 @@ DECLARED_LABELS = {
     "kvrouter_user_bytes_total": "`user` (the 32 busiest); `direction`=in,out",
     "kvrouter_user_operations_total": "`user` (the 32 busiest)",
     **{f"kvrouter_quota_{name}": "`kind`=user,table; `name`; `resource`=requests,bytes"
-       for name in ("limit", "refusals_total", "share_ratio", "used_total")},
+       for name in ("limit", "refusals_total", "share_ratio", "surcharges_total", "used_total")},
 }
 
 #: What a reader needs to know beyond a family's help text.

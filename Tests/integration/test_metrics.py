@@ -22,7 +22,7 @@ SECTIONS = {"kvnode": "kvnode", "kvrouter": "kvrouter", "kvcontrollerd": "kvcont
 MAY_BE_EMPTY = {"kvcontroller_findings", "kvcontroller_finding_info",
                 "kvnode_shard_hottest_key_percent", "kvnode_shard_operations_per_second",
                 "kvrouter_quota_limit", "kvrouter_quota_share_ratio", "kvrouter_quota_used_total", "kvrouter_quota_refusals_total",
-                "kvnode_group_operations_total"}
+                "kvrouter_quota_surcharges_total", "kvnode_group_operations_total"}
 
 
 def fetch(daemon, path, method="GET", **headers):

@@ -106,7 +106,7 @@ extension FormatVersion {
     @inlinable public static var largeCommits: Self { .seventh }
     /// A program carries the source of each script once.
     @inlinable public static var sharedScripts: Self { .seventh }
-    /// Programs name their user, and their results report the CPU time and the bytes written.
+    /// Programs name their user, and leaders report the CPU time and written bytes that quotas charge.
     @inlinable public static var fairShares: Self { .seventh }
     /// Access rules can name a database.
     @inlinable public static var databasePermissions: Self { .seventh }

@@ -114,6 +114,8 @@ public enum FrameKind: UInt8, Sendable {
     case waitCancellations = 68
     /// Node to router, from format version 7: the blocked commands that must stop waiting, a sequence of `WaitNotice`.
     case waitNotices = 69
+    /// Node to router, from format version 7: what unanswered requests cost quotas, a sequence of `Surcharge`.
+    case surcharges = 75
     /// Router to the pub/sub hub (`HubInput`), and back (`HubEvent`).
     case hubInput = 70
     case hubEvent = 71

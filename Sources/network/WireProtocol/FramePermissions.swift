@@ -10,6 +10,7 @@ public enum FramePermissions {
         return switch kind {
         case .hello, .goodbye, .ping, .pong, .secure, .renewed: true
         case .requests, .writeInquiry, .hubInput: direction == (.router, .node)
+        case .surcharges: direction == (.node, .router)
         case .responses, .requestCosts, .writeOutcomes, .hubEvent: direction == (.node, .router)
         case .waitCancellations: direction == (.router, .node)
         case .waitNotices: direction == (.node, .router)

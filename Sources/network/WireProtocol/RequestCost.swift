@@ -6,9 +6,11 @@ import KVBase
 /// is `isExecution`.
 public struct RequestCost: Equatable, Sendable {
     private static let executionFlag: UInt32 = 1 << 31
+    /// The most CPU time that one entry can carry, about 2.1 s.
+    public static let timeMax = Nanoseconds(UInt64(executionFlag - 1))
 
     public let token: UInt32
-    /// The CPU time, which the encoding caps at 2.1 s.
+    /// The CPU time, which the encoding caps at `timeMax`.
     public let time: Nanoseconds
     /// Whether the node timed this request alone. Otherwise `time` is a share of a frame or log
     /// entry, which may be sampled, and is meaningful only in sums.

@@ -98,6 +98,7 @@ final class NodeClient: RPCConnectionDelegate {
         case .responses: try router.receiveResponses(from: node, body)
         case .requestCosts: try router.receiveCosts(from: node, body)
         case .waitNotices: try router.receiveWaitNotices(from: node, body)
+        case .surcharges: try router.receiveSurcharges(from: node, body)
         case .quorumResponses: try router.receiveQuorumResponses(from: node, body)
         case .writeOutcomes: try router.receiveResolutions(from: node, body)
         case .hubEvent: try router.receiveHubEvent(from: node, body)

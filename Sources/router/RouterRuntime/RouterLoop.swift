@@ -173,7 +173,9 @@ final class RouterLoop: LoopService {
     }
 
     private func refuse(_ connection: TCPConnection) {
-        refused.add(connection, security: keyring.clients, isProxy: isProxy(connection))
+        refused.add(
+            connection, security: keyring.clients, isProxy: isProxy(connection),
+            candidates: max(0, router.clients.count - sessionsMax))
         let isByChoice = router.clients.count >= options.core.clientsMax
         log.warning(
             "client refused: "

@@ -40,7 +40,8 @@ public enum RouterMain {
             "clients.max", .integer(1...1_000_000), default: "10000", reloads: true,
             help:
                 "Maximum number of client connections. At the limit, a new connection replaces"
-                + " a connection that has yet to authenticate, or is answered with an error and"
+                + " a connection that has yet to authenticate or whose user has more than its share,"
+                + " or is answered with an error and"
                 + " closed."),
         Setting(
             "tables.implicit", .boolean, default: "true", reloads: true,
@@ -58,7 +59,7 @@ public enum RouterMain {
         Setting(
             "clients.input-max", .bytes((1 << 20)...(1 << 40)), default: "512MiB", reloads: true,
             help: "Limit on the incomplete commands and open transactions of all clients together."
-                + " Above it, the client that holds most is closed."),
+                + " Above it, the user that holds most loses its largest client."),
         Setting(
             "auth.password", .string, secret: true, reloads: true,
             help: "Password of the user `default`; without it clients need none unless the cluster"

@@ -52,7 +52,7 @@ private final class LimitedRouter {
     }
 
     func charge(_ charge: QuotaCharge) {
-        limiter.charge(charge, user: "shop", table: nil, now: now)
+        limiter.charge(charge, user: UserKey("shop"), table: nil, now: now)
     }
 
     /// A command on a table that has the limited user's name.
@@ -138,7 +138,8 @@ private final class LimitedRouter {
         router.limiter.apply(quotas.map { QuotaShare($0, parts: whole) }, now: router.now)
         router.charge(.request(bytes: 1))
         #expect(router.admit() == .delay)
-        router.limiter.charge(.request(bytes: 1), user: "other", table: "shop", now: router.now)
+        router.limiter.charge(
+            .request(bytes: 1), user: UserKey("other"), table: "shop", now: router.now)
         #expect(router.refusal()?.message.hasPrefix("quota exceeded: table shop") == true)
     }
 

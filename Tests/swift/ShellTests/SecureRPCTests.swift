@@ -100,7 +100,7 @@ private final class Talker: RPCConnectionDelegate {
             [
                 .responses, .requestCosts, .writeOutcomes, .leaderNotice, .finished,
                 .quorumResponses,
-                .hubEvent, .waitNotices,
+                .hubEvent, .waitNotices, .surcharges,
             ]
         ),
         (

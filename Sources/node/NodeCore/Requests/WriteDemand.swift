@@ -41,6 +41,25 @@ extension ValueUpdate {
     }
 }
 
+extension WriteDecision {
+    /// The bytes that `operation` writes beyond its own, if it appends to a string or overwrites part of one.
+    public func rewrittenBytes(by operation: ClientOperation) -> Int {
+        guard case .putNew(let value) = effect, value.kind == .string,
+            value.content.count > operation.value.count
+        else { return 0 }
+        var update: ValueUpdate?
+        if operation.code == .update {
+            update = try? ValueUpdate(operation.value)
+        } else if case .value(let change)? = try? RecordUpdate(operation.value).action {
+            update = change
+        }
+        switch update?.change {
+        case .append, .overwrite: return value.content.count - operation.value.count
+        default: return 0
+        }
+    }
+}
+
 extension ClientOperation {
     /// Whether the operation's effect or response depends on the stored record.
     public var dependsOnPrevious: Bool {

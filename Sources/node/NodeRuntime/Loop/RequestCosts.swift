@@ -2,6 +2,7 @@ import KVBase
 import Metrics
 import NodeCore
 import ShardCore
+import WireProtocol
 
 /// Charges CPU time to requests: each pays its share of a frame and of a log entry, and its own evaluation if that is timed. A
 /// charge must precede the response, after which the router reuses the token.
@@ -64,6 +65,15 @@ final class RequestCosts {
         if context.formatVersion >= .measuredLoad {
             sessions.session(of: waiter)?.report(time, isExecution: true, for: waiter)
         }
+    }
+
+    /// Has the request's router charge quotas for more than it has counted. Load accounting is not affected.
+    func surcharge(requests: Int = 0, bytes: Int = 0, to table: TableID, for waiter: Waiter) {
+        guard requests > 0 || bytes > 0, context.formatVersion >= .fairShares else { return }
+        sessions.session(of: waiter)?.report(
+            Surcharge(
+                token: UInt32(truncatingIfNeeded: waiter.token), table: table, requests: requests,
+                bytes: bytes))
     }
 
     // MARK: Frames

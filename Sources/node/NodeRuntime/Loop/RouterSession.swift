@@ -87,9 +87,20 @@ final class RouterSession {
 
     /// Reports CPU time for a request that has no response yet.
     func report(_ time: Nanoseconds, isExecution: Bool = false, for waiter: Waiter) {
-        respond(as: .requestCosts) {
-            CostFrame.write(time, isExecution: isExecution, for: waiter, into: &$0)
-        }
+        var rest = time
+        repeat {
+            let part = min(rest, RequestCost.timeMax)
+            respond(as: .requestCosts) {
+                CostFrame.write(part, isExecution: isExecution, for: waiter, into: &$0)
+            }
+            rest = rest - part
+        } while rest > .zero
+    }
+
+    /// Reports a surcharge for a request that has no response yet. Only routers enforce quotas.
+    func report(_ surcharge: Surcharge) {
+        guard connection.peer?.role == .router else { return }
+        respond(as: .surcharges) { surcharge.encode(into: &$0) }
     }
 
     /// Reserves space for the costs of the responses that follow. It must be filled before they are handed over.

@@ -3,7 +3,7 @@ import LeaderCommands
 import NodeCore
 import ShardCore
 
-/// Adds what programs cost to the load of their shard and keys, and to the statistics of commands.
+/// Adds what programs cost to the load of their shard and keys, to the statistics of commands, and to quotas.
 struct ProgramMeter {
     private let raft: RaftDriver
     private let writes: WritePipeline
@@ -11,6 +11,16 @@ struct ProgramMeter {
 
     init(_ raft: RaftDriver, writes: WritePipeline, intake: RequestIntake) {
         (self.raft, self.writes, self.intake) = (raft, writes, intake)
+    }
+
+    /// Charges quotas for the CPU time of one evaluation, whatever its outcome. Do not call it for one that lacked
+    /// records of a moving shard, which is not the client's doing.
+    func charge(
+        _ time: Nanoseconds, of output: ProgramRunner.Output?, _ job: ProgramJob,
+        in owned: OwnedShard
+    ) {
+        let requests = ProgramCharges.requests(for: time, commandCount: output?.runs.count ?? 1)
+        intake.costs.surcharge(requests: requests, to: owned.shard.table, for: job.waiter)
     }
 
     /// Counts a program once, when it has its final output.
@@ -24,6 +34,9 @@ struct ProgramMeter {
                     bytes: job.program.commands.count / share, job.waiter)
             }
         }
+        let written = ProgramCharges.bytes(
+            for: output.effects, sentBytes: job.program.commands.count)
+        intake.costs.surcharge(bytes: written, to: owned.shard.table, for: job.waiter)
         writes.counter.countResponse(bytes: sent, owned, job.waiter)
         intake.costs.load.add(bytes: sent, to: owned, group: raft.store.group)
         // The commands share the CPU time in proportion to their durations, which are cheaper to read.

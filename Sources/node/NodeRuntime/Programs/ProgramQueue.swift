@@ -195,6 +195,7 @@ final class ProgramQueue {
         let time = clock() - start
         job.cpuTime = job.cpuTime + time
         intake.costs.charge(time, to: [owned], group: raft.store.group, for: job.waiter)
+        if view.misses.keys.isEmpty { meter.charge(time, of: output, job, in: owned) }
         job.misses = []
         if !view.misses.keys.isEmpty {
             let bytes = job.readAhead.take(after: view.misses)

@@ -70,6 +70,8 @@ final class EngineChanges {
     /// When the entry at hand was proposed here, if it was.
     @exclusivity(unchecked) var proposed = Instant.origin
     @exclusivity(unchecked) var outcomes: [Outcome] = []
+    /// The bytes that the operations of `outcomes` have written beyond their own, which quotas charge.
+    @exclusivity(unchecked) var rewrites: [(waiter: Waiter, table: TableID, bytes: Int)] = []
     /// The total bytes of the previous records kept in `outcomes`.
     var previousBytes = 0
     /// Numbered writes that took effect, or whose condition did not hold.
@@ -111,6 +113,7 @@ final class EngineChanges {
         cleared.removeAll()
         outcomes.removeAll(keepingCapacity: true)
         settled.removeAll(keepingCapacity: true)
+        rewrites.removeAll(keepingCapacity: true)
         previousBytes = 0
         commands.removeAll()
         if !endedCommits.isEmpty { endedCommits = [] }
@@ -135,6 +138,7 @@ final class EngineChanges {
         _ body: () throws(DatabaseError) -> DatabaseError?
     ) throws(DatabaseError) -> DatabaseError? {
         let (count, byteCount, notedCount) = (batch.count, batch.byteCount, recorded.count)
+        let rewriteCount = rewrites.count
         touched.mark()
         let error = try body()
         if error == nil {
@@ -143,6 +147,7 @@ final class EngineChanges {
             touched.rollBack()
             batch.cut(toCount: count, byteCount: byteCount)
             recorded.removeLast(recorded.count - notedCount)
+            rewrites.removeLast(rewrites.count - rewriteCount)
         }
         return error
     }
@@ -158,6 +163,16 @@ final class EngineChanges {
     private func recordChange(_ sequencer: Sequencer, at index: Int) {
         guard recordsChanges else { return }
         recorded.append(RecordedChange(index: index, sequencer: stepSequencer ?? sequencer))
+    }
+
+    /// Adds a write to `rewrites`, if this replica responds to it.
+    func countRewrite(
+        _ decision: WriteDecision, by operation: ClientOperation, in owned: OwnedShard,
+        for waiter: Waiter?
+    ) {
+        guard let waiter else { return }
+        let bytes = decision.rewrittenBytes(by: operation)
+        if bytes > 0 { rewrites.append((waiter, owned.shard.table, bytes)) }
     }
 
     // MARK: Records

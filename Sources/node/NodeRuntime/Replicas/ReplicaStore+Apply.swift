@@ -57,6 +57,7 @@ extension ReplicaStore {
             try grow(operation, in: owned, sequencer, hash, &decision)
         }
         carryOut(decision, operation.value, hash)
+        changes.countRewrite(decision, by: operation, in: owned, for: waiter)
         settle(operation, decision.error)
         end(
             waiter, decision.error, decision.error == nil ? decision.sequencer : decision.previous,

@@ -27,7 +27,7 @@ extension ReplicaStore {
         var responses = ByteWriter()
         let error = try changes.together { () throws(DatabaseError) in
             if let error = try objection(to: transaction, operation, sequencer) { return error }
-            return try carryOut(transaction, operation, sequencer, into: &responses)
+            return try carryOut(transaction, operation, sequencer, waiter, into: &responses)
         }
         settle(operation, error)
         end(
@@ -74,7 +74,7 @@ extension ReplicaStore {
     /// fields of an inline hash that has become a table.
     private func carryOut(
         _ transaction: Transaction, _ whole: ClientOperation, _ sequencer: Sequencer,
-        into responses: inout ByteWriter
+        _ waiter: Waiter?, into responses: inout ByteWriter
     ) throws(DatabaseError) -> DatabaseError? {
         let end = changes.workBytes + Self.transactionWorkMax
         responses.write(UInt32(transaction.encodedCount - transaction.effects.count))
@@ -88,7 +88,7 @@ extension ReplicaStore {
             }
             if let response = early.removeValue(forKey: index) {
                 responses.writeRaw(response)
-            } else if let error = try carryOut(operation, sequencer, into: &responses) {
+            } else if let error = try carryOut(operation, sequencer, waiter, into: &responses) {
                 return error
             }
             guard changes.workBytes <= end else { return Self.transactionIsTooLarge }
@@ -127,7 +127,8 @@ extension ReplicaStore {
     }
 
     private func carryOut(
-        _ operation: ClientOperation, _ sequencer: Sequencer, into responses: inout ByteWriter
+        _ operation: ClientOperation, _ sequencer: Sequencer, _ waiter: Waiter?,
+        into responses: inout ByteWriter
     ) throws(DatabaseError) -> DatabaseError? {
         guard operation.code.isWrite else {
             var (claimant, isPaged) = (TableID?.none, false)
@@ -153,6 +154,7 @@ extension ReplicaStore {
             return error
         }
         carryOut(decision, operation.value, hash)
+        changes.countRewrite(decision, by: operation, in: owned, for: waiter)
         responses.write(
             decision, decision.error.map { Bytes($0.message.utf8) } ?? decision.response)
         return nil

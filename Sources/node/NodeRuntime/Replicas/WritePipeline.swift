@@ -424,6 +424,9 @@ final class WritePipeline {
         }
         clock.observe(store.state.floor)
         for number in changes.settled { settledWrites.record(number) }
+        for (waiter, table, bytes) in changes.rewrites {
+            costs.surcharge(bytes: bytes, to: table, for: waiter)
+        }
         for outcome in changes.outcomes { reply(outcome) }
     }
 

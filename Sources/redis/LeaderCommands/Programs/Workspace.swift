@@ -88,7 +88,10 @@ final class Workspace: RecordStore {
     /// Each changed record once, in the order of their first changes.
     var changes: [ProgramEffect] {
         undo.compactMap { key, replaced in
-            replaced?.unit ?? 0 == 0 ? ProgramEffect(key: key, value: entries[key]!.value) : nil
+            guard replaced?.unit ?? 0 == 0 else { return nil }
+            let value = entries[key]!.value
+            let bytes = ProgramCharges.bytes(for: value, replacing: replaced?.value)
+            return ProgramEffect(key: key, value: value, chargedBytes: bytes)
         }
     }
 
@@ -285,4 +288,6 @@ final class Workspace: RecordStore {
 public struct ProgramEffect: Sendable {
     public let key: HashedBytes
     public let value: NewValue?
+    /// What the change counts as in `ProgramCharges`.
+    var chargedBytes = 0
 }

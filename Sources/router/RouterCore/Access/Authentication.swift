@@ -36,6 +36,9 @@ struct Authentication {
     /// As in Redis, anonymous clients are the default user.
     var userName: String { account?.name ?? User.defaultName }
 
+    /// Whether the client has logged in with a password or a certificate.
+    var hasCredential: Bool { if case .none = credential { false } else { true } }
+
     // MARK: Identity
 
     mutating func identify(isBarred: Bool) {

@@ -27,6 +27,7 @@ final class Authenticator {
     private func setAccount(_ account: Account?, _ credential: Authentication.Credential) {
         usage.endAttribution()
         connection.authentication.setAccount(account, credential)
+        router.userDidChange(of: connection)
         setLoginPending(account == nil)
     }
 

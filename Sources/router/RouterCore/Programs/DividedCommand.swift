@@ -46,7 +46,10 @@ struct DividedCommand {
     }
 
     /// Fails if the command cannot be divided.
-    init?(_ command: ParsedCommand, _ id: CommandID, version: RESPVersion, router: Router)
+    init?(
+        _ command: ParsedCommand, _ id: CommandID, version: RESPVersion, router: Router,
+        user: UserKey
+    )
         throws(DatabaseError)
     {
         guard id.traits.target == .fields, case .store(let operation) = id.definition.body else {
@@ -75,7 +78,7 @@ struct DividedCommand {
             case .page(let cursor, let options):
                 let page = ScanPage(
                     table: command.bytes(1), cursor: cursor, count: options.count,
-                    cursors: router.cursors)
+                    cursors: router.cursors, user: user)
                 guard let page else { throw .invalidCursor }
                 kind = .page(page, options, request.reply)
             case .sample(let count, let hasValues):

@@ -188,7 +188,7 @@ final class ProgramLane {
                 do throws(DatabaseError) {
                     divided = try DividedCommand(
                         command, pipeline.commandID(first.slot), version: pipeline.version,
-                        router: router)
+                        router: router, user: connection.user)
                 } catch let invalid {
                     error = invalid
                 }

@@ -155,11 +155,11 @@ final class ProgramSender {
         if let digest = command.lookup { return scripts.didLookUp(digest, reply, command.slot) }
         let uncharged = (command.slot == chargedSlot ? 1 : 0)..<1 + command.additionalKeyCount
         if !uncharged.isEmpty, let route = route(of: command.key) {
-            for number in uncharged {
+            for _ in uncharged {
                 usage.charge(
                     route, isWrite: command.isWrite, 0,
                     pipeline.destination(command.slot, 0),
-                    isAdditionalKey: number > 0)
+                    isAdditionalKey: true)
             }
         }
         // A write has been applied, so its reply is sent in any case.

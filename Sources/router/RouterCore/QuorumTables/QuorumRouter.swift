@@ -4,6 +4,7 @@
 
 import KVBase
 import QuorumCore
+import SecurityCore
 import ShardCore
 
 /// The work that a call of `QuorumRouter` leaves to its owner, which must perform and remove it.
@@ -84,6 +85,7 @@ public struct QuorumRouter {
         let submitted: Instant
         let deadline: Instant
         let byteCount: Int
+        let user: UserKey
         /// The numbers of the operation's outstanding requests.
         var asked: [UInt64] = []
         /// The operations that are coalesced with this one, starting with itself; empty if it runs alone.
@@ -104,6 +106,7 @@ public struct QuorumRouter {
         var epoch: Epoch
         var kind: Kind
         var byteCount: Int
+        var user: UserKey
         var sentAt: Instant
 
         enum Kind {
@@ -131,14 +134,15 @@ public struct QuorumRouter {
         /// Whether a request to the node has timed out, and the node has not responded since.
         var isSilent = false
         /// The size of the requests that have no response yet.
-        var pendingBytes = 0
+        var pendingBytes = FairShares<UserKey>()
     }
 
     public internal(set) var tuning: RouterTuning
     public private(set) var counters = QuorumCounters()
     /// The total bytes of all running operations. `pendingOperations` counts those that a client still waits for.
-    public private(set) var pendingBytes = 0
+    public var pendingBytes: Int { pendingBytesByUser.total }
     public private(set) var pendingOperations = 0
+    private var pendingBytesByUser = FairShares<UserKey>()
 
     private var clock = QuorumOperation.Clock(number: .none)
     private var hasNumber = false
@@ -191,7 +195,7 @@ public struct QuorumRouter {
     /// Submits an operation on one key, and copies the key. A returned error means that it was not accepted.
     mutating func submit(
         _ goal: QuorumOperation.Goal, key: UnsafeRawBufferPointer, route: ClusterMap.Route,
-        for destination: Destination, now: Instant, _ map: ClusterMap,
+        for destination: Destination, of user: UserKey = .default, now: Instant, _ map: ClusterMap,
         into effects: inout QuorumEffects
     ) -> DatabaseError? {
         guard let table = map.tables[route.table], let policy = table.quorum else {
@@ -205,7 +209,7 @@ public struct QuorumRouter {
             group: route.location.group,
             shard: queueKey.shard, queueKey: queueKey, destination: destination, submitted: now,
             deadline: now + tuning.requestDeadline,
-            byteCount: Self.operationBytes + queueKey.key.count + goal.byteCount)
+            byteCount: Self.operationBytes + queueKey.key.count + goal.byteCount, user: user)
         if let error = admit(one, now: now) { return error }
         if case .read = goal { counters.reads += 1 } else { counters.writes += 1 }
         if queues[queueKey] != nil {
@@ -220,8 +224,9 @@ public struct QuorumRouter {
 
     /// Submits the request for one page of a shard. A returned error means that it was not accepted.
     mutating func submit(
-        _ page: PageRequest, route: ClusterMap.Route, for destination: Destination, now: Instant,
-        _ map: ClusterMap, into effects: inout QuorumEffects
+        _ page: PageRequest, route: ClusterMap.Route, for destination: Destination,
+        of user: UserKey = .default, now: Instant, _ map: ClusterMap,
+        into effects: inout QuorumEffects
     ) -> DatabaseError? {
         guard let table = map.tables[route.table], let policy = table.quorum,
             let placement = map.owners[route.location.shard]
@@ -235,7 +240,7 @@ public struct QuorumRouter {
             work: .page(listing), table: table.id, tableName: table.name, policy: policy,
             group: group,
             shard: route.location.shard, queueKey: nil, destination: destination, submitted: now,
-            deadline: deadline, byteCount: Self.operationBytes)
+            deadline: deadline, byteCount: Self.operationBytes, user: user)
         if let error = admit(one, now: now) { return error }
         counters.pages += 1
         step(lastSerial, now: now, map, into: &effects) { work, _, _, steps in
@@ -248,12 +253,13 @@ public struct QuorumRouter {
     private static let operationBytes = 256
 
     private mutating func admit(_ one: Running, now: Instant) -> DatabaseError? {
-        guard pendingBytes + one.byteCount <= tuning.pendingBytesMax else {
+        guard pendingBytesByUser.admits(one.byteCount, for: one.user, limit: tuning.pendingBytesMax)
+        else {
             counters.failed += 1
             return .routerOverloaded
         }
         lastSerial += 1
-        pendingBytes += one.byteCount
+        pendingBytesByUser.add(one.byteCount, to: one.user)
         pendingOperations += 1
         if let destination = one.destination { waiting[destination.client, default: 0] += 1 }
         running[lastSerial] = one
@@ -530,8 +536,9 @@ public struct QuorumRouter {
         _ map: ClusterMap, into effects: inout QuorumEffects
     ) -> Bool {
         let one = running[serial]!
-        guard let node = map.node(of: replica, in: one.group), let link = links[node], link.isOpen,
-            link.pendingBytes + one.byteCount <= tuning.nodePendingBytesMax
+        guard let node = map.node(of: replica, in: one.group), links[node]?.isOpen == true,
+            links[node]!.pendingBytes.admits(
+                one.byteCount, for: one.user, limit: tuning.nodePendingBytesMax)
         else { return false }
         let epoch = one.work.epoch!
         let kind = Message.Kind(content)
@@ -543,8 +550,8 @@ public struct QuorumRouter {
         lastNumber += 1
         messages[lastNumber] = Message(
             serial: serial, node: node, replica: replica, epoch: epoch, kind: kind,
-            byteCount: one.byteCount, sentAt: now)
-        links[node]!.pendingBytes += one.byteCount
+            byteCount: one.byteCount, user: one.user, sentAt: now)
+        links[node]!.pendingBytes.add(one.byteCount, to: one.user)
         running[serial]!.asked.append(lastNumber)
         counters.requests += 1
         effects.requests.append(
@@ -601,12 +608,14 @@ public struct QuorumRouter {
 
     private mutating func remove(_ serial: UInt64) {
         // Its outstanding requests stay in `messages` until they are answered or expire.
-        if let one = running.removeValue(forKey: serial) { pendingBytes -= one.byteCount }
+        if let one = running.removeValue(forKey: serial) {
+            pendingBytesByUser.add(-one.byteCount, to: one.user)
+        }
     }
 
     private mutating func forget(_ number: UInt64) {
         guard let message = messages.removeValue(forKey: number) else { return }
-        links[message.node]?.pendingBytes -= message.byteCount
+        links[message.node]?.pendingBytes.add(-message.byteCount, to: message.user)
         running[message.serial]?.asked.removeAll { $0 == number }
     }
 

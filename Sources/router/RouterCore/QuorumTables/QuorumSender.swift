@@ -46,7 +46,8 @@ final class QuorumSender {
         usage.charge(
             route, isWrite: goal != .read, key.count + goal.byteCount, destination, isQuorum: true)
         let error = router.quorum.submit(
-            goal, key: key, route: route, for: destination, now: router.now, router.core.map,
+            goal, key: key, route: route, for: destination, of: pipeline.connection.user,
+            now: router.now, router.core.map,
             into: &router.quorumEffects)
         if let error { pipeline.respond(destination, error) }
     }

@@ -38,6 +38,9 @@ struct QuotaGate {
         return admission
     }
 
+    /// Makes the deferred command ask for admission again, since the quota may be exhausted by then.
+    mutating func revokeAdmission() { isDelaying = true }
+
     /// Call when the deferred command runs again. Returns whether it was admitted before it was deferred.
     mutating func resumeDeferred() -> Bool {
         defer { isDelaying = false }

@@ -9,10 +9,12 @@ enum QuotaCharge: Hashable, Sendable {
     /// A key after the first of a multi-key request. It counts as a request, but has no response of its own.
     case additionalKey
     case response(bytes: Int)
+    /// What a leader has reported for a request's CPU time and written bytes.
+    case surcharge(QuotaAmounts)
 }
 
 /// Enforces this router's shares of the quotas. They do not expire: without a controller, the last ones still apply.
-public struct QuotaLimiter: Sendable {
+public struct QuotaLimiter {
     enum Admission: Equatable, Sendable {
         case run
         /// The command must wait, and ask for admission again once all earlier commands of its connection are answered.
@@ -25,18 +27,23 @@ public struct QuotaLimiter: Sendable {
         public var share: QuotaShare
         public var used: QuotaAmounts
         public var refused: QuotaAmounts
+        /// The part of `used` that leaders have reported.
+        public var surcharged: QuotaAmounts
     }
 
     private struct Entry {
-        let subject: QuotaSubject
+        let window: ProgramWindow
         var requests: QuotaBucket
         var bytes: QuotaBucket
         var expected = ExpectedResponses()
         var used = QuotaAmounts()
         var refused = QuotaAmounts()
+        var surcharged = QuotaAmounts()
         /// The used and refused totals at the last report.
         var reported = (used: QuotaAmounts(), refused: QuotaAmounts())
 
+        var subject: QuotaSubject { window.subject }
+        var limits: QuotaAmounts { QuotaAmounts(requests: requests.limit, bytes: bytes.limit) }
         var isExhausted: Bool { requests.isExhausted || bytes.isExhausted }
         var isFullyReserved: Bool { bytes.wouldBeExhausted(by: expected.bytes) }
         var mayRestrict: Bool { isExhausted || isFullyReserved }
@@ -61,6 +68,11 @@ public struct QuotaLimiter: Sendable {
             case .response(let count):
                 cost = QuotaAmounts(bytes: UInt64(count))
                 expected.didReceive(bytes: cost.bytes)
+            case .surcharge(let amounts):
+                cost = amounts
+                expected.expect(bytes: cost.bytes)
+                surcharged.requests += cost.requests
+                surcharged.bytes += cost.bytes
             }
             used.requests += cost.requests
             used.bytes += cost.bytes
@@ -71,7 +83,7 @@ public struct QuotaLimiter: Sendable {
 
     private var entries: [Entry] = []
     /// Indexes into `entries` by name. Each kind of subject has its own, so that a kind without quotas costs no hashing.
-    private var users: [String: Int] = [:]
+    private var users: [UserKey: Int] = [:]
     private var tables: [String: Int] = [:]
     private var reportedAt = Instant.origin
     public private(set) var hasQuotas = false
@@ -81,11 +93,14 @@ public struct QuotaLimiter: Sendable {
     /// Replaces all quotas. A changed limit starts with a full bucket, which lets an operator cancel a debt.
     public mutating func apply(_ shares: [QuotaShare], now: Instant) {
         if !hasQuotas { reportedAt = now }
+        // The commands that wait for a removed quota can run.
+        for entry in entries { entry.window.resize(for: QuotaAmounts()) }
         entries = shares.map { entry(for: $0, now: now) }
         (users, tables) = ([:], [:])
         for (index, entry) in entries.enumerated() {
+            entry.window.resize(for: entry.limits)
             switch entry.subject.kind {
-            case .user: users[entry.subject.name] = index
+            case .user: users[UserKey(entry.subject.name)] = index
             case .table: tables[entry.subject.name] = index
             }
         }
@@ -99,7 +114,9 @@ public struct QuotaLimiter: Sendable {
             QuotaBucket(limit: quota.limits[resource], parts: share.parts[resource], now: now)
         }
         guard let index = index(of: quota.subject) else {
-            return Entry(subject: quota.subject, requests: full(.requests), bytes: full(.bytes))
+            return Entry(
+                window: ProgramWindow(of: quota.subject), requests: full(.requests),
+                bytes: full(.bytes))
         }
         var entry = entries[index]
         for resource in QuotaResource.allCases {
@@ -113,7 +130,25 @@ public struct QuotaLimiter: Sendable {
     }
 
     private func index(of subject: QuotaSubject) -> Int? {
-        subject.kind == .user ? users[subject.name] : tables[subject.name]
+        subject.kind == .user ? users[UserKey(subject.name)] : tables[subject.name]
+    }
+
+    /// The windows in which a user's program on a table needs a place.
+    func windows(user: UserKey, table: @autoclosure () -> String) -> [ProgramWindow] {
+        [users[user], tables.isEmpty ? nil : tables[table()]].compactMap { index in
+            index.map { entries[$0].window }
+        }
+    }
+
+    /// Returns the error for a command that has waited too long for a place in the window.
+    mutating func countRefusal(by window: ProgramWindow) -> DatabaseError {
+        if let index = index(of: window.subject) {
+            entries[index].refused[entries[index].requests.limit > 0 ? .requests : .bytes] += 1
+        }
+        return DatabaseError(
+            .overloaded,
+            "quota exceeded: \(window.subject) has too many unanswered commands; retry in "
+                + "\(ProgramWindow.roundDuration.millisecondsRoundedUp) ms")
     }
 
     /// Refuses a command if one of its quotas is exhausted. Delays it if a byte quota is fully reserved for expected
@@ -146,7 +181,7 @@ public struct QuotaLimiter: Sendable {
     }
 
     /// Charges the quotas of a user and a table. `table` is nil if it has been dropped.
-    mutating func charge(_ charge: QuotaCharge, user: String, table: String?, now: Instant) {
+    mutating func charge(_ charge: QuotaCharge, user: UserKey, table: String?, now: Instant) {
         if let index = users[user] { self.charge(charge, at: index, now: now) }
         if let table, let index = tables[table] {
             self.charge(charge, at: index, now: now)
@@ -190,11 +225,11 @@ public struct QuotaLimiter: Sendable {
 
     public var statistics: [Statistics] {
         entries.map { entry in
-            let limits = QuotaAmounts(requests: entry.requests.limit, bytes: entry.bytes.limit)
             let parts = QuotaAmounts(requests: entry.requests.parts, bytes: entry.bytes.parts)
             return Statistics(
-                share: QuotaShare(Quota(entry.subject, limits), parts: parts), used: entry.used,
-                refused: entry.refused)
+                share: QuotaShare(Quota(entry.subject, entry.limits), parts: parts),
+                used: entry.used,
+                refused: entry.refused, surcharged: entry.surcharged)
         }
     }
 }

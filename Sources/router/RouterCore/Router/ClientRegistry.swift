@@ -15,8 +15,9 @@ public final class ClientRegistry {
     @exclusivity(unchecked) private var resumable: [ClientSession] = []
     private var pendingLogins = PendingLogins<ClientSession>()
     private(set) var inputBudget = InputBudget()
-    /// Whether the unread replies of all clients exceeded their limit at the last `measureUnreadReplies`.
-    private(set) var isFullOfReplies = false
+    private var connections = ConnectionShares()
+    /// The unread replies at the last `measureUnreadReplies`; empty if they were within their limit.
+    private var unreadReplies = FairShares<UserKey>()
 
     /// The session with this client number; nil if the client has left, or the number is used by the router itself.
     subscript(client: UInt32) -> ClientSession? {
@@ -25,7 +26,13 @@ public final class ClientRegistry {
 
     var all: [ClientSession] { sessions.compactMap { $0 } }
 
-    func insert(_ session: ClientSession) {
+    /// Adds a session. If `hasUsers` and the router is full, it is a candidate.
+    func insert(_ session: ClientSession, hasUsers: Bool) {
+        if hasUsers, connections.isFull {
+            session.connection.standing = .candidate
+        } else {
+            connections.add(session.connection.user)
+        }
         while sessions.count <= Int(session.pipeline.client) { sessions.append(nil) }
         precondition(self[session.pipeline.client] == nil)
         sessions[Int(session.pipeline.client)] = session
@@ -36,6 +43,7 @@ public final class ClientRegistry {
         precondition(self[session.pipeline.client] === session)
         sessions[Int(session.pipeline.client)] = nil
         count -= 1
+        uncount(session.connection)
         invariant(count > 0 || pendingLogins.count == 0 && inputBudget.total == InputBudget.Share())
     }
 
@@ -69,6 +77,61 @@ public final class ClientRegistry {
         unflushed.removeAll(keepingCapacity: true)
     }
 
+    // MARK: The limit on connections
+
+    /// Whether a new client may connect, given a `limit` on connections. At the limit, one that has not logged in may
+    /// be closed to make room. Otherwise, if `hasUsers`, a few more can connect as candidates.
+    func admit(from host: @autoclosure () -> String, limit: Int, hasUsers: Bool, now: Instant)
+        -> Bool
+    {
+        connections.limit = limit
+        return count < limit || evictPendingLogin(for: host(), now: now)
+            || hasUsers && count < limit + ConnectionShares.candidatesMax
+    }
+
+    func setUser(_ user: UserKey, of connection: Connection) {
+        if connection.standing == .counted {
+            connections.remove(connection.user)
+            connections.add(user)
+        }
+        connection.user = user
+    }
+
+    /// Counts a candidate, if necessary in place of another user's connection. Returns false if it must be refused.
+    func endCandidacy(of connection: Connection) -> Bool {
+        let user = connection.authentication.hasCredential ? connection.user : nil
+        switch connections.verdict(onCandidateOf: user) {
+        case .accept: break
+        case .replace(let largest): closeIdlest(of: largest)
+        case .refuse:
+            connection.standing = .removed
+            return false
+        }
+        connection.standing = .counted
+        connections.add(connection.user)
+        return true
+    }
+
+    /// Closes the user's connection that has sent nothing for longest, preferring those that wait for nothing.
+    private func closeIdlest(of user: UserKey) {
+        func rank(_ session: ClientSession) -> (Int, Instant) {
+            let isIdle = session.pipeline.isAnswered && !session.isSubscribed
+            return (isIdle ? 0 : 1, session.pipeline.deadline.arrivedAt)
+        }
+        let own = all.filter { $0.connection.user == user && $0.connection.standing == .counted }
+        guard let session = own.min(by: { rank($0) < rank($1) }) else { return }
+        let connection = session.connection
+        uncount(connection)
+        session.router.host.log(
+            .connectionShareExceeded(user: connection.userName, connection.address))
+        session.pipeline.disconnect()
+    }
+
+    private func uncount(_ connection: Connection) {
+        if connection.standing == .counted { connections.remove(connection.user) }
+        connection.standing = .removed
+    }
+
     // MARK: Logins
 
     func beginLogin(of client: UInt32, now: Instant) {
@@ -87,13 +150,14 @@ public final class ClientRegistry {
     }
 
     /// Closes an unauthenticated connection so that a client from `host` can connect. Returns false if none may be closed.
-    func evictPendingLogin(for host: String, now: Instant) -> Bool {
+    private func evictPendingLogin(for host: String, now: Instant) -> Bool {
         while let session = pendingLogins.evict(for: host, now: now) {
             session.authenticator.classifySilentClient()
             guard session.connection.authentication.isLoginPending else { continue }
             session.connection.recordRefusal(
                 .login,
                 "it had not authenticated, and its connection slot was needed for a new client")
+            uncount(session.connection)
             session.pipeline.disconnect()
             return true
         }
@@ -118,10 +182,21 @@ public final class ClientRegistry {
         inputBudget.replace(old, with: new)
     }
 
-    /// Closes the clients with the most unfinished input until the rest fits.
+    /// What each user holds of a budget, given what each session does.
+    private func shares(_ amount: (ClientSession) -> Int) -> FairShares<UserKey> {
+        var shares = FairShares<UserKey>()
+        for case let session? in sessions {
+            shares.add(amount(session), to: session.connection.user)
+        }
+        return shares
+    }
+
+    /// Closes clients until the unfinished input fits: of the user that has the most, the client that has the most.
     func enforceInputBudget(bytesMax: Int) {
         while inputBudget.total.unfinished > bytesMax,
-            let largest = all.max(by: { $0.inputShare.unfinished < $1.inputShare.unfinished })
+            let user = shares(\.inputShare.unfinished).largest,
+            let largest = all.filter({ $0.connection.user == user })
+                .max(by: { $0.inputShare.unfinished < $1.inputShare.unfinished })
         {
             let error = DatabaseError(
                 .overloaded, "the buffered input of all clients exceeds clients.input-max")
@@ -137,7 +212,15 @@ public final class ClientRegistry {
         sessions.reduce(0) { $0 + ($1?.connection.transport.pendingWriteBytes ?? 0) }
     }
 
-    func measureUnreadReplies() { isFullOfReplies = unreadBytes > FlowControl.totalUnreadBytesMax }
+    func measureUnreadReplies() {
+        unreadReplies =
+            unreadBytes > FlowControl.totalUnreadBytesMax
+            ? shares { $0.connection.transport.pendingWriteBytes } : FairShares()
+    }
+
+    func exceedsShareOfReplies(_ user: UserKey) -> Bool {
+        unreadReplies.exceedsShare(user, limit: FlowControl.totalUnreadBytesMax)
+    }
 
     /// Counts the reads and writes that have been in flight for longer than `time`.
     public func requestsWaiting(over time: Nanoseconds) -> UInt64 {

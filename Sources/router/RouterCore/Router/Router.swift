@@ -34,6 +34,7 @@ public final class Router {
     public let clients = ClientRegistry()
     private(set) var access: AccessPolicy
     @exclusivity(unchecked) public var quotas = QuotaLimiter()
+    @exclusivity(unchecked) var fullWindows = FullWindows()
 
     /// Routes operations to groups. Accesses cannot overlap: only `flush` calls out, and `RouterHost.send` does not call back.
     @exclusivity(unchecked) public internal(set) var core: RequestRouter
@@ -152,11 +153,12 @@ public final class Router {
 
     // MARK: Clients
 
-    /// Whether a new client may connect, given a `limit` on connections. At the limit, one that has not logged in may
-    /// be closed to make room. A refusal is counted in `statistics`.
+    private var hasUsers: Bool { !access.state.users.isEmpty }
+
+    /// Whether a new client may connect, given a `limit` on connections. A refusal is counted in `statistics`.
     public func admitClient(from address: @autoclosure () -> SocketAddress, limit: Int) -> Bool {
-        let hasSpace =
-            clients.count < limit || clients.evictPendingLogin(for: address().host, now: host.now)
+        let hasSpace = clients.admit(
+            from: address().host, limit: limit, hasUsers: hasUsers, now: host.now)
         if !hasSpace { statistics.refusedClients += 1 }
         return hasSpace
     }
@@ -167,9 +169,17 @@ public final class Router {
             Connection(
                 self, transport: transport, client: core.openClient(),
                 serial: statistics.acceptedClients))
-        clients.insert(session)
+        clients.insert(session, hasUsers: hasUsers)
         session.authenticator.classifySilentClient()
         return session
+    }
+
+    /// Call when a connection has got another account.
+    func userDidChange(of connection: Connection) {
+        // After closing, another session may have the client number.
+        guard clients[connection.client]?.connection === connection else { return }
+        clients.setUser(UserKey(connection.userName), of: connection)
+        core.setUser(connection.user, of: connection.client)
     }
 
     func sessionDidClose(_ session: ClientSession) {
@@ -249,6 +259,25 @@ public final class Router {
             let cost = try RequestCost(from: &reader)
             guard let destination = core.destination(of: cost.token, sentTo: node) else { continue }
             clients[destination.client]?.usage.charge(cost, destination)
+        }
+    }
+
+    /// A node reports what requests that it has yet to answer cost quotas. They are charged even if their client has
+    /// left or timed out.
+    public func receiveSurcharges(from node: NodeID, _ body: UnsafeRawBufferPointer)
+        throws(DatabaseError)
+    {
+        guard quotas.hasQuotas else { return }
+        tick()
+        var reader = ByteReader(body)
+        while !reader.isAtEnd {
+            let surcharge = try Surcharge(from: &reader)
+            guard let user = core.user(of: surcharge.token, sentTo: node) else { continue }
+            let amounts = QuotaAmounts(
+                requests: UInt64(surcharge.requests), bytes: UInt64(surcharge.bytes))
+            quotas.charge(
+                .surcharge(amounts), user: user, table: core.map.tables[surcharge.table]?.name,
+                now: now)
         }
     }
 
@@ -392,7 +421,7 @@ public final class Router {
     public var nextWake: Instant {
         min(
             core.nextWake ?? .distantFuture, quorum.nextWake ?? .distantFuture, hub.nextWake,
-            links.nextWake, waits.nextWake)
+            links.nextWake, waits.nextWake, fullWindows.nextWake(now: now))
     }
 
     /// Whether no client, pending operation or pub/sub request remains, which completes a shutdown.
@@ -420,9 +449,10 @@ public final class Router {
             settleEffects()
             settleQuorumEffects()
             hub.settle()
+            fullWindows.wake(now: now)
             clients.resume()
         } while !effects.isEmpty || !quorumEffects.isSettled || clients.hasResumable
-            || hub.hasRejected
+            || hub.hasRejected || fullWindows.nextWake(now: now) <= now
         if clients.hasUnflushed || core.hasUnsent { statistics.busyTurns += 1 }
         core.flush { node, body in host.send(body, to: node) }
         waits.flush { host.send($0, to: $1) }

@@ -11,6 +11,8 @@ public enum RouterEvent {
     case formerPasswordUsed(SocketAddress)
     case httpRequest(SocketAddress)
     case inputBudgetExceeded(DatabaseError, user: String, SocketAddress, bytes: Int)
+    /// The router is full, and has refused or closed a connection of a user that has its share, or did not log in.
+    case connectionShareExceeded(user: String, SocketAddress)
     case outputLimitExceeded(DatabaseError, SocketAddress)
     case hashNotConverted(DatabaseError)
     case subscriptionsEnded(clients: Int)

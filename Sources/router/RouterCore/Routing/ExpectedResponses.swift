@@ -14,8 +14,11 @@ struct ExpectedResponses: Sendable {
     mutating func didSend(bytes: UInt64) {
         recent += 1
         // What is written may be read next.
-        bytesEach = max(bytesEach, bytes)
+        expect(bytes: bytes)
     }
+
+    /// Raises the estimate to what one request has cost.
+    mutating func expect(bytes: UInt64) { bytesEach = max(bytesEach, bytes) }
 
     mutating func didReceive(bytes: UInt64) {
         // In the other order, steady traffic would keep lost requests from expiring.

@@ -1,4 +1,5 @@
 import KVBase
+import SecurityCore
 import ShardCore
 
 /// Where a response belongs: a client, one of its reply slots, and one part of that slot's command.
@@ -55,6 +56,8 @@ struct PendingOperation {
     /// A hash of the client, the table and the key. It is set when the operation is held.
     var orderKey: UInt64 = 0
     var destination = Destination(client: 0, slot: 0, part: 0)
+    /// The user that pays for the operation, also after its client has left.
+    var user = UserKey.default
     var table = TableID.none
     var group = GroupID.none
     /// The node connection it was sent on. Meaningful when sent or abandoned.
@@ -97,6 +100,7 @@ struct PendingOperation {
 
 /// A client's pending operations, in order of submission.
 struct ClientState {
+    var user = UserKey.default
     var isOpen = false
     var first = PendingOperation.none
     var last = PendingOperation.none
@@ -118,7 +122,7 @@ struct NodeLink {
     var isOpen = false
     /// The index of the `RequestBatch` that collects this turn's operations for the node, or `PendingOperation.none`.
     var current = PendingOperation.none
-    var pendingBytes = 0
+    var pendingBytes = FairShares<UserKey>()
     /// The node is in the router's zone.
     var isNear = false
     /// The node has let a stale read time out, and has sent no late response since.

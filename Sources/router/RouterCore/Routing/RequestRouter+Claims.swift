@@ -5,6 +5,7 @@
 // on the key waits until a controller confirms the drop, and is then resent with a flag to ignore the claim.
 
 import KVBase
+import SecurityCore
 import ShardCore
 import ValueCore
 
@@ -103,7 +104,8 @@ extension RequestRouter {
         guard let renewed else {
             preconditionFailure("protocol error: cannot decode the update request")
         }
-        pendingBytes += renewed.count - Int(operations[Int(index)].count)
+        pendingBytesByUser.add(
+            renewed.count - Int(operations[Int(index)].count), to: operations[Int(index)].user)
         operations[Int(index)].count = UInt32(renewed.count)
         leaveBatch(operations[Int(index)].batch)
         keep(ByteWriter(continuing: renewed), for: index)

@@ -1,6 +1,7 @@
 // What reaches the router from outside: answers, connections, map updates.
 
 import KVBase
+import SecurityCore
 import ShardCore
 
 extension RequestRouter {
@@ -80,6 +81,14 @@ extension RequestRouter {
         guard token < operations.count, let link = linkIndex(of: node) else { return nil }
         let operation = operations[Int(token)]
         return operation.state == .sent && operation.link == link ? operation.destination : nil
+    }
+
+    /// The user of an operation that the node has yet to answer, whether or not a client still waits for it.
+    func user(of token: UInt32, sentTo node: NodeID) -> UserKey? {
+        guard token < operations.count, let link = linkIndex(of: node) else { return nil }
+        let operation = operations[Int(token)]
+        let isUnanswered = operation.state == .sent || operation.isDetached
+        return isUnanswered && operation.link == link ? operation.user : nil
     }
 
     /// The errors that may depend on a record or have changed it, and so must keep the per-key order as a success does.
@@ -277,7 +286,7 @@ extension RequestRouter {
         let copy = bytes(of: index)
         let old = operations[Int(index)]
         let fresh = allocate(old)
-        pendingBytes += Int(old.count)
+        pendingBytesByUser.add(Int(old.count), to: old.user)
         keep(ByteWriter(continuing: copy), for: fresh)
         replace(index, by: fresh)
         operations[Int(index)].state = .abandoned

@@ -180,7 +180,7 @@ extension RequestRouter {
                 of: location.group, attempt: operation.attempts, serial: operation.serial,
                 after: operation.link) : openLink(to: location.group)
         guard link != PendingOperation.none,
-            links[Int(link)].pendingBytes + Int(operation.count) <= tuning.nodePendingBytesMax
+            hasRoom(for: Int(operation.count), of: operation.user, on: link)
         else { return false }
         if operation.isStale { watch(index, now: stepTime) }
         send(index, on: link, location: operation.code.isPlanned ? nil : location)

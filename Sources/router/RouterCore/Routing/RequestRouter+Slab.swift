@@ -1,6 +1,7 @@
 // Storage for pending operations: the slab, the linked lists that each operation is in, and the batches of their bytes.
 
 import KVBase
+import SecurityCore
 import ShardCore
 
 extension RequestRouter {
@@ -44,7 +45,8 @@ extension RequestRouter {
 
     mutating func leaveLink(_ index: UInt32) {
         let link = Int(operations[Int(index)].link)
-        links[link].pendingBytes -= Int(operations[Int(index)].count)
+        links[link].pendingBytes.add(
+            -Int(operations[Int(index)].count), to: operations[Int(index)].user)
     }
 
     private mutating func unlink(_ index: UInt32) {
@@ -188,7 +190,8 @@ extension RequestRouter {
             operations[Int(index)].after = lastAnswered(of: group)
         }
         batches[Int(batch)].users += 1
-        links[Int(link)].pendingBytes += Int(operations[Int(index)].count)
+        links[Int(link)].pendingBytes.add(
+            Int(operations[Int(index)].count), to: operations[Int(index)].user)
         counters.sent += 1
     }
 
@@ -219,7 +222,7 @@ extension RequestRouter {
     }
 
     private mutating func dropBytes(_ index: UInt32) {
-        pendingBytes -= Int(operations[Int(index)].count)
+        pendingBytesByUser.add(-Int(operations[Int(index)].count), to: operations[Int(index)].user)
         leaveBatch(operations[Int(index)].batch)
     }
 
@@ -269,6 +272,12 @@ extension RequestRouter {
         let position = linkIndexes.partitioningIndex { $0.node >= node }
         guard position < linkIndexes.count, linkIndexes[position].node == node else { return nil }
         return linkIndexes[position].index
+    }
+
+    /// Whether the user may have `byteCount` more bytes unanswered at the link's node.
+    func hasRoom(for byteCount: Int, of user: UserKey, on link: UInt32) -> Bool {
+        links[Int(link)].pendingBytes.admits(
+            byteCount, for: user, limit: tuning.nodePendingBytesMax)
     }
 
     mutating func addLink(_ node: NodeID) {

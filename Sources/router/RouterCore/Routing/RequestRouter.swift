@@ -6,6 +6,7 @@
 // deadline.
 
 import KVBase
+import SecurityCore
 import ShardCore
 
 /// The work that a call of `RequestRouter` leaves to its owner, which must perform and remove it.
@@ -52,7 +53,8 @@ public struct RequestRouter {
     public internal(set) var map = ClusterMap()
     public internal(set) var counters = RouterCounters()
     /// Bytes of all operations sent or held.
-    public internal(set) var pendingBytes = 0
+    public var pendingBytes: Int { pendingBytesByUser.total }
+    var pendingBytesByUser = FairShares<UserKey>()
     /// Operations sent, held or abandoned.
     public internal(set) var pendingOperations = 0
 
@@ -123,6 +125,9 @@ public struct RequestRouter {
         return UInt32(clients.count - 1)
     }
 
+    /// Sets the user that pays for the client's further operations.
+    mutating func setUser(_ user: UserKey, of client: UInt32) { clients[Int(client)].user = user }
+
     /// Forgets a client. Its held operations are dropped, and the responses to its sent ones will be ignored.
     mutating func closeClient(_ client: UInt32) {
         precondition(clients[Int(client)].isOpen)
@@ -157,12 +162,13 @@ public struct RequestRouter {
         let byteCount =
             ClientOperation.headerByteCount + (number == nil ? 0 : RequestNumber.byteCount)
             + (expected == nil ? 0 : Sequencer.byteCount) + key.count + value.count
-        guard pendingBytes + byteCount <= tuning.pendingBytesMax else {
+        let client = Int(destination.client)
+        let user = clients[client].user
+        guard pendingBytesByUser.admits(byteCount, for: user, limit: tuning.pendingBytesMax) else {
             counters.failed += 1
             counters.refusedFull += 1
             return .routerOverloaded
         }
-        let client = Int(destination.client)
         var link = PendingOperation.none
         if isStale {
             link = replicaLink(of: route.location.group, attempt: 0, serial: counters.submitted)
@@ -170,7 +176,7 @@ public struct RequestRouter {
             link = openLink(to: leader)
         }
         if link != PendingOperation.none {
-            guard links[Int(link)].pendingBytes + byteCount <= tuning.nodePendingBytesMax else {
+            guard hasRoom(for: byteCount, of: user, on: link) else {
                 counters.failed += 1
                 counters.refusedNodeFull += 1
                 return DatabaseError(
@@ -190,6 +196,7 @@ public struct RequestRouter {
         var operation = PendingOperation()
         operation.code = code
         operation.destination = destination
+        operation.user = user
         operation.table = route.table
         operation.group = route.location.group
         operation.count = UInt32(byteCount)
@@ -204,7 +211,7 @@ public struct RequestRouter {
         operation.isNumbered = number != nil
         operation.flags = flags
         let index = allocate(operation)
-        pendingBytes += byteCount
+        pendingBytesByUser.add(byteCount, to: user)
         append(index)
         if link != PendingOperation.none, isStale || clients[client].routeVersion == routeVersion {
             if isStale { watch(index, now: now) }

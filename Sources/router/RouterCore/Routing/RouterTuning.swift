@@ -12,7 +12,8 @@ public struct RouterTuning: Hashable, Sendable {
     /// Until it is this old, an `ACKS ALL` write waits for its leader's response even if a successor reports the outcome.
     /// It exceeds the time that a leader transfer waits for such writes.
     var formerLeaderTimeout = Nanoseconds.milliseconds(500)
-    /// The limit on the bytes of operations that are sent to one node and not answered yet.
+    /// The limit on the bytes of operations that are sent to one node and not answered yet. Here and below, users
+    /// within their share can add up to half as much (`FairShares.admits`).
     var nodePendingBytesMax = 64 << 20
     /// The limit on the bytes of all operations that are sent or held.
     var pendingBytesMax = 256 << 20

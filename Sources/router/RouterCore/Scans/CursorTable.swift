@@ -1,6 +1,8 @@
 import KVBase
+import SecurityCore
 
-/// Assigns numeric cursors to the scan positions that `ScanCursor` cannot encode. It is bounded, and evicts the oldest.
+/// Assigns numeric cursors to the scan positions that `ScanCursor` cannot encode. It is bounded, and evicts the oldest
+/// cursor of the user that holds the most.
 struct CursorTable: Sendable {
     private struct Entry: Sendable {
         var table: Bytes
@@ -12,31 +14,42 @@ struct CursorTable: Sendable {
     private static let countMax = 65_536
     private static let bytesMax = 64 << 20
 
-    /// The positions by cursor. The cursors are consecutive, from `oldest` up to `next`.
     private var entries: [UInt64: Entry] = [:]
-    private var oldest: UInt64
+    /// The cursors of each user, oldest first. The dictionary is never iterated.
+    private var cursors: [UserKey: ArraySlice<UInt64>] = [:]
+    private var counts = FairShares<UserKey>()
+    private var byteCounts = FairShares<UserKey>()
     private var next: UInt64
-    private var byteCount = 0
 
     /// `first` is the first cursor to assign, from 1 to 2^51 and so below the numbers of `ScanCursor`. It must be
     /// random, so that a cursor of one router is unknown to the others instead of naming a wrong position.
     init(first: UInt64) {
         precondition((1...1 << 51).contains(first))
-        oldest = first
         next = first
     }
 
     /// Stores a position among the keys of `table`, and returns its new cursor, which is never zero.
-    mutating func remember(_ position: Bytes, of table: Bytes) -> UInt64 {
+    mutating func remember(_ position: Bytes, of table: Bytes, for user: UserKey = .default)
+        -> UInt64
+    {
         let entry = Entry(table: table, position: position)
-        entries[next] = entry
-        byteCount += entry.byteCount
-        next += 1
-        while entries.count > Self.countMax || byteCount > Self.bytesMax {
-            byteCount -= entries.removeValue(forKey: oldest)!.byteCount
-            oldest += 1
+        while counts.total >= Self.countMax, let largest = counts.largest { evict(of: largest) }
+        while byteCounts.total + entry.byteCount > Self.bytesMax, let largest = byteCounts.largest {
+            evict(of: largest)
         }
+        entries[next] = entry
+        cursors[user, default: []].append(next)
+        counts.add(1, to: user)
+        byteCounts.add(entry.byteCount, to: user)
+        next += 1
         return next - 1
+    }
+
+    private mutating func evict(of user: UserKey) {
+        let entry = entries.removeValue(forKey: cursors[user]!.removeFirst())!
+        counts.add(-1, to: user)
+        byteCounts.add(-entry.byteCount, to: user)
+        if counts[user] == 0 { cursors[user] = nil }
     }
 
     /// Returns the key position stored under `cursor`; nil if it was evicted or never assigned for `table`.

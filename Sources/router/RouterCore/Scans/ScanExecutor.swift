@@ -90,7 +90,7 @@ final class ScanExecutor {
                 var page = ScanPage(
                     table: table ?? [], cursor: cursor,
                     count: max(options.count, pageSizeMin(name)), from: table == nil ? prefix : nil,
-                    cursors: router.cursors)
+                    cursors: router.cursors, user: pipeline.connection.user)
             else { throw .invalidCursor }
             guard case .ask(let first) = page.next(&router.cursors) else {
                 preconditionFailure("internal error: a new scan page has nothing to request")
@@ -169,7 +169,8 @@ final class ScanExecutor {
             if let page = request.ownersPage {
                 usage.charge(route, isWrite: false, 0, destination, isQuorum: true)
                 let error = router.quorum.submit(
-                    page, route: route, for: destination, now: router.now, router.core.map,
+                    page, route: route, for: destination, of: pipeline.connection.user,
+                    now: router.now, router.core.map,
                     into: &router.quorumEffects)
                 if let error { pipeline.respond(destination, error) }
                 continue

@@ -24,6 +24,7 @@ struct ScanPage: Sendable {
 
     private let table: Bytes
     private let count: Int
+    private let user: UserKey
     private let steps: [ScanCursor.Step]
 
     private var firstKeys: [Bytes: Bytes?] = [:]
@@ -42,7 +43,8 @@ struct ScanPage: Sendable {
 
     /// Prepares a page of about `count` records; nil for an invalid cursor. Cursor 0 begins at `start`, if that is set.
     init?(
-        table: Bytes, cursor: UInt64, count: Int, from start: Bytes? = nil, cursors: CursorTable
+        table: Bytes, cursor: UInt64, count: Int, from start: Bytes? = nil, cursors: CursorTable,
+        user: UserKey = .default
     ) {
         let position = cursors.position(of: cursor, table: table)
         let isWithoutSteps = cursor == 0 || position != nil
@@ -50,6 +52,7 @@ struct ScanPage: Sendable {
         self.position = cursor == 0 ? start : position
         self.table = table
         self.count = count
+        self.user = user
         self.steps = steps
     }
 
@@ -123,7 +126,8 @@ struct ScanPage: Sendable {
             // There are at least two records, since one alone is below `bytesMax`.
             let end = records.count - 1
             return .answer(
-                Array(records[..<end]), cursor: cursors.remember(boundary(before: end), of: table))
+                Array(records[..<end]),
+                cursor: cursors.remember(boundary(before: end), of: table, for: user))
         }
         return read(min(records.count, recordsMax - records.count))
     }

@@ -22,6 +22,7 @@ public final class ClientSession {
     private let replay: CommandReplay
     private let multiKey: MultiKeyExecutor
     private let dispatcher: CommandDispatcher
+    private let windowGate: WindowGate
     private(set) lazy var infoCommands = InfoCommands(connection, transaction, pipeline)
     private(set) lazy var memoryCommands = MemoryCommands(
         keyspace, pipeline, executors.scans, executors.standalone, dispatcher)
@@ -43,6 +44,7 @@ public final class ClientSession {
         keyspace = connection.keyspace
         pipeline = Pipeline(connection, transaction)
         usage = UsageRecorder(connection, pipeline)
+        windowGate = WindowGate(keyspace, transaction, pipeline)
         evaluation = EvaluationPolicy(keyspace, transaction, pipeline)
         controllerRequests = ControllerRequests(connection, pipeline)
         tableWaiter = TableWaiter(
@@ -115,6 +117,7 @@ public final class ClientSession {
         } catch {
             pipeline.fail(error)
         }
+        if connection.standing == .candidate { endCandidacyAfterLogin() }
         limitInput()
         if pipeline.mode != .open { updateReading() }
     }
@@ -165,6 +168,7 @@ public final class ClientSession {
         pipeline.replies.beginCommand()
         switch command {
         case .command(let command):
+            if connection.standing == .candidate, !admitsCandidate(command) { return false }
             pipeline.beginCommand(byteCount: command.byteCount)
             connection.profile.commandCount += 1
             transaction.observe(command)
@@ -172,6 +176,8 @@ public final class ClientSession {
             if router.quotas.mayRestrict, !isAdmitted, !passesQuotas(command) { break }
             if dispatcher.mustWait(command) {
                 pipeline.postpone(command, .waitingForEarlier)
+            } else if router.quotas.hasQuotas {
+                executeWithinWindows(command)
             } else {
                 execute(command)
             }
@@ -201,6 +207,12 @@ public final class ClientSession {
             pipeline.reject(error)
         }
         return false
+    }
+
+    private func executeWithinWindows(_ command: ParsedCommand) {
+        let isBlocked = { self.executors.existing.programs?.isBlocked($0) ?? false }
+        let hasRun = windowGate.run(command, isBlocked: isBlocked) { execute(command) }
+        if !hasRun, !pipeline.deferred.isEmpty { quotaGate.revokeAdmission() }
     }
 
     /// Runs a command, or queues it after MULTI. EXEC calls this for each queued command.
@@ -250,6 +262,7 @@ public final class ClientSession {
         } catch {
             pipeline.fail(error)
         }
+        if connection.standing == .candidate { endCandidacyAfterLogin() }
         limitInput()
         updateReading()
         if pipeline.hasInputEnded { pipeline.closeIfAnswered() }
@@ -275,6 +288,7 @@ public final class ClientSession {
         guard !pipeline.isClosed else { return }
         invariant(violatedInvariant == nil, violatedInvariant!)
         replay.releaseIfAnswered()
+        windowGate.releaseAnswered()
         if hasServed { connection.authentication.recordRequest() }
         // Not after AUTH, PING and other commands that precede a request, and not in the middle of a pipeline.
         let closesAfterReply =
@@ -286,6 +300,27 @@ public final class ClientSession {
         guard pipeline.flush() else { return }
         if isPartial { executors.scans.scheduleNextPart() }
         if pipeline.mayPause, pipeline.pauseForReader() { updateReading() }
+    }
+
+    // MARK: The limit on connections
+
+    /// Whether a connection beyond the limit may run the command. Before it is decided on, it can only log in.
+    private func admitsCandidate(_ command: ParsedCommand) -> Bool {
+        let isLogin = command.argument(0, is: "AUTH") || command.argument(0, is: "HELLO")
+        return isLogin || endCandidacy()
+    }
+
+    private func endCandidacyAfterLogin() {
+        if connection.authentication.hasCredential, pipeline.mode == .open { endCandidacy() }
+    }
+
+    /// Returns false after refusing the connection.
+    @discardableResult private func endCandidacy() -> Bool {
+        if router.clients.endCandidacy(of: connection) { return true }
+        router.statistics.refusedClients += 1
+        router.host.log(.connectionShareExceeded(user: connection.userName, connection.address))
+        pipeline.fail(ConnectionShares.full)
+        return false
     }
 
     // MARK: Limits on input
@@ -352,5 +387,9 @@ public final class ClientSession {
     func enforceDeadlines(interval: Nanoseconds, wallClock: UInt64) {
         authenticator.enforceDeadlines(
             interval: interval, wallClock: wallClock, hasBufferedInput: reader.bufferedBytes > 0)
+        guard connection.standing == .candidate, pipeline.mode == .open,
+            router.host.now - connection.openedAt >= LoginAllowance.gracePeriod
+        else { return }
+        if !endCandidacy() { updateReading() }
     }
 }

@@ -20,6 +20,10 @@ final class Connection {
     let keyspace: Keyspace
     @exclusivity(unchecked) var authentication = Authentication()
     @exclusivity(unchecked) var profile = ClientProfile()
+    /// The user whose quotas and shares the connection uses, and its standing in `ConnectionShares`. Only
+    /// `ClientRegistry` may set them.
+    @exclusivity(unchecked) var user = UserKey.default
+    @exclusivity(unchecked) var standing = ConnectionShares.Standing.counted
 
     init(_ router: Router, transport: any ClientTransport, client: UInt32, serial: UInt64) {
         (self.router, self.transport) = (router, transport)

@@ -12,7 +12,7 @@ public struct FlowControl {
     /// `replyBytesMax`.
     public static let outputBytesMax = 320 << 20
     /// The bytes of unread replies above which reading pauses, for a client that sends its whole pipeline before it
-    /// reads. It applies only while all clients together are within `totalUnreadBytesMax`.
+    /// reads. It does not apply while the client's user exceeds its share of `totalUnreadBytesMax`.
     static let unreadBytesMax = 128 << 20
     static let totalUnreadBytesMax = 512 << 20
     /// A paused client that reads nothing for this long is taken to be blocked in sending.
@@ -93,11 +93,11 @@ public struct FlowControl {
 
     mutating func didWrite(unread: Int) { unreadBound = unread }
 
-    /// Whether reading must pause. `isRouterFull` means that all clients together exceed `totalUnreadBytesMax`.
-    func mustPause(unread: Int, isRouterFull: Bool) -> Bool {
+    /// Whether reading must pause. `exceedsShare` refers to the user's share of `totalUnreadBytesMax`.
+    func mustPause(unread: Int, exceedsShare: @autoclosure () -> Bool) -> Bool {
         switch reader {
         case .prompt: unread > Self.unreadBytesHigh
-        case .late: unread > (isRouterFull ? Self.unreadBytesHigh : Self.unreadBytesMax)
+        case .late: unread > (exceedsShare() ? Self.unreadBytesHigh : Self.unreadBytesMax)
         case .stuck: false
         }
     }

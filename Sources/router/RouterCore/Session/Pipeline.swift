@@ -453,7 +453,7 @@ final class Pipeline {
     private var hasTooManyUnread: Bool {
         flow.mustPause(
             unread: connection.transport.pendingWriteBytes,
-            isRouterFull: router.clients.isFullOfReplies)
+            exceedsShare: router.clients.exceedsShareOfReplies(connection.user))
     }
 
     /// Whether enough replies may be unread for `pauseForReader` to pause. This check avoids asking the transport.

@@ -10,7 +10,8 @@ struct SessionLifecycle {
         case congested
         /// Waits until all earlier commands are answered.
         case waitingForEarlier
-        /// The deferred command waits for a new table, a confirmed map, or the type of its key.
+        /// The deferred command waits for a new table, a confirmed map, the type of its key, or a place in a
+        /// `ProgramWindow`.
         case waitingForTable
         /// A command runs alone on the connection. It is also kept as the deferred command if it may have to start
         /// over.

@@ -113,7 +113,7 @@ final class UsageRecorder {
 
     func chargeQuotas(_ charge: QuotaCharge, table: TableID) {
         router.quotas.charge(
-            charge, user: connection.userName, table: router.core.map.tables[table]?.name,
+            charge, user: connection.user, table: router.core.map.tables[table]?.name,
             now: router.now)
     }
 

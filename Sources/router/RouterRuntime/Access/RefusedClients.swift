@@ -18,8 +18,10 @@ final class RefusedClients: TCPConnectionDelegate {
 
     init(loop: EventLoop) { self.loop = loop }
 
-    func add(_ connection: TCPConnection, security: TLSContext?, isProxy: Bool) {
-        guard let security, count < Self.connectionsMax else {
+    /// `candidates` is the number of sessions beyond the limit, which use the same reserve.
+    func add(_ connection: TCPConnection, security: TLSContext?, isProxy: Bool, candidates: Int) {
+        let reserved = min(candidates, Self.connectionsMax / 2)
+        guard let security, count + reserved < Self.connectionsMax else {
             connection.write(Self.reply)
             return connection.closeAfterWrites()
         }

@@ -15,6 +15,10 @@ enum QuotaMetrics {
             "kvrouter_quota_used_total", .counter, "Requests or bytes charged to a quota."
         ) { samples(status) { Double($0.used[$1]) } }
         registry.collector(
+            "kvrouter_quota_surcharges_total", .counter,
+            "The part of a quota's usage that was charged for CPU time or written bytes."
+        ) { samples(status) { Double($0.surcharged[$1]) } }
+        registry.collector(
             "kvrouter_quota_refusals_total", .counter, "Commands refused by a quota."
         ) { samples(status) { Double($0.refused[$1]) } }
     }

@@ -29,6 +29,11 @@ extension RouterEvent {
             log.warning(
                 "client closed: \(error.message)",
                 [LogField("user", user), LogField("address", address), LogField("bytes", bytes)])
+        case .connectionShareExceeded(let user, let address):
+            log.warning(
+                "client closed: clients.max or the open file limit is reached, and the client has not"
+                    + " logged in or its user has its share of the connections",
+                [LogField("user", user), LogField("address", address)])
         case .outputLimitExceeded(let error, let address):
             log.warning("client \(address) closed: \(error.message)")
         case .hashNotConverted(let error):

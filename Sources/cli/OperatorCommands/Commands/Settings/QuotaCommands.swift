@@ -17,6 +17,7 @@ enum QuotaCommands {
             summary: "limit the requests or bytes per second of a user or table",
             details:
                 "Limits apply across all routers. Commands above them get TRYAGAIN and have no effect. "
+                + "A long command or script counts as one request per millisecond of CPU time. "
                 + "A limit that you omit keeps its value.",
             flags: subjectFlags + [
                 .option("requests", "N", "keys read or written per second, or none"),

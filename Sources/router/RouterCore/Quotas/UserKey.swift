@@ -1,0 +1,15 @@
+import KVBase
+import SecurityCore
+
+/// Identifies a user in quotas and shared budgets. It is a hash of the name, so that a request can carry it without
+/// reference counting.
+struct UserKey: Hashable, Comparable, Sendable {
+    /// The user of anonymous clients, and of the router's own requests.
+    static let `default` = UserKey(User.defaultName)
+
+    private let hash: UInt64
+
+    init(_ name: String) { hash = Bytes(name.utf8).withUnsafeBytes { stableHash($0) } }
+
+    static func < (left: UserKey, right: UserKey) -> Bool { left.hash < right.hash }
+}

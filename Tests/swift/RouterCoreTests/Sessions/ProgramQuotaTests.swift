@@ -1,0 +1,137 @@
+// Quotas on commands whose cost only their leader knows.
+
+import KVBase
+import LeaderCommands
+import ShardCore
+import Testing
+import WireProtocol
+
+@testable import RouterCore
+
+/// The user `reports` may send 100 requests per second, which gives its window ten places.
+@Suite struct ProgramQuotaTests {
+    private let host = TestHost(formatVersion: .seventh)
+    private var answeredCount = 0
+
+    init() {
+        host.addUsers("reports", "shop")
+        setQuotas([Quota(QuotaSubject(.user, "reports"), QuotaAmounts(requests: 100))])
+    }
+
+    private func setQuotas(_ quotas: [Quota]) {
+        let whole = QuotaAmounts(requests: QuotaShare.whole, bytes: QuotaShare.whole)
+        host.router.quotas.apply(quotas.map { QuotaShare($0, parts: whole) }, now: host.now)
+    }
+
+    private var used: UInt64? { host.router.quotas.statistics.first?.used.requests }
+
+    /// The tokens of all requests that nodes have got.
+    private var sent: [UInt32] {
+        host.responses.compactMap { response in
+            response.bytes.withUnsafeBytes {
+                var reader = ByteReader($0)
+                return try? Response(from: &reader).token
+            }
+        }
+    }
+
+    /// Sends the commands on each of `count` connections. Nodes do not respond.
+    private func start(_ count: Int, _ commands: String..., as user: String = "reports")
+        -> [TestClient]
+    {
+        let clients = (0..<count).map { _ in host.logIn(user) }
+        host.isHolding = true
+        for client in clients { client.send(commands) }
+        host.run()
+        return clients
+    }
+
+    private func surcharge(_ requests: Int, for token: UInt32) throws {
+        var writer = ByteWriter()
+        Surcharge(token: token, table: TableID(2), requests: requests, bytes: 0)
+            .encode(into: &writer)
+        try writer.bytes.withUnsafeBytes { try host.router.receiveSurcharges(from: NodeID(1), $0) }
+    }
+
+    /// Answers each unanswered program of one command, and lets the router go on.
+    private mutating func answer(surcharge requests: Int = 0) throws {
+        var result = ProgramResult()
+        result.replies = [Bytes(":1\r\n".utf8)]
+        for token in sent[answeredCount...] {
+            if requests > 0 { try surcharge(requests, for: token) }
+            try TestStore.Result(payload: result.encode()).response(token: token).withUnsafeBytes {
+                try host.router.receiveResponses(from: NodeID(1), $0)
+            }
+            answeredCount += 1
+        }
+        for _ in 0..<2 { host.run() }
+    }
+
+    @Test(arguments: [["SMEMBERS a"], ["EVAL x 0"], ["MULTI", "SCARD a", "EXEC"]])
+    mutating func expensiveProgramsOvershootByOneWindow(commands: [String]) throws {
+        let clients = start(50)
+        for client in clients { client.send(commands) }
+        host.run()
+        #expect(sent.count == 10)
+        try answer(surcharge: 59)
+        #expect(sent.count == 10 && used == 600)
+        #expect(clients.count { $0.takeReplies().last == "-TRYAGAIN" } == 40)
+    }
+
+    @Test mutating func shortOnesOnlyWaitTheirTurnAndCountOnce() throws {
+        let clients = start(50, "SCARD a")
+        for served in stride(from: 10, through: 50, by: 10) {
+            try answer()
+            #expect(clients[served - 10..<served].allSatisfy { $0.takeReplies() == ["1"] })
+        }
+        #expect(used == 50)
+    }
+
+    @Test mutating func aPipelineTakesAPlaceForEachCommand() throws {
+        let client = start(1)[0]
+        client.send(Array(repeating: "SMEMBERS a", count: 40))
+        host.run()
+        // The leader ends the program after each command.
+        for _ in 0..<40 { try answer(surcharge: 59) }
+        #expect(
+            client.takeReplies()
+                == Array(repeating: "1", count: 10) + Array(repeating: "-TRYAGAIN", count: 30))
+    }
+
+    @Test(arguments: [("SCARD a", "shop"), ("SET a 1", "reports"), ("BLPOP a 0", "reports")])
+    func otherUsersPlainCommandsAndWaitsNeedNoPlace(command: String, user: String) {
+        _ = start(50, command, as: user)
+        #expect(sent.count == 50)
+    }
+
+    @Test func aQuotaOnADatabaseHasAWindowToo() {
+        setQuotas([Quota(QuotaSubject(.table, Table.keyspace), QuotaAmounts(bytes: 100))])
+        _ = start(50, "SCARD a", as: "shop")
+        #expect(sent.count == 4)
+    }
+
+    @Test func placesExpireAndWaitsEndWhileNodesStall() {
+        let clients = start(300, "SCARD a")
+        host.wait(.milliseconds(250))
+        #expect(sent.count == 20)
+        host.wait(.seconds(5), step: .milliseconds(125))
+        #expect(sent.count < 250)
+        #expect(clients.last?.takeReplies() == ["-TRYAGAIN"])
+    }
+
+    @Test func removingTheQuotaEndsTheWaits() {
+        _ = start(50, "SCARD a")
+        setQuotas([])
+        host.run()
+        #expect(sent.count == 50)
+    }
+
+    @Test func aClientThatHasLeftStillPays() throws {
+        let client = start(1, "SMEMBERS a")[0]
+        client.close()
+        host.run()
+        try surcharge(59, for: sent[0])
+        try surcharge(1_000, for: 77)
+        #expect(client.isClosed && used == 60)
+    }
+}
