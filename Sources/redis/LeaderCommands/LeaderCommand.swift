@@ -64,6 +64,10 @@ public struct Wait: Sendable {
     public var keys: [Bytes]
     /// The command removes what it finds, so a write needs to wake only one such waiter.
     public var consumes: Bool
+    /// The consumer group in which the command consumes. The clients of each group take turns separately.
+    public var group: Bytes?
+    /// When the first of the keys expires, if that ends the wait.
+    public var expiry = Timestamp.never
     /// The arguments to retry with, if they differ: XREAD replaces `$` with the current ID.
     public var retry: [Bytes]?
 

@@ -44,7 +44,7 @@ import Testing
         try cluster.say("SELECT 1, MULTI, XADD s 1 f v, XADD s 2 f v, EXEC")
         try cluster.run(for: .milliseconds(100))
         let deliveries = (1...2).map { "OK [[s [[\($0)-0 [f v]]]]]" }
-        #expect(consumers.compactMap(\.replies).sorted() == deliveries)
+        #expect(consumers.map(\.replies) == deliveries + [nil])
         #expect(other.replies == deliveries[0])
         #expect(try !cluster.say("SELECT 1, XINFO CONSUMERS s g").contains("gone"))
     }
@@ -52,7 +52,7 @@ import Testing
     @Test(arguments: [
         ("XGROUP DESTROY s g", "NOGROUP"), ("DEL s", "UNBLOCKED"), ("SET s v", "UNBLOCKED"),
         ("RENAME s t", "UNBLOCKED"), ("XADD t 1 f v, RENAME t s", "NOGROUP"),
-        ("MULTI, DEL s, XLEN s, EXEC", "UNBLOCKED"), ("PEXPIRE s 20", "UNBLOCKED"),
+        ("MULTI, DEL s, XLEN s, EXEC", "UNBLOCKED"), ("PEXPIRE s 700", "UNBLOCKED"),
         ("FLUSHDB", "UNBLOCKED"),
     ])
     func blockedConsumersLearnThatTheirGroupIsGone(change: String, error: String) throws {

@@ -38,6 +38,22 @@ import ValueCore
         #expect(write("q", .sortedSet) == [2])
     }
 
+    @Test(arguments: [ValueKind.stream, .string, nil])
+    func theConsumersOfEachGroupTakeTurns(after kind: ValueKind?) {
+        for (number, group) in zip(UInt64(1)..., "gghgg".utf8) {
+            blocked.add(
+                id(number), on: names("s"), consumes: true, group: [group], user: "a", since: number
+            )
+        }
+        #expect(write("s", kind) == [1, 3])
+        #expect(remove(1, 3) == [2])
+        // It has found nothing, so the others would not either.
+        blocked.add(
+            id(2), on: names("s"), consumes: true, group: Bytes("g".utf8), user: "a", since: 2)
+        #expect(remove(2) == [])
+        #expect(write("s", kind) == [4])
+    }
+
     @Test func aClientThatFindsNothingKeepsItsPlace() {
         for number in [1, 2] as [UInt64] { add(number, "q", since: 7) }
         #expect(write("q", .list) == [1])

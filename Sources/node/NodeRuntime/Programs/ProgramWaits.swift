@@ -38,6 +38,8 @@ final class ProgramWaits {
     private var heldCount: UInt64 = 0
     private var cancelled: (recent: Set<ID>, older: Set<ID>) = ([], [])
     private var isWatchingTurns = false
+    /// While it is not empty, a timer is pending that checks it.
+    private var expiries = AwaitedExpiries()
 
     init(_ raft: RaftDriver, intake: RequestIntake) {
         (self.raft, context, self.intake) = (raft, raft.context, intake)
@@ -81,7 +83,10 @@ final class ProgramWaits {
             waiter: waiter, keyHashes: hashes, isAnswered: program.registration != nil)
         raft.store.awaitedKeys.insert(hashes)
         blocked.add(
-            id, on: keys, consumes: wait.consumes, user: program.user, since: blocking.since)
+            id, on: keys, consumes: wait.consumes, group: wait.group, user: program.user,
+            since: blocking.since)
+        if expiries.isEmpty, wait.expiry != .never { checkExpiriesLater() }
+        expiries.add(keys, at: wait.expiry)
     }
 
     func cancel(_ number: UInt64, of session: RouterSession) {
@@ -131,6 +136,21 @@ final class ProgramWaits {
             wake(blocked.didWrite(key, leaving: kind, isFinal: false, now: context.now))
         }
         if changedState { lapse { respond(to: $0, .finished) } }
+    }
+
+    private func checkExpiriesLater() {
+        context.loop.schedule(after: AwaitedExpiries.checkInterval) { [weak self] in
+            guard let self else { return }
+            let awaited = raft.store.awaitedKeys
+            let due = expiries.takeDue(at: Timestamp(milliseconds: context.versionTime / 1_000_000))
+            {
+                awaited.contains($0.bytes.withUnsafeBytes { stableHash($0) })
+            }
+            if !expiries.isEmpty { checkExpiriesLater() }
+            for key in due {
+                wake(blocked.didWrite(key, leaving: nil, isFinal: false, now: context.now))
+            }
+        }
     }
 
     /// Ends all waits, because leadership has ended.

@@ -53,7 +53,12 @@ struct StreamGroupRead {
         let retry =
             (0..<options.keys.upperBound).map(command.bytes)
             + options.keys.map { _ in Self.blockedID }
-        evaluation.wait = Wait(keys: options.keys.map(command.bytes), consumes: false, retry: retry)
+        var wait = Wait(keys: options.keys.map(command.bytes), consumes: true, retry: retry)
+        wait.group = command.bytes(options.group)
+        for key in wait.keys {
+            wait.expiry = min(wait.expiry, try evaluation.store.value(of: key)?.deadline ?? .never)
+        }
+        evaluation.wait = wait
     }
 
     /// Returns the ID after which the key's pending entries are read, or `.max` for new entries. Nil after an error

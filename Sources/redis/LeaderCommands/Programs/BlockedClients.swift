@@ -53,6 +53,8 @@ public struct BlockedClients {
     private struct QueueID: Hashable {
         let key: HashedBytes
         let consumes: Bool
+        /// The consumer group of a stream's consumers.
+        var group: Bytes?
     }
 
     private struct Queue {
@@ -60,13 +62,15 @@ public struct BlockedClients {
         var asleep: [Ticket] = []
         var clientCount = 0
         var turnCount = 0
-        /// Whether the key may have elements for consumers.
+        /// Whether the key may have elements for consumers, or may have lost their consumer group.
         var isReady = false
     }
 
     private let bytesMax: Int
     private var clients: [ID: Client] = [:]
     private var queues: [QueueID: Queue] = [:]
+    /// The queues of each key's consumer groups, oldest first.
+    private var groupQueues: [HashedBytes: [QueueID]] = [:]
     /// The turns in the order in which they began, including those that have ended since.
     private var turns: ArraySlice<(id: ID, since: Instant)> = []
     private var shares = FairShares<String>()
@@ -91,13 +95,14 @@ public struct BlockedClients {
 
     /// Puts a client to sleep that has just found nothing at `keys`. One that is here already keeps its place.
     public mutating func add(
-        _ id: ID, on keys: [HashedBytes], consumes: Bool, user: String, since: UInt64
+        _ id: ID, on keys: [HashedBytes], consumes: Bool, group: Bytes? = nil, user: String,
+        since: UInt64
     ) {
         serial += 1
         let ticket = take(id)?.ticket ?? Ticket(since: since, serial: serial, id: id)
         var seen: Set<HashedBytes> = []
         let names = keys.filter { seen.insert($0).inserted }.map {
-            QueueID(key: $0, consumes: consumes)
+            QueueID(key: $0, consumes: consumes, group: group)
         }
         let byteCount = Self.byteCount(of: keys)
         clients[id] = Client(ticket: ticket, queues: names, user: user, byteCount: byteCount)
@@ -105,6 +110,9 @@ public struct BlockedClients {
         for name in names {
             var queue = queues.removeValue(forKey: name) ?? Queue()
             queue.asleep.insert(ticket, at: queue.asleep.partitioningIndex { $0 >= ticket })
+            if group != nil, queue.clientCount == 0 {
+                groupQueues[name.key, default: []].append(name)
+            }
             queue.clientCount += 1
             queue.isReady = false
             queues[name] = queue
@@ -124,7 +132,11 @@ public struct BlockedClients {
         shares.add(-client.byteCount, to: client.user)
         for name in client.queues {
             queues[name]!.clientCount -= 1
-            if queues[name]!.clientCount == 0 { queues[name] = nil }
+            guard queues[name]!.clientCount == 0 else { continue }
+            queues[name] = nil
+            guard name.group != nil else { continue }
+            groupQueues[name.key]!.removeAll { $0 == name }
+            if groupQueues[name.key]!.isEmpty { groupQueues[name.key] = nil }
         }
         return client
     }
@@ -143,11 +155,15 @@ public struct BlockedClients {
         _ key: HashedBytes, leaving kind: ValueKind?, isFinal: Bool, now: Instant
     ) -> [ID] {
         var woken: [ID] = []
-        // Readers also wake for a deletion, since it ends the wait of a consumer group.
         if let readers = queues[QueueID(key: key, consumes: false)]?.asleep.map(\.id) {
             // The last is the cheapest to remove from its queues.
             for id in readers.reversed() { enter(.awake, id) }
             woken = readers
+        }
+        // Any write may have deleted a group. Its consumers then fail one after another, as each passes its turn on.
+        for name in groupQueues[key] ?? [] {
+            queues[name]!.isReady = true
+            if let id = wakeOldest(in: name, now: now) { woken.append(id) }
         }
         let name = QueueID(key: key, consumes: true)
         guard kind == .list || kind == .sortedSet else {
