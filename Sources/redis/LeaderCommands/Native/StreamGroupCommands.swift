@@ -25,9 +25,8 @@ enum StreamGroupCommands {
             "delete a consumer with its pending entries; returns their number", run: deleteConsumer),
         CommandFamily(.rangekeeper).command(
             "kv.xrestore", -5, .writes,
-            "key group id count [CONSUMER consumer milliseconds [CONSUMER consumer milliseconds ...]]"
-                + " [PENDING id consumer milliseconds count [PENDING id consumer milliseconds count ...]]",
-            "write a consumer group, its consumers and its pending entries, as an import does",
+            "key group id count [CONSUMER consumer milliseconds] [PENDING id consumer milliseconds count]",
+            "write a consumer group, as an import does; both options can be repeated",
             run: restore),
     ]
 

@@ -41,7 +41,7 @@ func withCommand<Result>(_ text: String, _ body: (ParsedCommand) throws -> Resul
 
     @Test func missingCommandsHaveAnAdviceOfTheirOwn() {
         let general = MissingCommand.advice(for: "nonsense")
-        for name in ["geoadd", "XACK", "fcall", "monitor", "PFADD", "SWAPDB"] {
+        for name in ["geoadd", "fcall", "monitor", "PFADD", "SWAPDB"] {
             #expect(MissingCommand.advice(for: name) != general)
             #expect(CommandTable.find(name) == nil)
         }
