@@ -6,6 +6,9 @@ import ShardCore
 ///
 /// A command has its place until it is answered, or for at most two rounds, so that a stalled shard does not stop the
 /// commands for others.
+///
+/// A window of fixed size would hold cheap commands below their quota if replies are slow. A full window therefore
+/// doubles as its commands are answered, until a surcharge exhausts the quota or the window is idle.
 final class ProgramWindow {
     private struct Waiter {
         let deadline: Instant
@@ -14,11 +17,15 @@ final class ProgramWindow {
 
     static let roundDuration = Nanoseconds.milliseconds(125)
     private static let sizeMin: UInt64 = 4
-    /// How much of a limit per second gives one place. Short commands then reach the limit before they fill the window.
+    /// After this many rounds without a command, the window has its initial size again.
+    private static let idleRoundsMax: UInt64 = 40
+    /// How much of a limit per second gives one place initially.
     private static let limitsPerPlace = QuotaAmounts(requests: 10, bytes: 8 << 10)
 
     let subject: QuotaSubject
     private var size = Int.max
+    /// The places beyond `size`, and how many more the next releases add.
+    private var growth = (added: 0, due: 0)
     private var round: UInt64 = 0
     /// The places that were taken in `round`, and in the round before.
     private var taken = (recent: 0, older: 0)
@@ -36,18 +43,22 @@ final class ProgramWindow {
         size = sizes.min().map { Int($0) } ?? .max
     }
 
+    /// Returns to the initial size.
+    func shrink() { growth = (0, 0) }
+
     func freePlaces(now: Instant) -> Int {
         let current = (now - Instant.origin).count / Self.roundDuration.count
         if current > round {
+            if current - round > Self.idleRoundsMax { shrink() }
             taken = (0, current == round + 1 ? taken.recent : 0)
             round = current
         }
-        return max(0, size - taken.recent - taken.older)
+        return max(0, min(size, .max - growth.added) + growth.added - taken.recent - taken.older)
     }
 
     /// Takes a place, even if none is free. Returns the round to pass to `release`.
     func take(now: Instant) -> UInt64 {
-        _ = freePlaces(now: now)
+        if freePlaces(now: now) <= 1 { growth.due = size + growth.added }
         taken.recent += 1
         return round
     }
@@ -55,6 +66,7 @@ final class ProgramWindow {
     func release(takenIn takenRound: UInt64) {
         if takenRound == round { taken.recent -= 1 }
         if takenRound + 1 == round { taken.older -= 1 }
+        if growth.due > 0 { growth = (growth.added + 1, growth.due - 1) }
     }
 
     fileprivate func wait(until deadline: Instant, _ resume: @escaping () -> Void) {

@@ -78,6 +78,7 @@ public struct QuotaLimiter {
             used.bytes += cost.bytes
             requests.charge(cost.requests, now: now)
             bytes.charge(cost.bytes, now: now)
+            if case .surcharge = charge, isExhausted { window.shrink() }
         }
     }
 

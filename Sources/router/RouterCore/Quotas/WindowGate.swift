@@ -31,7 +31,7 @@ final class WindowGate {
     func run(_ command: ParsedCommand, isBlocked: (UInt32) -> Bool, _ execute: () -> Void) -> Bool {
         releaseAnswered()
         let windows =
-            mayBeProgram(command)
+            router.formatVersion >= .fairShares && mayBeProgram(command)
             ? router.quotas.windows(
                 user: pipeline.connection.user, table: keyspace.database.tableName) : []
         if let full = windows.first(where: mustWait) {

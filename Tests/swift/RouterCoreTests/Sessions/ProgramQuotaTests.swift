@@ -87,6 +87,31 @@ import WireProtocol
         #expect(used == 50)
     }
 
+    @Test mutating func theWindowGrowsUntilASurchargeExhaustsTheQuota() throws {
+        let clients = start(60, "SCARD a")
+        try answer()
+        #expect(sent.count == 30)
+        try answer(surcharge: 5)
+        // The debt is paid, but the window has not been idle for long.
+        host.wait(.seconds(2))
+        for client in clients { client.send(["SCARD a"]) }
+        host.run()
+        #expect(sent.count == 40)
+    }
+
+    @Test func thereIsNoWindowWhileLeadersReportNoCosts() {
+        let host = TestHost(formatVersion: .sixth)
+        host.addUsers("reports")
+        let quota = Quota(QuotaSubject(.user, "reports"), QuotaAmounts(requests: 100))
+        let whole = QuotaAmounts(requests: QuotaShare.whole, bytes: QuotaShare.whole)
+        host.router.quotas.apply([QuotaShare(quota, parts: whole)], now: host.now)
+        let clients = (0..<50).map { _ in host.logIn("reports") }
+        host.isHolding = true
+        for client in clients { client.send(["SCARD a"]) }
+        host.run()
+        #expect(host.responses.count == 50)
+    }
+
     @Test mutating func aPipelineTakesAPlaceForEachCommand() throws {
         let client = start(1)[0]
         client.send(Array(repeating: "SMEMBERS a", count: 40))
