@@ -52,6 +52,24 @@ import Testing
                 == "1 1 \(digest) 1 1 OK NOSCRIPT 2 2 [b x] 3 1 OK QUEUED [1] x 3 3 x 1 OK 0")
     }
 
+    @Test(arguments: [
+        ("redis.call('Publish', 'news', ARGV[1])", "-"),
+        ("redis.call(ARGV[2], 'news', ARGV[1])", "publish"),
+    ])
+    func theMessagesOfScriptsKeepTheirOrder(script: String, argument: String) throws {
+        let (cluster, client) = try start()
+        defer { cluster.shutDown() }
+        let subscriber = cluster.connect()
+        try cluster.say("SUBSCRIBE news", on: subscriber)
+        let keys = ["a", "b", "a", "c", "b", "a"]
+        let calls = keys.indices.map { ["EVAL", script, "1", keys[$0], "\($0)", argument] }
+        _ = try cluster.pipeline(calls, on: client)
+        try cluster.run(for: .seconds(1))
+        // The messages precede the replies to these commands, and are taken for them.
+        let messages = try cluster.pipeline(keys.map { _ in ["PING"] }, on: subscriber)
+        #expect(messages.map(\.brief) == keys.indices.map { "[message news \($0)]" })
+    }
+
     @Test func eachKeyKeepsItsOrderThroughMergesSplitsAndFailovers() throws {
         let (cluster, client) = try start()
         defer { cluster.shutDown() }

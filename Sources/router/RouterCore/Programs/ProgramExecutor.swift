@@ -122,6 +122,10 @@ final class ProgramExecutor {
             append($0, range: nil, in: partitioning, timeout: nil)
         }
         guard isPrepared else { return }
+        // The messages of a connection arrive in order, and after its earlier writes.
+        if !evaluator.isPlanning, lanes.mayOvertake(range: range), mayPublish(queued, command) {
+            return pipeline.postpone(command, .waitingForEarlier)
+        }
         guard
             queued.byteCount <= Limits.programBytesMax
                 || !evaluator.isPlanning && lanes.main.mayDivide(id)
@@ -133,6 +137,20 @@ final class ProgramExecutor {
             return evaluator.append(queued, naming: keyspace.tableNames(in: command, id))
         }
         append(queued, range: range, in: partitioning, timeout: timeout)
+    }
+
+    /// Whether the command is a script whose source or arguments name PUBLISH or SPUBLISH.
+    private func mayPublish(_ queued: QueuedCommand, _ command: ParsedCommand) -> Bool {
+        guard let digest = queued.scriptDigest else { return false }
+        guard let source = router.scriptCache.source(of: digest) else { return true }
+        let name = Bytes("publish".utf8)
+        return source.indices.dropLast(name.count - 1).contains { start in
+            // The bit turns ASCII letters into lower case.
+            name.indices.allSatisfy { source[start + $0] | 0x20 == name[$0] }
+        }
+            || (2..<command.count).contains {
+                command.argument($0, is: "PUBLISH") || command.argument($0, is: "SPUBLISH")
+            }
     }
 
     /// Returns false, and defers the command, if it could overflow the record of a hash that is to become a table.

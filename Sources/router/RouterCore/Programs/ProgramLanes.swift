@@ -39,6 +39,11 @@ struct ProgramLanes {
         return main.isEmpty || mainRange != nil
     }
 
+    /// Whether a command that `admits` has accepted could take effect before an earlier one in another lane.
+    func mayOvertake(range: UInt16?) -> Bool {
+        isSharded && !isEmpty && !(others.isEmpty && mainRange == range)
+    }
+
     /// Returns the lane for a command that `admits` has accepted.
     mutating func assign(range: UInt16?, in partitioning: Partitioning) -> ProgramLane {
         if isEmpty { (self.partitioning, main.mayOvertake) = (partitioning, false) }
