@@ -88,6 +88,23 @@ import Testing
         #expect(reader.replies == "OK WRONGTYPE")
     }
 
+    @Test(arguments: [FormatVersion.sixth, .seventh], ["SET q v", "SADD q m"])
+    func aPopFailsOnlyIfItsKeyKeepsAnotherType(version: FormatVersion, command: String) throws {
+        var configuration = ClusterConfiguration()
+        configuration.controllerOptions.initialFormat = version
+        let cluster = try start(configuration)
+        defer { cluster.shutDown() }
+        let workers = try (0..<2).map { _ in try block("BLPOP q 0", cluster) }
+        try write(command, cluster)
+        try write("DEL q", cluster)
+        try cluster.run(for: .seconds(2))
+        try write("RPUSH q a", cluster)
+        #expect(workers.map(\.replies) == ["OK [q a]", nil])
+        try write(command, cluster)
+        try cluster.run(for: .seconds(2))
+        #expect(workers[1].replies == "OK WRONGTYPE")
+    }
+
     @Test(arguments: ["BZPOPMIN q 0", "BLMOVE q other LEFT LEFT 0"])
     func aClientThatFailsPassesTheWakeUpOn(command: String) throws {
         let cluster = try start()

@@ -19,6 +19,8 @@ struct ProgramMeter {
         _ time: Nanoseconds, of output: ProgramRunner.Output?, _ job: ProgramJob,
         in owned: OwnedShard
     ) {
+        // A blocked command has paid for its attempt, and has no say in how often its wait is renewed.
+        guard job.code != .wait else { return }
         let requests = ProgramCharges.requests(for: time, commandCount: output?.runs.count ?? 1)
         intake.costs.surcharge(requests: requests, to: owned.shard.table, for: job.waiter)
     }

@@ -133,6 +133,7 @@ final class ProgramQueue {
     /// Tries to run the job. Returns false if it must wait, and true if it is done, refused or its router is gone.
     private func attempt(_ job: inout ProgramJob, wallClock: UInt64, isStateKnown: Bool) -> Bool {
         guard let session = intake.sessions[job.waiter] else { return true }
+        if job.code == .wait, waits.endIfCancelled(job) { return true }
         do throws(DatabaseError) {
             guard !writes.holds.contains(job.shard) else {
                 // Reservations are shared with other shards, whose writes must go on.

@@ -23,7 +23,8 @@ final class ProgramWaits {
     private static let heldMax = Nanoseconds.seconds(1)
     /// Set in the numbers of held waits, which the leader chooses.
     private static let heldFlag: UInt64 = 1 << 63
-    /// How long a cancellation is remembered at least, since it can overtake the request that it cancels.
+    /// How long a cancellation is remembered at least, since it can overtake the request that it cancels. A request
+    /// may be queued for longer, but then `endIfCancelled` sees it many times a second.
     private static let cancellationLifetime = Nanoseconds.seconds(10)
 
     private static let tooMany = DatabaseError(
@@ -38,6 +39,8 @@ final class ProgramWaits {
     private var heldCount: UInt64 = 0
     private var cancelled: (recent: Set<ID>, older: Set<ID>) = ([], [])
     private var isWatchingTurns = false
+    /// The keys for which `checkTypeLater` has a timer pending.
+    private var retypedKeys: Set<HashedBytes> = []
     /// While it is not empty, a timer is pending that checks it.
     private var expiries = AwaitedExpiries()
 
@@ -62,9 +65,7 @@ final class ProgramWaits {
         let id: ID
         if let number = program.registration {
             id = ID(router: waiter.generation, number: number & ~Self.heldFlag)
-            guard !cancelled.recent.contains(id), !cancelled.older.contains(id) else {
-                return respond(to: waiter, .finished)
-            }
+            if endIfCancelled(job) { return }
             guard blocked.hasRoom(for: id, on: keys, user: program.user) else {
                 return respond(to: waiter, .failed(Self.tooMany))
             }
@@ -87,6 +88,15 @@ final class ProgramWaits {
             since: blocking.since)
         if expiries.isEmpty, wait.expiry != .never { checkExpiriesLater() }
         expiries.add(keys, at: wait.expiry)
+    }
+
+    /// Responds to a `wait` that its router has cancelled, and returns whether the job is one.
+    func endIfCancelled(_ job: ProgramJob) -> Bool {
+        guard let number = job.program.registration else { return false }
+        let id = ID(router: job.waiter.generation, number: number & ~Self.heldFlag)
+        guard cancelled.recent.contains(id) || cancelled.older.contains(id) else { return false }
+        respond(to: job.waiter, .finished)
+        return true
     }
 
     func cancel(_ number: UInt64, of session: RouterSession) {
@@ -124,18 +134,34 @@ final class ProgramWaits {
     /// may still be aborted when it is applied.
     func wake(for effect: ProgramEffect, at key: UnsafeRawBufferPointer, isFinal: Bool) {
         guard raft.store.awaitedKeys.contains(stableHash(key)) else { return }
-        wake(
-            blocked.didWrite(
-                HashedBytes(Bytes(key)), leaving: effect.value?.kind, isFinal: isFinal,
-                now: context.now))
+        didWrite(HashedBytes(Bytes(key)), leaving: effect.value?.kind, isFinal: isFinal)
     }
 
     /// Call after each applied batch. With `changedState`, shards may have left or been flushed, so all waits lapse.
     func didApply(changedState: Bool) {
         for (key, kind) in raft.store.awaitedKeys.takeWrites() {
-            wake(blocked.didWrite(key, leaving: kind, isFinal: false, now: context.now))
+            didWrite(key, leaving: kind, isFinal: false)
         }
         if changedState { lapse { respond(to: $0, .finished) } }
+    }
+
+    private func didWrite(_ key: HashedBytes, leaving kind: ValueKind?, isFinal: Bool) {
+        wake(blocked.didWrite(key, leaving: kind, isFinal: isFinal, now: context.now))
+        guard let kind, kind != .list, kind != .sortedSet, blocked.hasPops(on: key) else { return }
+        checkTypeLater(of: key)
+    }
+
+    /// Has the registered pops on a key of another type renewed after a second, as held ones are. They then fail,
+    /// unless the key is gone again.
+    private func checkTypeLater(of key: HashedBytes) {
+        guard retypedKeys.insert(key).inserted else { return }
+        context.loop.schedule(after: Self.heldMax) { [weak self] in
+            guard let self else { return }
+            retypedKeys.remove(key)
+            for id in blocked.sleepingPops(on: key) where id.number & Self.heldFlag == 0 {
+                notify(id, .lapsed)
+            }
+        }
     }
 
     private func checkExpiriesLater() {

@@ -87,6 +87,16 @@ public struct BlockedClients {
     /// The clients, oldest first.
     public var all: [ID] { clients.values.map(\.ticket).sorted().map(\.id) }
 
+    /// Whether any client is blocked to pop from a list or sorted set at `key`.
+    public func hasPops(on key: HashedBytes) -> Bool {
+        queues[QueueID(key: key, consumes: true)] != nil
+    }
+
+    /// The clients that `hasPops` refers to and that have not been woken, oldest first.
+    public func sleepingPops(on key: HashedBytes) -> [ID] {
+        queues[QueueID(key: key, consumes: true)]?.asleep.map(\.id) ?? []
+    }
+
     // MARK: Arriving and leaving
 
     public func hasRoom(for id: ID, on keys: [HashedBytes], user: String) -> Bool {
