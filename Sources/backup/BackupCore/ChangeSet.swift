@@ -26,7 +26,7 @@ public struct ChangeSet: Hashable, Sendable, ByteCodable {
         self.replaced = replaced
     }
 
-    /// An upper bound on the sequencers of the set's changes.
+    /// An upper bound on the sequencers of the set's changes, except while a large commit holds a watermark back.
     var last: Sequencer { runs.reduce(.zero) { max($0, $1.mark) } }
 }
 

@@ -251,6 +251,16 @@ private final class Generations: OpaqueInFailures {
         try data.expect(generation: 1)
     }
 
+    @Test func anAbortReclaimsTheSpaceOfTheParts() throws {
+        let data = try Generations(TestCluster(groups: 1))
+        let nodes = data.cluster.simulation.nodes
+        try data.begin(until: .staging)
+        try #require(!nodes.contains { $0.isReclaimingCommitParts })
+        try data.cluster.crash(data.members.leader)
+        try data.cluster.wait("the reclamation") { nodes.contains { $0.isReclaimingCommitParts } }
+        #expect(try data.waitForReply() == "2")
+    }
+
     @Test(arguments: [Phase.staging, .applying])
     func anUnsafeQuorumRecoveryKeepsAllOrNothing(phase: Phase) throws {
         let cluster = try TestCluster(groups: 1)

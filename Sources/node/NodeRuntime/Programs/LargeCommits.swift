@@ -79,6 +79,8 @@ final class LargeCommits {
     func didApply(ending ended: [EngineChanges.EndedCommit]) {
         for end in ended {
             (loggedStepCounts[end.id], lastEntries[end.id]) = (nil, nil)
+            // A commit that was aborted for lack of space must not keep what little was left.
+            if let parts = end.deletedParts { raft.disk.reclaim(parts, of: store.engineKind) }
             let request = remove(end.id)
             if var outcome = end.result {
                 outcome.waiter = request?.waiter ?? .noOne

@@ -37,6 +37,8 @@ final class EngineChanges {
         var id: UInt64
         /// The program's result, without a waiter. It is nil if the commit took no effect.
         var result: Outcome?
+        /// The keys of the parts that an abort has deleted, if there were any.
+        var deletedParts: KeyRange?
     }
 
     /// A record that was written or deleted for a client.

@@ -43,8 +43,12 @@ extension ReplicaStore {
             changes.endedCommits.append(.init(id: step.id, result: outcome))
         case .abort:
             changes.changedState = true
-            changes.clear(StorageLayout.commitParts(id, of: step.shard))
-            changes.endedCommits.append(.init(id: step.id, result: nil))
+            let parts = StorageLayout.commitParts(id, of: step.shard)
+            changes.clear(parts)
+            changes.endedCommits.append(
+                .init(
+                    id: step.id, result: nil, deletedParts: commit.stagedPartCount > 0 ? parts : nil
+                ))
         }
     }
 

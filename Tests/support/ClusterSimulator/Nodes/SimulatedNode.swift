@@ -163,6 +163,15 @@ public final class SimulatedNode {
         return count
     }
 
+    /// Whether a disk has yet to reclaim the space of deleted parts of a large commit.
+    public var isReclaimingCommitParts: Bool {
+        (server?.replicas.elements ?? []).contains { replica in
+            replica.disk.isReclaimPending(
+                in: StorageLayout.range(replica.store.id, .none, .all),
+                of: replica.store.engineKind)
+        }
+    }
+
     /// Requests that a connected router still waits for, and unconfirmed reads. Zero at rest.
     public var pendingRequests: Int {
         guard let server, let monitor = server.observer as? NodeMonitor else { return 0 }
