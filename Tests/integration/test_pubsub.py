@@ -103,23 +103,40 @@ def test_a_slow_subscriber_is_disconnected(cluster):
         assert counts[:31] == [2] * 31 and counts[-1] == 1
 
 
-@pytest.mark.parametrize("change", ["kill", "transfer"])
-def test_subscribers_are_closed_when_the_hub_changes(own_cluster, change):
+@pytest.mark.parametrize("change", ["kill", "stop", "transfer"])
+def test_subscribers_stay_when_the_hub_changes(own_cluster, change):
+    cluster = own_cluster
+    with Subscriber(cluster, "router-1", "a") as near, Subscriber(cluster, "router-2", "a") as far:
+        cluster.wait_until_caught_up()
+        assert cluster.redis().publish("a", "before") == 2
+        assert near.read()[2] == far.read()[2] == b"before"
+        group = cluster.group_of("_keys")
+        if change == "transfer":
+            successor = next(node["name"] for node in cluster.info["nodes"] if node["name"] != group["leader"])
+            do(cluster, "transfer", str(group["id"]), successor)
+        else:
+            cluster.kill(group["leader"], signal_number=signal.SIGKILL if change == "kill" else signal.SIGTERM)
+        assert cluster.redis().publish("a", "after") == 2
+        assert near.read()[2] == far.read()[2] == b"after"
+
+
+def test_a_subscriber_that_misses_a_message_is_closed(own_cluster):
     cluster = own_cluster
     retrying = redis.Redis(port=port(cluster, "router-2"), socket_timeout=15, retry=Retry(NoBackoff(), 3))
-    with Subscriber(cluster, "router-1", "a") as subscriber, retrying.pubsub() as pubsub:
+    with Subscriber(cluster, "router-2", "a") as subscriber, retrying.pubsub() as pubsub:
         pubsub.subscribe("a")
         assert next_message(pubsub)["type"] == "subscribe"
         cluster.wait_until_caught_up()
-        group = cluster.group_of("_keys")
-        if change == "kill":
-            cluster.kill(group["leader"])
-        else:
-            successor = next(node["name"] for node in cluster.info["nodes"] if node["name"] != group["leader"])
-            do(cluster, "transfer", str(group["id"]), successor)
+        assert cluster.redis().pubsub_numsub("a") == [(b"a", 2)]
+        cluster.pause("router-2")
+        try:
+            cluster.kill(cluster.group_of("_keys")["leader"])
+            # An election may outlast the request deadline.
+            wait_for(lambda: cluster.redis().publish("a", "missed") == 0, what="the new hub")
+        finally:
+            cluster.resume("router-2")
         assert subscriber.rest() == b""
-        # redis-py subscribes again by itself. An election may outlast the request deadline.
-        wait_for(lambda: cluster.redis().pubsub_numpat() == 0, what="the new hub")
+        # redis-py subscribes again by itself.
         assert next_message(pubsub)["type"] == "subscribe"
         assert cluster.redis().publish("a", "again") == 1
         assert next_message(pubsub)["data"] == b"again"

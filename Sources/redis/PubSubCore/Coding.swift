@@ -13,6 +13,10 @@ extension ByteReader {
         }
     }
 
+    mutating func readResults() throws(DatabaseError) -> [HubResult] {
+        try readList { (reader) throws(DatabaseError) in try HubResult(from: &reader) }
+    }
+
     mutating func readNumbers() throws(DatabaseError) -> [UInt32] {
         try readList(elementBytesMin: 4) { (reader) throws(DatabaseError) in
             try reader.readUInt32()

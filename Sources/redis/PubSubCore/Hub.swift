@@ -1,196 +1,180 @@
 import KVBase
 
-/// The cluster's pub/sub broker. It is empty unless its node leads the first shard of `_keys`.
+/// A node's part in pub/sub. It is empty unless the node leads the first shard of `_keys`. `Tenure` decides when a
+/// router's requests may run, and `Broker` executes them.
 public struct Hub: Sendable {
-    /// Names one connection of a router, and is never reused.
+    /// Names one connection of a router. A later connection has a higher number.
     public typealias RouterID = UInt32
     /// The events to send to routers, which must be sent in this order.
     public typealias Output = [(router: RouterID, event: HubEvent)]
 
     /// Whether the node is the hub that a batch is meant for.
     public enum Standing: Sendable {
-        /// The node owns the shard and has a lease in that term, so no other node is the hub.
-        case serving
+        /// The node owns the shard at `epoch` and has a lease in that term, so no other node is the hub. None has been
+        /// since `soleSince`, which is nil if none has ever been.
+        case serving(epoch: Epoch, soleSince: Instant?)
         case notLeader
         case staleEpoch
     }
 
-    /// The work after which the rest of a batch is left for the router to resend, so that the node's groups keep their
-    /// leader. A unit is one byte matched against one pattern, a few nanoseconds.
-    static let workMax = 2 << 20
-    /// The work of touching one subscription or pattern.
-    private static let entryWork = 16
+    /// Whether any router may have finalized format version 7. Until then, the hub waits for no router.
+    public var expectsMembers = false
+    /// The seat in which the current subscriptions were made; nil while this node is not the hub.
+    public private(set) var seat: HubSeat?
+    private var broker = Broker()
+    private var tenure: Tenure?
+    /// The latest term of each group in which this node has begun a tenure.
+    private var tenureTerms: [GroupID: Term] = [:]
+    private var generator: SeededRandom
 
-    /// The leadership under which the current subscriptions were made; nil while this node is not the hub.
-    public private(set) var term: HubTerm?
-    /// All subscriptions. A subscriber's ID has its router in the high 32 bits and its client number in the low 32.
-    private var index = SubscriptionIndex()
-    /// How often a router lost its subscriptions because its connection had too many unsent bytes.
-    public private(set) var cutOffCount: UInt64 = 0
+    /// `seed` must differ between nodes and between their runs.
+    public init(seed: UInt64) { generator = SeededRandom(seed: seed) }
 
-    public init() {}
-
-    public var subscriptionCount: Int { index.count }
+    public var subscriptionCount: Int { broker.subscriptionCount }
+    /// How often subscriptions were dropped because their router's connection had too many unsent bytes.
+    public var cutOffCount: UInt64 { broker.cutOffCount }
 
     // MARK: Events
 
-    /// Executes a router's requests, or refuses them if this is not the hub. `backlog` is a router's unsent bytes.
+    /// Handles a router's frame. `standing` judges a batch, and `backlog` is a router's unsent bytes.
     public mutating func receive(
-        _ batch: HubBatch, from router: RouterID, standing: Standing,
+        _ input: HubInput, from router: RouterID, now: Instant, standing: (HubBatch) -> Standing,
         backlog: (RouterID) -> Int, into output: inout Output
     ) {
-        guard standing == .serving else {
-            let refusal = HubEvent.refused(
-                serial: batch.serial, isMapStale: standing == .staleEpoch)
-            return output.append((router, refusal))
-        }
-        if term != batch.term {
-            resign(into: &output)
-            term = batch.term
-        }
-        var results: [HubResult] = []
-        var work = 0
-        for request in batch.requests {
-            guard work < Self.workMax else { break }
-            do throws(DatabaseError) {
-                results.append(try execute(request, router, &work, backlog, &output))
-            } catch {
-                results.append(.failure(error))
+        switch input {
+        case .departures(let clients): broker.remove(clients: clients, of: router)
+        case .release(let id): if tenure?.id == id { resign(isFinal: false, into: &output) }
+        case .leave:
+            broker.remove(router: router)
+            tenure?.remove(link: router, into: &output)
+        case .batch(let batch):
+            guard takeSeat(for: batch, standing(batch), router, now, &output) else { return }
+            // The next tenure could not account for the messages of a router that is not a member. That router has
+            // yet to hear of the format version.
+            if let tenure, !tenure.isOpen || tenure.hasMembers {
+                let refusal = HubEvent.refused(serial: batch.serial, isMapStale: tenure.hasMembers)
+                return output.append((router, refusal))
             }
+            let results = execute(batch, from: router, users: [:], backlog, &output)
+            output.append((router, .results(serial: batch.serial, results)))
+        case .memberBatch(let header, let batch):
+            expectsMembers = true
+            guard takeSeat(for: batch, standing(batch), router, now, &output) else { return }
+            let receipt = serve(header, batch, router, now, backlog, &output)
+            output.append((router, .receipt(receipt)))
         }
-        output.append((router, .results(serial: batch.serial, results)))
-    }
-
-    public mutating func remove(clients: [UInt32], of router: RouterID) {
-        for client in clients { index.removeAll(of: Self.subscriber(router, client)) }
     }
 
     /// Removes all subscriptions of a router whose connection has ended.
-    public mutating func remove(router: RouterID) {
-        for subscriber in index.subscribers where Self.router(of: subscriber) == router {
-            index.removeAll(of: subscriber)
+    public mutating func remove(router: RouterID, now: Instant) {
+        broker.remove(router: router)
+        tenure?.linkDidClose(router, now: now)
+    }
+
+    /// Drops all subscriptions and tells their routers. `isFinal` promises that the node will not serve in the seat's
+    /// term again.
+    public mutating func resign(isFinal: Bool, into output: inout Output) {
+        guard let seat = seat.take() else { return }
+        for router in broker.legacyRouters { output.append((router, .ended(seat.term))) }
+        broker.removeAll()
+        guard let tenure = tenure.take() else { return }
+        for router in tenure.streamingLinks {
+            output.append((router, .sealed(tenure.id, finalSeat: isFinal ? seat : nil)))
         }
     }
 
-    /// Drops all subscriptions and tells their routers, because the node no longer leads in `term`.
-    public mutating func resign(into output: inout Output) {
-        guard let term else { return }
-        for router in Set(index.subscribers.map(Self.router)).sorted() {
-            output.append((router, .ended(term)))
+    // MARK: Batches
+
+    /// Refuses the batch and returns false if the node is not the hub. Begins a tenure if its seat has changed.
+    private mutating func takeSeat(
+        for batch: HubBatch, _ standing: Standing, _ router: RouterID, _ now: Instant,
+        _ output: inout Output
+    ) -> Bool {
+        guard case .serving(let epoch, let soleSince) = standing else {
+            let isMapStale = if case .staleEpoch = standing { true } else { false }
+            output.append((router, .refused(serial: batch.serial, isMapStale: isMapStale)))
+            return false
         }
-        (self.term, index) = (nil, SubscriptionIndex())
+        let current = HubSeat(term: batch.term, shard: batch.shard, epoch: epoch)
+        // Within a term, the shard may have been in another group between two of its epochs.
+        if seat?.term != current.term || tenure != nil && seat != current {
+            resign(isFinal: false, into: &output)
+        }
+        seat = current
+        if expectsMembers, tenure == nil {
+            let (group, term) = (batch.term.group, batch.term.term)
+            let isFirst = tenureTerms.updateValue(term, forKey: group) != term
+            let leasedUntil = isFirst ? soleSince : now
+            tenure = Tenure(
+                id: max(1, generator.next()), seat: current,
+                opensAt: leasedUntil.map { $0 + HubTiming.lease } ?? now, isFirstInTerm: isFirst)
+        }
+        advanceTenure(now, &output)
+        return true
     }
 
-    // MARK: Requests
+    private mutating func advanceTenure(_ now: Instant, _ output: inout Output) {
+        let start = output.count
+        tenure?.advance(now: now, into: &output)
+        startStreams(announcedIn: output[start...])
+    }
+
+    private mutating func startStreams(announcedIn events: Output.SubSequence) {
+        for case (let router, .joined) in events { broker.startStream(to: router) }
+    }
+
+    private mutating func serve(
+        _ header: MemberHeader, _ batch: HubBatch, _ router: RouterID, _ now: Instant,
+        _ backlog: (RouterID) -> Int, _ output: inout Output
+    ) -> HubReceipt {
+        var receipt = HubReceipt(serial: batch.serial, tenure: tenure!.id, standing: .detached)
+        let link = tenure!.link(of: header.member)
+        // A frame from a connection that the router has replaced must not displace the new one.
+        if header.step == .attach, link ?? router <= router {
+            if let link, link != router { broker.remove(router: link) }
+            tenure!.attach(
+                header.member, on: router, wasSubscribed: broker.legacyRouters.contains(router),
+                now: now)
+            broker.attach(router)
+            receipt.standing = .waiting
+            return receipt
+        }
+        guard header.tenure == tenure!.id, link == router else { return receipt }
+        if case .resume(let report) = header.step {
+            let start = output.count
+            tenure!.resume(header.member, report, now: now, into: &output)
+            startStreams(announcedIn: output[start...])
+            advanceTenure(now, &output)
+        }
+        receipt.standing = tenure!.hear(header, now: now, into: &output)
+        if header.step == .restore, tenure!.isRestoring(header.member) {
+            receipt.results = broker.restore(batch.requests, from: router, users: header.users)
+        } else if header.step == .work, receipt.standing == .admitted {
+            receipt.results = execute(batch, from: router, users: header.users, backlog, &output)
+            if batch.requests.contains(where: { $0.publication != nil }) {
+                receipt.positions = tenure!.takePositions(for: header.member)
+            }
+        }
+        return receipt
+    }
 
     private mutating func execute(
-        _ request: HubRequest, _ router: RouterID, _ work: inout Int,
+        _ batch: HubBatch, from router: RouterID, users: [UInt32: String],
         _ backlog: (RouterID) -> Int, _ output: inout Output
-    ) throws(DatabaseError) -> HubResult {
-        work += Self.entryWork + request.byteCount
-        try request.checkSizes()
-        switch request {
-        case .publish(let publication):
-            return .counts([forward(publication, &work, backlog, &output)])
-        case .subscribe(let client, let kind, let names):
-            work += names.count * Self.entryWork
-            let subscriber = Self.subscriber(router, client)
-            try checkSpace(for: names, kind, subscriber)
-            for name in names { index.insert(name, kind, for: subscriber) }
-            return .counts([])
-        case .unsubscribe(let client, let kind, let listed):
-            let subscriber = Self.subscriber(router, client)
-            let names = listed.isEmpty ? index.names(of: subscriber, kind) : listed
-            work += names.count * Self.entryWork
-            for name in names { index.remove(name, kind, for: subscriber) }
-            return .counts([])
-        case .listNames(let kind, let pattern):
-            // Ends the batch, which also keeps its results within a frame.
-            work = Self.workMax
-            return .names(try names(kind, matching: pattern))
-        case .countSubscribers(let kind, let names):
-            work += names.count * Self.entryWork
-            return .counts(names.map { UInt32(index.subscriberCount(of: $0, kind)) })
-        case .countPatterns: return .counts([UInt32(index.patternCount)])
+    ) -> [HubResult] {
+        let start = output.count
+        let results = broker.execute(
+            batch.requests, from: router, users: users, term: batch.term, backlog: backlog,
+            into: &output)
+        guard tenure != nil else { return results }
+        var published: [Publication] = []
+        for case (.publish(let publication), .counts) in zip(batch.requests, results) {
+            published.append(publication)
         }
-    }
-
-    /// Sends a message to the routers of its subscribers, and returns the number of receivers.
-    private mutating func forward(
-        _ publication: Publication, _ work: inout Int, _ backlog: (RouterID) -> Int,
-        _ output: inout Output
-    ) -> UInt32 {
-        work += index.patternCount * (Self.entryWork + publication.channel.count)
-        var counts: [RouterID: UInt32] = [:]
-        for (_, subscribers) in index.receivers(of: publication) {
-            work += subscribers.count * Self.entryWork
-            for subscriber in subscribers { counts[Self.router(of: subscriber), default: 0] += 1 }
-        }
-        var total: UInt32 = 0
-        for (router, count) in counts.sorted(by: { $0.key < $1.key }) {
-            guard backlog(router) <= PubSubLimits.routerBacklogBytesMax else {
-                remove(router: router)
-                cutOffCount += 1
-                output.append((router, .ended(term!)))
-                continue
-            }
-            work += publication.byteCount
-            total += count
-            output.append((router, .message(publication)))
-        }
-        return total
-    }
-
-    /// Checks the limits on subscriptions in advance, since a request subscribes to all of its names or to none.
-    private func checkSpace(
-        for names: [Bytes], _ kind: SubscriptionKind, _ subscriber: SubscriptionIndex.Subscriber
-    ) throws(DatabaseError) {
-        let added = Set(names.filter { !index.contains($0, kind, for: subscriber) })
-        guard index.count(of: subscriber) + added.count <= PubSubLimits.namesMax else {
-            throw DatabaseError(
-                .tooLarge, "a connection can have at most \(PubSubLimits.namesMax) subscriptions")
-        }
-        let addedBytes = added.reduce(0) { $0 + $1.count }
-        guard index.count + added.count <= PubSubLimits.subscriptionsMax,
-            index.byteCount + addedBytes <= PubSubLimits.subscribedBytesMax
-        else {
-            throw DatabaseError(
-                .overloaded,
-                "the cluster can have at most \(PubSubLimits.subscriptionsMax) subscriptions, whose"
-                    + " names total \(PubSubLimits.subscribedBytesMax >> 20) MiB")
-        }
-        guard kind == .pattern else { return }
-        let newCount = added.count { index.subscriberCount(of: $0, kind) == 0 }
-        guard index.patternCount + newCount <= PubSubLimits.patternsMax else {
-            throw DatabaseError(
-                .overloaded,
-                "the cluster can have at most \(PubSubLimits.patternsMax) distinct patterns")
-        }
-        for name in added { _ = try GlobPattern(validating: name) }
-    }
-
-    private func names(_ kind: SubscriptionKind, matching pattern: Bytes) throws(DatabaseError)
-        -> [Bytes]
-    {
-        let pattern = try GlobPattern(validating: pattern)
-        guard let names = index.names(kind, matching: pattern, countMax: PubSubLimits.namesMax),
-            PubSubLimits.byteCount(of: names) <= PubSubLimits.listBytesMax
-        else {
-            throw DatabaseError(
-                .tooLarge,
-                "more than \(PubSubLimits.namesMax) channels or \(PubSubLimits.listBytesMax >> 20)"
-                    + " MiB of names match: use a narrower pattern")
-        }
-        return names
-    }
-
-    private static func subscriber(_ router: RouterID, _ client: UInt32)
-        -> SubscriptionIndex.Subscriber
-    {
-        UInt64(router) << 32 | UInt64(client)
-    }
-
-    private static func router(of subscriber: SubscriptionIndex.Subscriber) -> RouterID {
-        RouterID(subscriber >> 32)
+        guard !published.isEmpty else { return results }
+        var sent: [RouterID: UInt64] = [:]
+        for (receiver, _) in output[start...] { sent[receiver, default: 0] += 1 }
+        tenure!.didPublish(published, sent: sent)
+        return results
     }
 }

@@ -48,6 +48,16 @@ public enum HubEvent: Hashable, Sendable {
     /// The hub has dropped all subscriptions of this router.
     case ended(HubTerm)
 
+    // Only members get the following events, and they get `receipt` instead of `results`.
+
+    case receipt(HubReceipt)
+    case joined(HubWelcome)
+    case roster(HubRoster)
+    /// The hub has dropped all subscriptions of these clients, whose user has too many unsent bytes.
+    case dropped([UInt32])
+    /// The last event of a tenure. `finalSeat` is set if the node will not serve in that term again.
+    case sealed(TenureID, finalSeat: HubSeat?)
+
     public func encode(into writer: inout ByteWriter) {
         switch self {
         case .message(let publication):
@@ -64,20 +74,37 @@ public enum HubEvent: Hashable, Sendable {
         case .ended(let term):
             writer.write(UInt8(3))
             term.encode(into: &writer)
+        case .receipt(let receipt):
+            writer.write(UInt8(4))
+            receipt.encode(into: &writer)
+        case .joined(let welcome):
+            writer.write(UInt8(5))
+            welcome.encode(into: &writer)
+        case .roster(let roster):
+            writer.write(UInt8(6))
+            roster.encode(into: &writer)
+        case .dropped(let clients):
+            writer.write(UInt8(7))
+            writer.write(list: clients) { $0.write($1) }
+        case .sealed(let tenure, let finalSeat):
+            writer.write(UInt8(8))
+            writer.write(tenure)
+            writer.write(optional: finalSeat)
         }
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
         switch try reader.readUInt8() {
         case 0: self = try .message(Publication(from: &reader))
-        case 1:
-            let serial = try reader.readUInt64()
-            let results = try reader.readList { (reader) throws(DatabaseError) in
-                try HubResult(from: &reader)
-            }
-            self = .results(serial: serial, results)
+        case 1: self = try .results(serial: reader.readUInt64(), reader.readResults())
         case 2: self = try .refused(serial: reader.readUInt64(), isMapStale: reader.readBool())
         case 3: self = try .ended(HubTerm(from: &reader))
+        case 4: self = try .receipt(HubReceipt(from: &reader))
+        case 5: self = try .joined(HubWelcome(from: &reader))
+        case 6: self = try .roster(HubRoster(from: &reader))
+        case 7: self = try .dropped(reader.readNumbers())
+        case 8:
+            self = try .sealed(reader.readUInt64(), finalSeat: reader.readOptional(HubSeat.self))
         case let tag: throw DatabaseError.unknownTag(tag)
         }
         try reader.expectEnd()

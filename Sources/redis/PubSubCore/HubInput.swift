@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// The leadership that makes a node the hub. Subscriptions end with it.
+/// The leadership that makes a node the hub.
 public struct HubTerm: Hashable, Sendable {
     public let group: GroupID
     public let term: Term
@@ -32,6 +32,8 @@ public enum HubRequest: Hashable, Sendable {
     case listNames(SubscriptionKind, pattern: Bytes)
     case countSubscribers(SubscriptionKind, [Bytes])
     case countPatterns
+
+    var publication: Publication? { if case .publish(let value) = self { value } else { nil } }
 
     /// The encoded size, without fixed fields.
     public var byteCount: Int {
@@ -130,43 +132,64 @@ public struct HubBatch: Hashable, Sendable {
         self.epoch = epoch
         self.requests = requests
     }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.write(serial)
+        term.encode(into: &writer)
+        writer.write(shard)
+        writer.write(epoch)
+        writer.write(list: requests) { $1.encode(into: &$0) }
+    }
+
+    init(from reader: inout ByteReader) throws(DatabaseError) {
+        serial = try reader.readUInt64()
+        term = try HubTerm(from: &reader)
+        shard = try reader.read()
+        epoch = try reader.read()
+        requests = try reader.readList { (reader) throws(DatabaseError) in
+            try HubRequest(from: &reader)
+        }
+    }
 }
 
-/// The body of a `hubInput` frame.
+/// The body of a `hubInput` frame. Only batches have a response.
 public enum HubInput: Hashable, Sendable {
+    /// A batch below format version 7.
     case batch(HubBatch)
-    /// Ends all subscriptions of these clients. Never refused, and has no response.
+    /// Ends all subscriptions of these clients.
     case departures([UInt32])
+    case memberBatch(MemberHeader, HubBatch)
+    /// Asks the node to seal its tenure, because the router knows of a later hub.
+    case release(TenureID)
+    /// The router stops, and gives up its lease.
+    case leave
 
     public func encode(into writer: inout ByteWriter) {
         switch self {
         case .batch(let batch):
             writer.write(UInt8(0))
-            writer.write(batch.serial)
-            batch.term.encode(into: &writer)
-            writer.write(batch.shard)
-            writer.write(batch.epoch)
-            writer.write(list: batch.requests) { $1.encode(into: &$0) }
+            batch.encode(into: &writer)
         case .departures(let clients):
             writer.write(UInt8(1))
             writer.write(list: clients) { $0.write($1) }
+        case .memberBatch(let header, let batch):
+            writer.write(UInt8(2))
+            header.encode(into: &writer)
+            batch.encode(into: &writer)
+        case .release(let tenure):
+            writer.write(UInt8(3))
+            writer.write(tenure)
+        case .leave: writer.write(UInt8(4))
         }
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
         switch try reader.readUInt8() {
-        case 0:
-            let serial = try reader.readUInt64()
-            let term = try HubTerm(from: &reader)
-            let shard: ShardID = try reader.read()
-            let epoch: Epoch = try reader.read()
-            let requests = try reader.readList { (reader) throws(DatabaseError) in
-                try HubRequest(from: &reader)
-            }
-            self = .batch(
-                HubBatch(serial: serial, term: term, shard: shard, epoch: epoch, requests: requests)
-            )
+        case 0: self = try .batch(HubBatch(from: &reader))
         case 1: self = .departures(try reader.readNumbers())
+        case 2: self = try .memberBatch(MemberHeader(from: &reader), HubBatch(from: &reader))
+        case 3: self = .release(try reader.readUInt64())
+        case 4: self = .leave
         case let tag: throw DatabaseError.unknownTag(tag)
         }
         try reader.expectEnd()

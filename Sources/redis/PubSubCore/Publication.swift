@@ -21,6 +21,8 @@ public struct Publication: Hashable, Sendable {
     }
 
     public var byteCount: Int { channel.count + message.count }
+    /// The size of a frame with the message: its header, tag, flag and two lengths take 22 bytes.
+    var frameByteCount: Int { byteCount + 22 }
 
     func encode(into writer: inout ByteWriter) {
         writer.write(isSharded)

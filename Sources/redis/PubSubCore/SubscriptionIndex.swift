@@ -1,7 +1,7 @@
 import KVBase
 
 /// Maps channels and patterns to their subscribers. The hub has one index for the cluster, and each router one for its
-/// clients. No result depends on hash order.
+/// clients. Unless stated, no result depends on hash order.
 public struct SubscriptionIndex: Sendable {
     public typealias Subscriber = UInt64
 
@@ -52,11 +52,13 @@ public struct SubscriptionIndex: Sendable {
         leaveAudience(of: name, kind, subscriber)
     }
 
-    public mutating func removeAll(of subscriber: Subscriber) {
-        guard let held = subscriptions.removeValue(forKey: subscriber) else { return }
-        for kind in SubscriptionKind.allCases {
-            for name in held[kind] { leaveAudience(of: name, kind, subscriber) }
-        }
+    /// Returns the removed subscriptions, in no particular order.
+    @discardableResult
+    public mutating func removeAll(of subscriber: Subscriber) -> [(Bytes, SubscriptionKind)] {
+        guard let held = subscriptions.removeValue(forKey: subscriber) else { return [] }
+        let removed = SubscriptionKind.allCases.flatMap { kind in held[kind].map { ($0, kind) } }
+        for (name, kind) in removed { leaveAudience(of: name, kind, subscriber) }
+        return removed
     }
 
     private mutating func leaveAudience(
@@ -76,6 +78,7 @@ public struct SubscriptionIndex: Sendable {
     // MARK: By subscriber
 
     public var subscribers: [Subscriber] { subscriptions.keys.sorted() }
+    var unorderedSubscribers: some Sequence<Subscriber> { subscriptions.keys }
 
     public func count(of subscriber: Subscriber) -> Int {
         SubscriptionKind.allCases.reduce(0) { $0 + count(of: subscriber, $1) }

@@ -12,6 +12,7 @@ struct ClusterRuns {
     private var canary: ClusterCanary?
     private var revives = false
     private var handsOver = false
+    private var publishes = false
     private var restores = false
     private var isVerbose = false
     private var shrinks = true
@@ -47,6 +48,7 @@ struct ClusterRuns {
             case "--revive": revives = true
             case "--backups": restores = true
             case "--handovers": handsOver = true
+            case "--pubsub": publishes = true
             case "--verbose": isVerbose = true
             case "--whole": shrinks = false
             case "--keep-going": keepsGoing = true
@@ -77,9 +79,10 @@ struct ClusterRuns {
         var summary = ClusterSummary()
         for seed in first..<first + count {
             if let budget, cpuSecondsOfRuns >= Double(budget) { break }
-            let options = ClusterOptions(
+            var options = ClusterOptions(
                 seed: seed, seconds: seconds, kinds: kinds, disturbancesMax: disturbancesMax,
                 canary: canary, revives: revives, restores: restores, handsOver: handsOver)
+            options.publishes = publishes
             let report =
                 isVerbose && count == 1
                 ? ForkedRun.run(options, trace: trace) : ForkedRun.run(options)

@@ -8,7 +8,7 @@ let usage = """
     usage: kvsim [--seeds N] [--seed S] [--replicas 3|5] [--seconds T] [--canary NAME] [--verbose]
            kvsim moves [--seeds N] [--seed S]
            kvsim cluster [--seeds N] [--seed S] [--seconds T] [--only KINDS] [--disturbances N]
-                         [--canary NAME] [--revive | --backups] [--handovers]
+                         [--canary NAME] [--revive | --backups] [--handovers] [--pubsub]
                          [--verbose] [--whole] [--budget T]
                          [--keep-going]
            kvsim quorum [--seeds N] [--seed S] [--seconds T] [--canary NAME]
@@ -47,6 +47,7 @@ let usage = """
       --revive          every run ends with quorum loss and an unsafe quorum recovery (default: random)
       --backups         every run has a data backup, and ends with restores from it
       --handovers       the groups share their disks, so that moves need not copy, and faults aim at those moves
+      --pubsub          clients also publish and subscribe at every router
       --verbose         one line per seed; for a single seed, also its trace and logs on standard error
       --whole           do not shrink a failing run
       --budget T        start no further seed after T seconds of CPU time; without --seeds, run until then

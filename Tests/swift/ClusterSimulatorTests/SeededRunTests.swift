@@ -82,6 +82,14 @@ import Testing
         }
     }
 
+    @Test func subscribersMissNothingUnlessClosed() {
+        cover(["pubsub.acknowledged", "pubsub.closed"]) {
+            var options = ClusterOptions(seed: $0, seconds: 4)
+            options.publishes = true
+            return options
+        }
+    }
+
     @Test func handoversMixWithCopiesAndFaults() {
         cover(["handover.takes", "handover.interruptions", "node.importSteps", "restore.site"]) {
             ClusterOptions(seed: $0, seconds: 4, restores: $0 % 2 == 0, handsOver: true)

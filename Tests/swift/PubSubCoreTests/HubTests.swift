@@ -18,7 +18,7 @@ private func batch(_ requests: [HubRequest], term number: UInt64 = 1) -> HubBatc
 }
 
 private final class Driver {
-    var hub = Hub()
+    var hub = Hub(seed: 1)
     var backlogs: [Hub.RouterID: Int] = [:]
     /// Of the last batch, without its results.
     private(set) var output = Hub.Output()
@@ -26,11 +26,12 @@ private final class Driver {
     @discardableResult
     func send(
         _ requests: [HubRequest], from router: Hub.RouterID = 1, term: UInt64 = 1,
-        standing: Hub.Standing = .serving
+        standing: Hub.Standing = .serving(epoch: Epoch(1), soleSince: nil)
     ) -> [HubResult] {
         output = []
         hub.receive(
-            batch(requests, term: term), from: router, standing: standing,
+            .batch(batch(requests, term: term)), from: router, now: .origin,
+            standing: { _ in standing },
             backlog: { backlogs[$0] ?? 0 }, into: &output)
         guard case .results(7, let results) = output.last?.event else { return [] }
         output.removeLast()
@@ -64,8 +65,11 @@ private final class Driver {
             driver.send(
                 [0, 1].map { .subscribe(client: $0, .pattern, names("a", "b")) }, from: router)
         }
-        driver.hub.remove(router: 2)
-        driver.hub.remove(clients: [0, 0, 8], of: 1)
+        driver.hub.remove(router: 2, now: .origin)
+        var output = Hub.Output()
+        driver.hub.receive(
+            .departures([0, 0, 8]), from: 1, now: .origin, standing: { _ in .notLeader },
+            backlog: { _ in 0 }, into: &output)
         #expect(driver.hub.subscriptionCount == 2)
         driver.send([.unsubscribe(client: 1, .pattern, [])])
         #expect(driver.send([.countPatterns]) == [.counts([0])])
@@ -113,6 +117,36 @@ private final class Driver {
         #expect(codes == [nil, nil, nil, nil, .overloaded])
     }
 
+    @Test(arguments: [0, 100])
+    func aUserWithAllSubscriptionsLeavesRoomForAnother(padding: Int) {
+        var budget = SubscriptionBudget()
+        let names = (1_000..<2_000).map {
+            Bytes("\($0)".utf8) + Bytes(repeating: 0, count: padding)
+        }
+        func subscribe(_ subscriber: UInt64, as user: String) -> Bool {
+            (try? budget.insert(names, .channel, for: subscriber, user: user, isRestored: false))
+                != nil
+        }
+        let expected =
+            min(PubSubLimits.subscriptionsMax, PubSubLimits.subscribedBytesMax / (4 + padding))
+            / 1_000
+        #expect((0..<300).first { !subscribe(UInt64($0), as: "greedy") } == expected)
+        #expect(subscribe(300, as: "shop") && !subscribe(301, as: "greedy"))
+        for subscriber in 0..<UInt64(2) { budget.removeAll(of: subscriber) }
+        #expect(subscribe(301, as: "greedy"))
+    }
+
+    @Test func aRouterThatIsNoMemberCannotPublishBesideOne() {
+        let header = MemberHeader(member: 1, tenure: 0, rosterNumber: 0, step: .attach, users: [:])
+        var output = Hub.Output()
+        driver.hub.receive(
+            .memberBatch(header, batch([])), from: 2, now: .origin,
+            standing: { _ in .serving(epoch: Epoch(1), soleSince: nil) }, backlog: { _ in 0 },
+            into: &output)
+        driver.send([.publish(publication("a"))])
+        #expect(driver.output.map(\.event) == [.refused(serial: 7, isMapStale: true)])
+    }
+
     @Test func aCostlyBatchIsCutShort() {
         driver.send([.subscribe(client: 0, .pattern, (0..<1_000).map { Bytes("\($0)*".utf8) })])
         let request = HubRequest.publish(publication(String(repeating: "x", count: 1_000)))
@@ -140,13 +174,29 @@ private final class Driver {
             .unsubscribe(client: 2, .shardChannel, []), .listNames(.channel, pattern: [3]),
             .countSubscribers(.channel, [[4]]), .countPatterns,
         ]
-        for input in [HubInput.batch(batch(requests)), .departures([1, 2])] {
+        let seat = HubSeat(term: term(1), shard: ShardID(2), epoch: Epoch(3))
+        let report = HandoverReport(
+            tenure: 1, hasLease: true, finalSeat: seat, position: 2, roster: [3], positions: [4: 5],
+            hasDoubt: true)
+        let header = MemberHeader(
+            member: 1, tenure: 2, rosterNumber: 3, step: .resume(report), users: [4: "u"])
+        let inputs: [HubInput] = [
+            .batch(batch(requests)), .departures([1, 2]), .memberBatch(header, batch(requests)),
+            .release(1), .leave,
+        ]
+        for input in inputs {
             try check(input, input.encode(into:), HubInput.init(from:))
         }
         let results: [HubResult] = [
             .counts([1, 2]), .names([[1]]), .failure(DatabaseError(.tooLarge, "large")),
         ]
+        let roster = HubRoster(number: 1, members: [2, 3])
         let events: [HubEvent] = [
+            .receipt(
+                HubReceipt(
+                    serial: 1, tenure: 2, standing: .admitted, results: results, positions: [3: 4])),
+            .joined(HubWelcome(tenure: 1, roster: roster, position: 2, missed: [publication("a")])),
+            .roster(roster), .dropped([1]), .sealed(1, finalSeat: seat),
             .message(publication("a")), .results(serial: 1, results),
             .refused(serial: 2, isMapStale: true), .ended(term(3)),
         ]

@@ -1,52 +1,78 @@
 // Connects the pub/sub hub to the node's replicas and router connections.
 
+import KVBase
 import NodeCore
 import PubSubCore
 import RPC
 import ReplicationCore
+import ShardCore
 import SystemdSupport
 import WireProtocol
 
 final class HubServer {
     private let context: NodeContext
     private let replicas: GroupReplicas
-    private var hub = Hub()
-    /// The open connections that have sent a batch, by the generation of their session.
+    private var hub: Hub
+    /// The open connections that have sent a frame to the hub, by the generation of their session.
     private var routers: [Hub.RouterID: RPCConnection] = [:]
+    /// The node's leaderships, and when each was first seen.
+    private var leadingSince: [HubTerm: Instant] = [:]
 
-    init(_ context: NodeContext, replicas: GroupReplicas) {
+    init(_ context: NodeContext, replicas: GroupReplicas, seed: UInt64) {
         (self.context, self.replicas) = (context, replicas)
+        hub = Hub(seed: seed)
     }
 
     func receive(_ input: HubInput, from session: RouterSession) {
-        switch input {
-        case .departures(let clients): hub.remove(clients: clients, of: session.generation)
-        case .batch(let batch):
-            routers[session.generation] = session.connection
-            let cutOffCount = hub.cutOffCount
-            var output = Hub.Output()
-            hub.receive(
-                batch, from: session.generation, standing: standing(for: batch),
-                backlog: { routers[$0]?.pendingBytes ?? 0 }, into: &output)
-            send(output)
-            if hub.cutOffCount > cutOffCount {
-                context.log.warning("dropping the subscriptions of a router that reads too slowly")
-            }
+        routers[session.generation] = session.connection
+        // A router may learn of a finalized version before this node, but not before the node's disks are marked.
+        let marked = context.cluster.formatVersions.onDisk.mark ?? .first
+        if max(context.formatVersion, marked) >= .hubHandovers { hub.expectsMembers = true }
+        resignIfReplaced()
+        let cutOffCount = hub.cutOffCount
+        var output = Hub.Output()
+        hub.receive(
+            input, from: session.generation, now: context.now, standing: standing,
+            backlog: { routers[$0]?.pendingBytes ?? 0 }, into: &output)
+        send(output)
+        if hub.cutOffCount > cutOffCount {
+            context.log.warning("dropping subscriptions of a router that reads too slowly")
         }
     }
 
     func sessionDidClose(_ session: RouterSession) {
         guard routers.removeValue(forKey: session.generation) != nil else { return }
-        hub.remove(router: session.generation)
+        hub.remove(router: session.generation, now: context.now)
     }
 
-    /// Closes the hub if this node no longer leads its group. Call it periodically, for routers that miss the new
-    /// leader.
+    /// Call it periodically, for routers that miss the new leader.
     func checkLeadership() {
-        guard let term = hub.term, leader(in: term) == nil else { return }
+        resignIfReplaced()
+        var leading: [HubTerm: Instant] = [:]
+        for replica in replicas.elements where replica.isRaftGroup && replica.isLeader {
+            let term = HubTerm(group: replica.group, term: replica.core.term)
+            leading[term] = leadingSince[term] ?? context.now
+        }
+        leadingSince = leading
+    }
+
+    /// Tells the routers that they have all messages of this hub. The node must not serve in its term afterwards.
+    func close() { resign(isFinal: true) }
+
+    private func resign(isFinal: Bool) {
         var output = Hub.Output()
-        hub.resign(into: &output)
+        hub.resign(isFinal: isFinal, into: &output)
         send(output)
+    }
+
+    private func resignIfReplaced() {
+        guard let seat = hub.seat else { return }
+        guard let replica = leader(in: seat.term) else { return resign(isFinal: true) }
+        if hub.expectsMembers,
+            (try? replica.store.state.shards.ownedOrLocked(seat.shard, seat.epoch)) == nil
+        {
+            resign(isFinal: false)
+        }
     }
 
     private func leader(in term: HubTerm) -> GroupReplica? {
@@ -57,11 +83,19 @@ final class HubServer {
     }
 
     private func standing(for batch: HubBatch) -> Hub.Standing {
+        let now = context.now
         guard let replica = leader(in: batch.term), !context.refusesRequests,
-            replica.core.canServeReads(at: context.now)
+            replica.core.canServeReads(at: now)
         else { return .notLeader }
-        let owned = try? replica.store.state.shards.ownedOrLocked(batch.shard, batch.epoch)
-        return owned == nil ? .staleEpoch : .serving
+        guard
+            let epoch = (try? replica.store.state.shards.ownedOrLocked(batch.shard, batch.epoch))?
+                .shard.epoch
+        else { return .staleEpoch }
+        // A shard at its first epoch has never been in another group, so only earlier leaders can have been the hub.
+        guard epoch == Epoch(1) else { return .serving(epoch: epoch, soleSince: now) }
+        let isFirstTerm = batch.term.term == Term(1)
+        return .serving(
+            epoch: epoch, soleSince: isFirstTerm ? nil : leadingSince[batch.term] ?? now)
     }
 
     private func send(_ output: Hub.Output) {

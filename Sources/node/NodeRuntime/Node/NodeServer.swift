@@ -120,7 +120,7 @@ final class NodeServer: LoopService {
         }
         shardReads = ShardReadServer(context, replicas: replicas)
         strainExchange = StrainExchange(context, replicas: replicas, disks: disks)
-        hub = HubServer(context, replicas: replicas)
+        hub = HubServer(context, replicas: replicas, seed: incarnation)
         quorum = QuorumService(
             context, replicas: replicas, sessions: sessions,
             sizes: maintenance.sizes, archiveReads: archiveReads)
@@ -385,6 +385,8 @@ final class NodeServer: LoopService {
         reporter.reportTelemetry(isLast: true)
         // First: they need not hear of replicas that end.
         controllers.close()
+        context.refusesRequests = true
+        hub.close()
         let reason = DatabaseError.nodeShutdown
         for replica in replicas.elements { replica.end(reason) }
         for session in sessions.all {

@@ -134,9 +134,9 @@ final class ProgramSender {
         router.sharding.count(result.shardingObstacles, in: keyspace.database)
         for hash in result.largeHashes { router.recordLargeHash(hash.key, isNew: hash.isNew) }
         for message in result.messages {
-            router.publish(message.payload, to: message.channel, isSharded: message.isSharded) {
-                _ in
-            }
+            router.publish(
+                message.payload, to: message.channel, isSharded: message.isSharded, from: connection
+            )
         }
     }
 

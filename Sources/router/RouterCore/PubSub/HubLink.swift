@@ -2,64 +2,51 @@ import KVBase
 import PubSubCore
 import ShardCore
 
-/// A router's link to the pub/sub hub, which is the leader of the first shard of `_keys`. Only one batch of requests is
-/// in flight, so a refused request can be resent in order.
+/// A router's link to the pub/sub hub, which is the leader of the first shard of `_keys`. It queues the requests of
+/// clients, finds the hub in the cluster map, and carries out the effects of the protocol.
 final class HubLink {
-    /// The pause after the hub has refused a batch, and between attempts to create `_keys`.
-    static let retryDelay = Nanoseconds.milliseconds(20)
-    /// How long publications wait for subscribers to reconnect to a new hub.
-    static let resubscribeTime = Nanoseconds.milliseconds(200)
-    /// How long a former hub may take to respond to its last batch, which holds up the next one.
-    static let formerHubTimeout = Nanoseconds.seconds(1)
-
-    private struct Address: Equatable {
-        let node: NodeID
-        let term: HubTerm
-    }
-
-    private struct Flight {
-        let serial: UInt64
-        let node: NodeID
-        let calls: [HubCall]
-        var deadline: Instant
-        /// The hub was lost meanwhile, which undoes the batch's changes of subscriptions.
-        var isOrphaned = false
-    }
+    /// The pause between attempts to create `_keys`.
+    private static let creationDelay = Nanoseconds.milliseconds(20)
 
     private unowned let router: Router
+    private let memberID: MemberID
+    /// The protocol, from the router's first use of pub/sub at format version 7. Until then, `legacy` runs.
+    private var member: HubMember?
+    private var legacy = TermBoundSession()
+
     private var queue = HubQueue()
+    private var inFlight: [HubCall] = []
     /// Calls that failed at submission. They complete at the end of the turn.
     private var rejected: [(call: HubCall, error: DatabaseError)] = []
-    private var flight: Flight?
-    private var serial: UInt64 = 0
-    /// The last known hub. It stays during an election, until the map names another.
-    private var address: Address?
-    /// The clients that may have subscriptions at the hub, and those whose departure has yet to be sent to it.
-    private var registered: Set<UInt32> = []
-    private var departures: [UInt32] = []
-    private var retryAt = Instant.origin
-    /// The earliest time to send publications, so that subscribers can first reconnect to a new hub. Nil from the loss
-    /// of a hub until the next is connected.
-    private var publishAt: Instant? = .origin
     private var isCreatingTable = false
+    private var createAt = Instant.origin
     /// When the last call that timed out was submitted, and when it timed out; nil once the hub has responded again.
     private var timeout: (since: Instant, at: Instant)?
 
-    init(router: Router) { self.router = router }
+    init(router: Router, memberID: MemberID) { (self.router, self.memberID) = (router, memberID) }
 
-    var isIdle: Bool { queue.isEmpty && rejected.isEmpty && flight == nil }
+    var isIdle: Bool { !hasCalls && !mustLeave }
     var hasRejected: Bool { !rejected.isEmpty }
 
     /// Since when the hub has been unreachable, if a call has just timed out.
     var outage: Instant? { timeout.flatMap { now - $0.at <= requestDeadline ? $0.since : nil } }
 
     var nextWake: Instant {
-        guard rejected.isEmpty else { return now }
-        var wake = min(queue.nextDeadline, flight?.deadline ?? .distantFuture)
-        guard !queue.isEmpty else { return wake }
-        if retryAt > now { wake = min(wake, retryAt) }
-        if let publishAt, publishAt > now { wake = min(wake, publishAt) }
-        return wake
+        guard rejected.isEmpty, !mustLeave else { return now }
+        guard isInUse else { return .distantFuture }
+        let hasWork = !queue.isEmpty
+        let wake = member?.nextWake(hasWork: hasWork) ?? legacy.nextWake(hasWork: hasWork, now: now)
+        return min(
+            max(wake, now), queue.nextDeadline,
+            hasWork && createAt > now ? createAt : .distantFuture)
+    }
+
+    private var isInUse: Bool { member != nil || legacy.node != nil || hasCalls }
+    private var hasCalls: Bool { !(queue.isEmpty && rejected.isEmpty && inFlight.isEmpty) }
+
+    /// Whether the router is about to exit, and has yet to give up its lease.
+    private var mustLeave: Bool {
+        router.shutdown != .none && member != nil && router.clients.count == 0 && !hasCalls
     }
 
     private var now: Instant { router.now }
@@ -68,16 +55,17 @@ final class HubLink {
     // MARK: Requests
 
     /// Queues a request for the hub. `completion` never runs during this call. If `pipeline` closes it may not run at
-    /// all, unless the request is a publication.
+    /// all, unless the request is a publication. `isCommitted` means that the client does not wait for the result.
     func submit(
-        _ request: HubRequest, of pipeline: Pipeline?,
+        _ request: HubRequest, of pipeline: Pipeline?, user: String, isCommitted: Bool = false,
         completion: @escaping (HubResult) -> Void
     ) {
         let call = HubCall(
-            request, of: pipeline, now: now, timeout: requestDeadline, completion: completion)
+            request, of: pipeline, user: router.formatVersion >= .hubHandovers ? user : nil,
+            isCommitted: isCommitted, now: now, timeout: requestDeadline, completion: completion)
         do throws(DatabaseError) {
             try request.checkSizes()
-            guard queue.append(call) else { throw Self.queueFull }
+            guard queue.append(call) else { throw Self.queueFull(for: call.user) }
         } catch {
             rejected.append((call, error))
         }
@@ -85,19 +73,24 @@ final class HubLink {
 
     /// Ends the client's subscriptions at the hub, before any later request of this router.
     func depart(_ client: UInt32) {
-        if registered.remove(client) != nil { departures.append(client) }
+        if member != nil { member!.depart(client) } else { legacy.depart(client) }
     }
 
     // MARK: The end of the turn
 
     /// Switches to the hub that the cluster map names, and fails the calls that were rejected or have timed out.
     func settle() {
-        guard address != nil || !isIdle else { return }
-        if let flight, flight.deadline <= now {
-            if !flight.isOrphaned { loseHub() }
-            abandonFlight()
+        guard isInUse else { return }
+        var effects: [HubMember.Effect] = []
+        if member == nil {
+            legacy.advance(to: target, isOpen: { router.core.isOpen($0) }, now: now, into: &effects)
+            perform(exchange(&effects, with: []))
+            if router.formatVersion >= .hubHandovers, !legacy.hasFlight { becomeMember() }
         }
-        followMap()
+        let reachable = target.flatMap { router.core.isOpen($0.node) ? $0 : nil }
+        member?.timeout = requestDeadline
+        member?.advance(to: reachable, now: now, into: &effects)
+        perform(effects)
         for (call, error) in exchange(&rejected, with: []) { call.completion(.failure(error)) }
         if router.knowsFormatVersion, router.formatVersion < .pubSub {
             for call in queue.takeExpired(at: .distantFuture) {
@@ -113,132 +106,138 @@ final class HubLink {
 
     /// Sends the departures and the next batch.
     func flush() {
-        sendDepartures()
-        guard flight == nil, !queue.isEmpty, retryAt <= now, router.formatVersion >= .pubSub else {
-            return
+        guard isInUse, router.formatVersion >= .pubSub else { return }
+        let location = keys?.index.locate(.noBytes)
+        if location == nil, !queue.isEmpty { createTable() }
+        var effects: [HubMember.Effect] = []
+        if member == nil {
+            let isOpen = legacy.node.map { router.core.isOpen($0) } ?? false
+            legacy.flush(
+                to: isOpen ? location.map { ($0.group, $0.shard, $0.epoch) } : nil,
+                deadline: now + requestDeadline, now: now, takeRequests: takeRequests,
+                into: &effects)
+        } else if mustLeave {
+            member.take()!.leave(into: &effects)
+        } else {
+            member!.flush(
+                now: now, subscriptions: { router.subscribers.index },
+                user: { router.clients[$0]?.connection.userName ?? "" }, takeWork: takeWork,
+                into: &effects)
         }
-        guard let location = firstShard else { return createTable() }
-        guard let address, address.term.group == location.group, router.core.isOpen(address.node)
-        else { return }
-        let mayPublish = publishAt.map { $0 <= now } ?? false
-        let calls = queue.takeBatch(withPublications: mayPublish)
-        guard !calls.isEmpty else { return }
-        for call in calls {
-            if case .subscribe(let client, _, _) = call.request { registered.insert(client) }
-        }
-        serial += 1
-        flight = Flight(
-            serial: serial, node: address.node, calls: calls, deadline: now + requestDeadline)
-        let batch = HubBatch(
-            serial: serial, term: address.term, shard: location.shard, epoch: location.epoch,
-            requests: calls.map(\.request))
-        router.host.send(.batch(batch), toHub: address.node)
+        perform(effects)
     }
 
-    private func sendDepartures() {
-        guard !departures.isEmpty else { return }
-        if let node = address?.node, router.core.isOpen(node) {
-            router.host.send(.departures(departures), toHub: node)
-        }
-        departures = []
+    private func becomeMember() {
+        let hub = legacy.node.flatMap { router.core.isOpen($0) ? $0 : nil }
+        member = HubMember(id: memberID, timeout: requestDeadline, legacyHub: hub, now: now)
+        legacy = TermBoundSession()
+    }
+
+    private func takeRequests(withPublications: Bool) -> [HubRequest] {
+        guard !queue.isEmpty else { return [] }
+        inFlight = queue.takeBatch(withPublications: withPublications)
+        return inFlight.map(\.request)
+    }
+
+    private func takeWork() -> HubMember.Work? {
+        let requests = takeRequests(withPublications: true)
+        guard !requests.isEmpty else { return nil }
+        return HubMember.Work(
+            requests, hasCommittedMessages: inFlight.contains(where: \.isCommitted))
     }
 
     // MARK: Finding the hub
 
-    private var firstShard: ShardLocation? {
-        router.core.map.table(of: .zero)?.index.locate(.noBytes)
-    }
+    private var keys: ClusterMap.NamedTable? { router.core.map.table(of: .zero) }
 
-    private func followMap() {
-        if let group = firstShard?.group, let leader = router.core.map.leader(of: group),
-            leader.node != .none
-        {
-            let found = Address(node: leader.node, term: HubTerm(group: group, term: leader.term))
-            if found != address {
-                if address != nil { loseHub() }
-                (address, retryAt) = (found, .origin)
-            }
-        }
-        if publishAt == nil, let address, router.core.isOpen(address.node) {
-            publishAt = now + Self.resubscribeTime
-        }
+    private var target: HubMember.Target? {
+        guard let keys, case let location = keys.index.locate(.noBytes),
+            let leader = router.core.map.leader(of: location.group), leader.node != .none
+        else { return nil }
+        let seat = HubSeat(
+            term: HubTerm(group: location.group, term: leader.term), shard: location.shard,
+            epoch: location.epoch)
+        return HubMember.Target(node: leader.node, seat: seat, table: keys.table.id)
     }
 
     private func createTable() {
-        guard router.knowsFormatVersion, !isCreatingTable else { return }
+        guard router.knowsFormatVersion, !isCreatingTable, createAt <= now else { return }
         isCreatingTable = true
         router.ensureTable(DatabaseID.zero.encodedTableName, isHash: false) { [unowned self] _ in
             isCreatingTable = false
             router.tick()
-            if firstShard == nil { retryAt = now + Self.retryDelay }
+            if keys == nil { createAt = now + Self.creationDelay }
         }
     }
 
     // MARK: Events
 
     func receive(_ event: HubEvent, from node: NodeID) throws(DatabaseError) {
-        switch event {
-        case .message(let publication):
-            if node == address?.node { router.subscribers.deliver(publication) }
-        case .ended(let term):
-            if address == Address(node: node, term: term) { loseHub() }
-        case .refused(let serial, let isMapStale):
-            guard let flight, flight.serial == serial else { return }
-            self.flight = nil
-            queue.putBack(flight.calls)
-            if !flight.isOrphaned { retryAt = now + Self.retryDelay }
-            if isMapStale { router.host.refreshMap() }
-        case .results(let serial, let results):
-            guard let flight, flight.serial == serial else { return }
-            guard results.count <= flight.calls.count else {
-                throw DatabaseError(.malformed, "protocol error: more results than requests")
-            }
-            (self.flight, timeout) = (nil, nil)
-            func isUndone(_ call: HubCall) -> Bool {
-                flight.isOrphaned && call.changesSubscriptions
-            }
-            queue.putBack(
-                flight.calls[..<results.count].filter(isUndone) + flight.calls[results.count...])
-            for (call, result) in zip(flight.calls, results) where !isUndone(call) {
-                call.completion(result)
-            }
+        var effects: [HubMember.Effect] = []
+        if member != nil {
+            try member!.receive(event, from: node, now: now, into: &effects)
+        } else {
+            try legacy.receive(event, from: node, now: now, into: &effects)
         }
+        perform(effects)
     }
 
     /// Handles the loss of a node's connection, which must already be marked as closed. `hasFinished` means that the
     /// node has responded to all that it executed, so an unanswered batch can be resent.
     func nodeDidClose(_ node: NodeID, hasFinished: Bool = false) {
-        if node == address?.node { loseHub() }
-        guard node == flight?.node else { return }
-        if hasFinished { queue.putBack(flight.take()!.calls) } else { abandonFlight() }
+        var effects: [HubMember.Effect] = []
+        if member != nil {
+            member!.nodeDidClose(node, hasFinished: hasFinished, now: now, into: &effects)
+        } else {
+            legacy.nodeDidClose(node, hasFinished: hasFinished, now: now, into: &effects)
+        }
+        perform(effects)
     }
 
-    /// Ends all subscriptions, since messages may be missed from now on. The former hub is asked to drop them too.
-    private func loseHub() {
-        departures += registered.sorted()
-        registered = []
-        sendDepartures()
-        publishAt = nil
-        if let deadline = flight?.deadline {
-            flight?.isOrphaned = true
-            flight?.deadline = min(deadline, now + Self.formerHubTimeout)
+    private func perform(_ effects: [HubMember.Effect]) {
+        for effect in effects {
+            switch effect {
+            case .send(let input, let node):
+                if router.core.isOpen(node) { router.host.send(input, toHub: node) }
+            case .deliver(let publication): router.subscribers.deliver(publication)
+            case .complete(let results): complete(with: results)
+            case .abandon: abandon()
+            case .close(let clients): router.subscribers.close(clients)
+            case .closeReceivers(let publications):
+                router.subscribers.closeReceivers(of: publications)
+            case .closeAll: router.subscribers.closeAll()
+            case .refreshMap: router.host.refreshMap()
+            }
         }
-        router.subscribers.closeAll()
+    }
+
+    private func complete(with results: [HubResult]) {
+        let (calls, isOrphaned) = (exchange(&inFlight, with: []), legacy.isOrphaned)
+        if !results.isEmpty { timeout = nil }
+        func isUndone(_ call: HubCall) -> Bool { isOrphaned && call.changesSubscriptions }
+        queue.putBack(calls[..<results.count].filter(isUndone) + calls[results.count...])
+        for (call, result) in zip(calls, results) where !isUndone(call) { call.completion(result) }
     }
 
     /// Gives up the batch in flight. Its publications may have been delivered, so they are never sent again.
-    private func abandonFlight() {
-        guard let calls = flight.take()?.calls else { return }
+    private func abandon() {
+        let calls = exchange(&inFlight, with: [])
         queue.putBack(calls.filter { !$0.isPublication })
         for call in calls where call.isPublication { call.completion(.failure(Self.unconfirmed)) }
     }
 
     // MARK: Errors
 
-    private static let queueFull = DatabaseError(
-        .overloaded,
-        "more than \(HubQueue.weightMax >> 20) MiB of requests are waiting for the pub/sub hub; try again"
-    )
+    private static func queueFull(for user: String?) -> DatabaseError {
+        let limit = "\(HubQueue.weightMax >> 20) MiB of requests"
+        return DatabaseError(
+            .overloaded,
+            user.map {
+                "user '\($0)' has used its share of the \(limit) that may wait for the pub/sub hub; try again"
+            }
+                ?? "more than \(limit) are waiting for the pub/sub hub; try again")
+    }
+
     private static let timedOut = DatabaseError(
         .deadlineExceeded,
         "the pub/sub hub (the leader of the first shard of _keys) is not available; nothing was applied"

@@ -7,6 +7,10 @@ final class HubCall {
     private static let overheadBytes = 512
 
     let request: HubRequest
+    /// The user whose share of the queue it takes. Below format version 7, all count as one user, nil.
+    let user: String?
+    /// Whether it is a message of a script or transaction whose client has its reply already.
+    let isCommitted: Bool
     let submitted: Instant
     /// The call fails if it is still unsent at this time.
     let deadline: Instant
@@ -15,11 +19,12 @@ final class HubCall {
     private weak var pipeline: Pipeline?
 
     init(
-        _ request: HubRequest, of pipeline: Pipeline?, now: Instant, timeout: Nanoseconds,
+        _ request: HubRequest, of pipeline: Pipeline?, user: String?, isCommitted: Bool,
+        now: Instant, timeout: Nanoseconds,
         completion: @escaping (HubResult) -> Void
     ) {
         self.request = request
-        self.pipeline = pipeline
+        (self.pipeline, self.user, self.isCommitted) = (pipeline, user, isCommitted)
         (submitted, deadline) = (now, now + timeout)
         self.completion = completion
         weight = request.byteCount + Self.overheadBytes
@@ -38,17 +43,84 @@ final class HubCall {
     var isObsolete: Bool { !isPublication && (pipeline?.isClosed ?? true) }
 }
 
-/// The unsent requests to the pub/sub hub. Publications keep their order. Other requests may overtake them, since each
-/// of those runs alone on its connection.
+/// The unsent requests to the pub/sub hub. Each user has a share of the queue and of every batch, so a user's backlog
+/// neither fails nor delays the requests of another.
 struct HubQueue {
     static let weightMax = 64 << 20
     /// The approximate bytes of publications, and separately of other requests, after which a batch takes no more of
     /// them. Each request has a fixed overhead, so this also bounds their number.
     private static let batchWeight = 512 << 10
+    /// The size after which no further user is added to a batch, which keeps the largest requests within a frame.
+    private static let batchWeightMax = 2 << 20
 
+    /// The users that have calls. The first is next to start a batch.
+    private var lanes: [(user: String?, calls: UserCalls)] = []
+
+    var isEmpty: Bool { lanes.isEmpty }
+    var nextDeadline: Instant { lanes.reduce(.distantFuture) { min($0, $1.calls.nextDeadline) } }
+
+    /// False if the call's user has used its share.
+    mutating func append(_ call: HubCall) -> Bool {
+        let own = lanes.first { $0.user == call.user }?.calls.weight ?? 0
+        let total = lanes.reduce(0) { $0 + $1.calls.weight }
+        guard
+            PubSubLimits.isWithinShare(
+                own: own + call.weight, total: total + call.weight, limit: Self.weightMax)
+        else { return false }
+        let index = lane(of: call.user)
+        lanes[index].calls.append(call)
+        return true
+    }
+
+    /// Queues calls of the last batch again, because they had no effect.
+    mutating func putBack(_ calls: [HubCall]) {
+        var rest = calls[...]
+        // A batch has the calls of each user together.
+        while let first = rest.first {
+            let own = rest.prefix { $0.user == first.user }
+            let index = lane(of: first.user)
+            lanes[index].calls.putBack(Array(own))
+            rest = rest.dropFirst(own.count)
+        }
+    }
+
+    /// Removes and returns the next batch. Users take turns to come first, since the hub may execute only its start.
+    mutating func takeBatch(withPublications: Bool) -> [HubCall] {
+        guard !lanes.isEmpty else { return [] }
+        let share = max(1, Self.batchWeight / lanes.count)
+        var (batch, weight) = ([HubCall](), 0)
+        for index in lanes.indices where weight < Self.batchWeightMax {
+            let calls = lanes[index].calls.takeBatch(
+                weight: share, withPublications: withPublications)
+            weight += calls.reduce(0) { $0 + $1.weight }
+            batch += calls
+        }
+        lanes.append(lanes.removeFirst())
+        lanes.removeAll { $0.calls.isEmpty }
+        return batch
+    }
+
+    mutating func takeExpired(at time: Instant) -> [HubCall] {
+        var expired: [HubCall] = []
+        for index in lanes.indices { expired += lanes[index].calls.takeExpired(at: time) }
+        lanes.removeAll { $0.calls.isEmpty }
+        return expired
+    }
+
+    /// Returns the index of the user's lane. A new lane comes first, ahead of the users that have a backlog.
+    private mutating func lane(of user: String?) -> Int {
+        if let index = lanes.firstIndex(where: { $0.user == user }) { return index }
+        lanes.insert((user, UserCalls()), at: 0)
+        return 0
+    }
+}
+
+/// The unsent requests of one user. Publications keep their order. Other requests may overtake them, since each of
+/// those runs alone on its connection.
+private struct UserCalls {
     private var publications: [HubCall] = []
     private var others: [HubCall] = []
-    private var weight = 0
+    private(set) var weight = 0
 
     var isEmpty: Bool { publications.isEmpty && others.isEmpty }
 
@@ -58,12 +130,9 @@ struct HubQueue {
         )
     }
 
-    /// False if the queue is full.
-    mutating func append(_ call: HubCall) -> Bool {
-        guard weight + call.weight <= Self.weightMax else { return false }
+    mutating func append(_ call: HubCall) {
         weight += call.weight
         if call.isPublication { publications.append(call) } else { others.append(call) }
-        return true
     }
 
     /// Queues calls of the last batch again, because they had no effect.
@@ -75,10 +144,10 @@ struct HubQueue {
 
     /// Removes and returns the next batch, and drops obsolete calls. The batch is ordered by deadline, so that neither
     /// publications nor other requests starve if the hub executes only the start of each batch.
-    mutating func takeBatch(withPublications: Bool) -> [HubCall] {
+    mutating func takeBatch(weight batchWeight: Int, withPublications: Bool) -> [HubCall] {
         func count(_ calls: [HubCall]) -> Int {
             var (count, weight) = (0, 0)
-            while count < calls.count, weight < Self.batchWeight {
+            while count < calls.count, weight < batchWeight {
                 weight += calls[count].weight
                 count += 1
             }

@@ -88,7 +88,8 @@ final class PubSubExecutor {
 
     func publish(_ message: Bytes, to channel: Bytes, isSharded: Bool, slot: UInt32) {
         let destination = pipeline.destination(slot, 0)
-        router.publish(message, to: channel, isSharded: isSharded) { [weak self] result in
+        router.publish(message, to: channel, isSharded: isSharded, from: connection) {
+            [weak self] result in
             guard let self, pipeline.isWaiting(for: destination) else { return }
             switch result {
             case .success(let count):
@@ -205,7 +206,7 @@ final class PubSubExecutor {
         }
         pipeline.beginBarrier()
         let destination = pipeline.destination(pipeline.openSlot(.other), 0)
-        router.hub.submit(request, of: pipeline) { [weak self] result in
+        router.hub.submit(request, of: pipeline, user: connection.userName) { [weak self] result in
             guard let self, pipeline.isWaiting(for: destination) else { return }
             if case .failure(let error) = result {
                 return pipeline.complete(destination.slot, as: .other, error)

@@ -5,13 +5,13 @@ import PubSubCore
 final class Subscribers {
     /// Unread bytes above which a subscriber is disconnected.
     static let unreadBytesMax = 32 << 20
-    /// The limit on the unread bytes of all subscribers together. Above it, those with the most are disconnected until
-    /// a quarter of it is free.
+    /// The limit on the unread bytes of all subscribers together. Above it, subscribers of the users with the most
+    /// are disconnected until a quarter of it is free.
     static let totalUnreadBytesMax = 512 << 20
 
     private unowned let router: Router
     /// The subscriptions by client number. Every subscriber has a session.
-    private var index = SubscriptionIndex()
+    private(set) var index = SubscriptionIndex()
     /// An estimate of all subscribers' unread bytes: the last measured total, plus the size of all messages since.
     private var unreadBound = 0
 
@@ -47,10 +47,26 @@ final class Subscribers {
         router.hub.depart(client)
     }
 
-    /// Disconnects all subscribers, which is the only way to show a Redis client that it may have missed messages.
-    func closeAll() {
-        let closing = sessions
-        index = SubscriptionIndex()
+    func closeAll() { close(index.subscribers.map { UInt32($0) }) }
+
+    func closeReceivers(of publications: [Publication]) {
+        var receivers: Set<SubscriptionIndex.Subscriber> = []
+        for publication in publications {
+            for (_, subscribers) in index.receivers(of: publication) {
+                receivers.formUnion(subscribers)
+            }
+        }
+        close(receivers.sorted().map { UInt32($0) })
+    }
+
+    /// Disconnects those of the clients that have subscriptions, which is the only way to show a Redis client that it
+    /// may have missed messages.
+    func close(_ clients: [UInt32]) {
+        var closing: [ClientSession] = []
+        for client in clients where contains(client) {
+            removeAll(of: client)
+            if let session = router.clients[client] { closing.append(session) }
+        }
         guard !closing.isEmpty else { return }
         router.statistics.interruptedSubscribers += UInt64(closing.count)
         router.host.log(.subscriptionsEnded(clients: closing.count))
@@ -98,10 +114,19 @@ final class Subscribers {
         }
     }
 
-    private func enforceTotal() {
+    /// Measures the unread bytes, and disconnects subscribers until a quarter of the total limit is free.
+    func enforceTotal() {
         let backlogs = sessions.map { (session: $0, bytes: $0.executors.pushes.unreadBytes) }
         unreadBound = backlogs.reduce(0) { $0 + $1.bytes }
-        for (session, bytes) in backlogs.sorted(by: { $0.bytes > $1.bytes }) {
+        // A subscriber's rank is what its user still holds when the user's larger backlogs are gone.
+        let hasShares = router.formatVersion >= .hubHandovers
+        var held: [String: Int] = [:]
+        let ranked = backlogs.sorted { $0.bytes < $1.bytes }.map { session, bytes in
+            let user = hasShares ? session.connection.userName : ""
+            held[user, default: 0] += bytes
+            return (session: session, bytes: bytes, rank: held[user]!)
+        }
+        for (session, bytes, _) in ranked.sorted(by: { $0.rank > $1.rank }) {
             guard unreadBound > Self.totalUnreadBytesMax / 4 * 3 else { return }
             unreadBound -= bytes
             evict(session)

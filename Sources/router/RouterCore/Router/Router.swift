@@ -51,7 +51,7 @@ public final class Router {
     private var creations:
         [Bytes: [(objection: () -> DatabaseError?, completion: (DatabaseError?) -> Void)]] = [:]
 
-    private(set) lazy var hub = HubLink(router: self)
+    private(set) lazy var hub = HubLink(router: self, memberID: name)
     private(set) lazy var subscribers = Subscribers(router: self)
     private(set) lazy var keyCounter = KeyCounter(router: self)
 

@@ -24,6 +24,7 @@ final class Connection {
     /// `ClientRegistry` may set them.
     @exclusivity(unchecked) var user = UserKey.default
     @exclusivity(unchecked) var standing = ConnectionShares.Standing.counted
+    var publications = PendingPublications()
 
     init(_ router: Router, transport: any ClientTransport, client: UInt32, serial: UInt64) {
         (self.router, self.transport) = (router, transport)

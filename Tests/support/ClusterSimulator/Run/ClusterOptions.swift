@@ -26,6 +26,8 @@ public struct ClusterOptions: Codable, Sendable {
     public let revives: Bool
     /// Runs a data backup, and restores from it instead of the trial and the ending.
     public let restores: Bool
+    /// Clients publish and subscribe at every router.
+    public var publishes = false
     /// The groups start on the same disks, so that moves can be handovers. Otherwise all moves copy.
     public let handsOver: Bool
 
@@ -55,6 +57,7 @@ public struct ClusterOptions: Codable, Sendable {
         if let canary { command += " --canary \(canary.rawValue)" }
         if revives { command += " --revive" }
         if restores { command += " --backups" }
+        if publishes { command += " --pubsub" }
         if handsOver { command += " --handovers" }
         return command
     }

@@ -16,6 +16,7 @@ public final class SeededRun {
     private var random: SeededRandom
     private var disturbances = 0
     private var backupCheck: BackupCheck?
+    private var pubSub: PubSubClients?
     private var dueInterruption: (kind: Disturbance, details: SeededRandom)?
 
     private var workload: Workload { clients.workload }
@@ -54,9 +55,17 @@ public final class SeededRun {
 
     private func runPhases() throws {
         try start()
+        if options.publishes { try startPublishing() }
         try disturb()
         backupCheck?.stopWriting()
         try settle()
+        if let pubSub {
+            pubSub.stopPublishing()
+            try cluster.waitUntilResolved(timeout: SimulatedCluster.settleTimeout) {
+                pubSub.outstanding
+            }
+            pubSub.expectsNoInterruption = false
+        }
         if let backupCheck {
             recorder.record("phase: restores")
             let losesChanges = options.kinds.contains {
@@ -134,6 +143,17 @@ public final class SeededRun {
         for disk in cluster.nodes.flatMap(\.disks) {
             disk.device.ignoresSyncs = options.canary == .lyingDisk
         }
+    }
+
+    private func startPublishing() throws {
+        let isPlanned =
+            plan.isFaultFree && options.kinds.allSatisfy(\.isWork)
+            && plan.cluster.controllerOptions.initialFormat >= .hubHandovers
+        let clients = PubSubClients(cluster, usesPrograms: false, pause: .milliseconds(20))
+        pubSub = clients
+        if isPlanned { try cluster.wait("the subscriptions") { clients.areAllSubscribed } }
+        clients.expectsNoInterruption = isPlanned
+        clients.startPublishing()
     }
 
     private func disturb() throws {

@@ -47,6 +47,7 @@ final class TestCluster {
                 "gray.detection": "off", "traffic.detection": "off",
             ],
             runtimeSettings: hasController ? ["split.hot": "off", "rebalance": "off"] : [:])
+        if nodes == 1 { configuration.controllerSettings["replicas.default"] = "1" }
         configuration.hasHandovers = hasHandovers
         if hasBackup {
             let path = directory.subdirectory("backup")

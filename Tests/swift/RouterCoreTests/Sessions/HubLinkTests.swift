@@ -1,8 +1,7 @@
-// Pub/sub while the hub is missing, changes or fails.
+// Pub/sub while the hub is missing, changes or fails, at format version 6.
 
 import KVBase
 import PubSubCore
-import ShardCore
 import Testing
 
 @testable import RouterCore
@@ -10,12 +9,6 @@ import Testing
 @Suite struct HubLinkTests {
     private let host = TestHost()
     private var deadline: Nanoseconds { host.router.settings.tuning.requestDeadline }
-
-    private func elect(_ node: UInt32) {
-        host.hubs.leader = NodeID(node)
-        host.router.observe(GroupLeader(group: GroupID(1), term: Term(2), node: NodeID(node)))
-        host.run()
-    }
 
     private func subscriber() -> TestClient {
         let client = host.connect()
@@ -43,8 +36,8 @@ import Testing
         #expect(host.exchange(publisher, "PUBLISH a 1").isEmpty)
         host.hubs.leader = NodeID(1)
         #expect(host.exchange(publisher, "PUBLISH a 2").isEmpty)
-        #expect(host.router.nextWake == host.now + HubLink.retryDelay)
-        host.wait(HubLink.retryDelay)
+        #expect(host.router.nextWake == host.now + TermBoundSession.retryDelay)
+        host.wait(TermBoundSession.retryDelay)
         #expect(publisher.takeReplies() == ["1", "1"])
         #expect(listener.takeReplies() == ["[message a 1]", "[message a 2]"])
     }
@@ -54,10 +47,10 @@ import Testing
         let (old, publisher) = (subscriber(), host.connect())
         host.hubs.leader = nil
         _ = host.exchange(publisher, "PUBLISH a 1")
-        elect(node)
+        host.elect(node)
         #expect(old.isClosed && host.hubs.subscriptionCount == 0)
         let new = subscriber()
-        host.wait(HubLink.resubscribeTime)
+        host.wait(TermBoundSession.resubscribeTime)
         #expect(publisher.takeReplies() == ["1"] && new.takeReplies() == ["[message a 1]"])
     }
 
@@ -69,9 +62,9 @@ import Testing
         _ = host.exchange(joining, "SUBSCRIBE a")
         _ = host.exchange(publisher, "PUBLISH a 2")
         if !isAnswered { host.hubs.disconnect(host.router, from: NodeID(1)) }
-        elect(2)
+        host.elect(2)
         host.isHolding = false
-        host.wait(HubLink.resubscribeTime)
+        host.wait(TermBoundSession.resubscribeTime)
         #expect(publisher.takeReplies() == [isAnswered ? "0" : "-UNKNOWN", "1"])
         #expect(joining.takeReplies() == ["[subscribe a 1]", "[message a 2]"])
         #expect(host.hubs.subscriptionCount == 1)
@@ -84,8 +77,8 @@ import Testing
         host.router.nodeDidClose(NodeID(1), wasRefused: false, hasFinished: true)
         host.hubs.disconnect(host.router, from: NodeID(1))
         host.isHolding = false
-        elect(2)
-        host.wait(HubLink.resubscribeTime)
+        host.elect(2)
+        host.wait(TermBoundSession.resubscribeTime)
         #expect(publisher.takeReplies() == ["0"])
     }
 
@@ -120,9 +113,10 @@ import Testing
     @Test func theQueueIsBounded() {
         host.hubs.leader = nil
         let message = Bytes(repeating: 0, count: PubSubLimits.messageBytesMax)
+        let connection = host.connect().session!.connection
         var codes: [ErrorCode] = []
         for _ in 0..<HubQueue.weightMax / message.count {
-            host.router.publish(message, to: [], isSharded: false) {
+            host.router.publish(message, to: [], isSharded: false, from: connection) {
                 if case .failure(let error) = $0 { codes.append(error.code) }
             }
         }

@@ -117,13 +117,18 @@ import Testing
     }
 
     @Test func theRouterNeverCallsBackAtOnce() {
+        let client = first.connect()
         var results: [Result<Int, DatabaseError>] = []
         for size in [PubSubLimits.nameBytesMax + 1, 1] {
-            first.router.publish([], to: Bytes(repeating: 0, count: size), isSharded: false) {
+            first.router.publish(
+                [], to: Bytes(repeating: 0, count: size), isSharded: false,
+                from: client.session!.connection
+            ) {
                 results.append($0)
             }
         }
-        #expect(results.isEmpty && !first.router.isIdle)
+        #expect(results.isEmpty && !first.router.hub.isIdle)
+        client.close()
         first.run()
         #expect(results.map { try? $0.get() } == [nil, 0] && first.router.isIdle)
     }

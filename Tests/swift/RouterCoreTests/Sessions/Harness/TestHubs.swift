@@ -12,7 +12,7 @@ final class TestHubs {
     /// What the hub takes for the unsent bytes of every router's connection.
     var backlog = 0
     private(set) var batches: [HubBatch] = []
-    private var hubs = [Hub(), Hub()]
+    private var hubs = [Hub(seed: 1), Hub(seed: 2)]
     private var routers: [ObjectIdentifier] = []
     /// Encoded, by router.
     private var events: [[(node: NodeID, body: Bytes)]] = []
@@ -31,15 +31,14 @@ final class TestHubs {
     func receive(_ input: HubInput, from router: Router, at node: NodeID) {
         let (sender, index) = (Hub.RouterID(number(of: router)), Int(node.rawValue) - 1)
         var output = Hub.Output()
-        switch input {
-        case .departures(let clients): hubs[index].remove(clients: clients, of: sender)
-        case .batch(let batch):
-            batches.append(batch)
-            let backlog = backlog
-            hubs[index].receive(
-                batch, from: sender, standing: node == leader ? .serving : .notLeader,
-                backlog: { _ in backlog }, into: &output)
-        }
+        if case .batch(let batch) = input { batches.append(batch) }
+        let (backlog, isLeader, now) = (backlog, node == leader, router.now)
+        hubs[index].receive(
+            input, from: sender, now: now,
+            standing: {
+                let since = $0.term.term == Term(1) ? nil : now
+                return isLeader ? .serving(epoch: $0.epoch, soleSince: since) : .notLeader
+            }, backlog: { _ in backlog }, into: &output)
         for (receiver, event) in output {
             var writer = ByteWriter()
             event.encode(into: &writer)
@@ -49,7 +48,8 @@ final class TestHubs {
 
     /// Breaks the connection, and loses the events on it.
     func disconnect(_ router: Router, from node: NodeID) {
-        hubs[Int(node.rawValue) - 1].remove(router: Hub.RouterID(number(of: router)))
+        hubs[Int(node.rawValue) - 1].remove(
+            router: Hub.RouterID(number(of: router)), now: router.now)
         events[number(of: router)].removeAll { $0.node == node }
         router.nodeDidClose(node, wasRefused: false)
     }

@@ -1,0 +1,152 @@
+import KVBase
+import PubSubCore
+
+/// A router's side of the hub protocol below format version 7, in which subscriptions end with the hub's Raft term.
+/// One batch is in flight at a time, so a refused request can be resent in order.
+struct TermBoundSession {
+    typealias Effect = HubMember.Effect
+
+    /// The pause after the hub has refused a batch.
+    static let retryDelay = Nanoseconds.milliseconds(20)
+    /// How long publications wait for subscribers to reconnect to a new hub.
+    static let resubscribeTime = Nanoseconds.milliseconds(200)
+
+    private struct Address: Equatable {
+        let node: NodeID
+        let term: HubTerm
+    }
+
+    private struct Flight {
+        let serial: UInt64
+        let node: NodeID
+        let requestCount: Int
+        var deadline: Instant
+    }
+
+    private var flight: Flight?
+    /// The hub of the last batch was lost before it responded, which undoes the batch's changes of subscriptions.
+    private(set) var isOrphaned = false
+    private var serial: UInt64 = 0
+    /// The last known hub. It stays during an election, until the map names another.
+    private var address: Address?
+    /// The clients that may have subscriptions at the hub, and those whose departure has yet to be sent to it.
+    private var registered: Set<UInt32> = []
+    private var departures: [UInt32] = []
+    private var retryAt = Instant.origin
+    /// The earliest time to send publications, so that subscribers can first reconnect to a new hub. Nil from the loss
+    /// of a hub until the next is connected.
+    private var publishAt: Instant? = .origin
+
+    var node: NodeID? { address?.node }
+    var hasFlight: Bool { flight != nil }
+
+    func nextWake(hasWork: Bool, now: Instant) -> Instant {
+        var wake = flight?.deadline ?? .distantFuture
+        guard hasWork else { return wake }
+        if retryAt > now { wake = min(wake, retryAt) }
+        if let publishAt, publishAt > now { wake = min(wake, publishAt) }
+        return wake
+    }
+
+    mutating func depart(_ client: UInt32) {
+        if registered.remove(client) != nil { departures.append(client) }
+    }
+
+    /// Switches to the hub that the cluster map names, if any, and gives up a batch that has timed out.
+    mutating func advance(
+        to target: HubMember.Target?, isOpen: (NodeID) -> Bool, now: Instant,
+        into effects: inout [Effect]
+    ) {
+        if let flight, flight.deadline <= now {
+            if !isOrphaned { loseHub(now: now, into: &effects) }
+            self.flight = nil
+            effects.append(.abandon)
+        }
+        if let target, case let found = Address(node: target.node, term: target.seat.term),
+            found != address
+        {
+            if address != nil { loseHub(now: now, into: &effects) }
+            (address, retryAt) = (found, .origin)
+        }
+        if publishAt == nil, let address, isOpen(address.node) {
+            publishAt = now + Self.resubscribeTime
+        }
+    }
+
+    /// Sends the departures and the next batch. `location` is nil unless the connection to `node` is open.
+    mutating func flush(
+        to location: (group: GroupID, shard: ShardID, epoch: Epoch)?, deadline: Instant,
+        now: Instant, takeRequests: (_ withPublications: Bool) -> [HubRequest],
+        into effects: inout [Effect]
+    ) {
+        sendDepartures(into: &effects)
+        guard flight == nil, retryAt <= now, let address, let location,
+            address.term.group == location.group
+        else { return }
+        let requests = takeRequests(publishAt.map { $0 <= now } ?? false)
+        guard !requests.isEmpty else { return }
+        for case .subscribe(let client, _, _) in requests { registered.insert(client) }
+        serial += 1
+        flight = Flight(
+            serial: serial, node: address.node, requestCount: requests.count, deadline: deadline)
+        isOrphaned = false
+        let batch = HubBatch(
+            serial: serial, term: address.term, shard: location.shard, epoch: location.epoch,
+            requests: requests)
+        effects.append(.send(.batch(batch), to: address.node))
+    }
+
+    private mutating func sendDepartures(into effects: inout [Effect]) {
+        guard !departures.isEmpty else { return }
+        if let node { effects.append(.send(.departures(departures), to: node)) }
+        departures = []
+    }
+
+    mutating func receive(
+        _ event: HubEvent, from node: NodeID, now: Instant, into effects: inout [Effect]
+    ) throws(DatabaseError) {
+        switch event {
+        case .message(let publication):
+            if node == address?.node { effects.append(.deliver(publication)) }
+        case .ended(let term):
+            if address == Address(node: node, term: term) { loseHub(now: now, into: &effects) }
+        case .refused(let serial, let isMapStale):
+            guard flight?.serial == serial else { return }
+            flight = nil
+            effects.append(.complete([]))
+            if !isOrphaned { retryAt = now + Self.retryDelay }
+            if isMapStale { effects.append(.refreshMap) }
+        case .results(let serial, let results):
+            guard let flight, flight.serial == serial else { return }
+            guard results.count <= flight.requestCount else {
+                throw DatabaseError(.malformed, "protocol error: more results than requests")
+            }
+            self.flight = nil
+            effects.append(.complete(results))
+        case .receipt, .joined, .roster, .dropped, .sealed: break
+        }
+    }
+
+    /// `hasFinished` means that the node has responded to all that it executed, so an unanswered batch can be resent.
+    mutating func nodeDidClose(
+        _ node: NodeID, hasFinished: Bool, now: Instant, into effects: inout [Effect]
+    ) {
+        if node == address?.node { loseHub(now: now, into: &effects) }
+        guard node == flight?.node else { return }
+        flight = nil
+        effects.append(hasFinished ? .complete([]) : .abandon)
+    }
+
+    /// Ends all subscriptions, since messages may be missed from now on. The former hub is asked to drop them too.
+    private mutating func loseHub(now: Instant, into effects: inout [Effect]) {
+        departures += registered.sorted()
+        registered = []
+        sendDepartures(into: &effects)
+        publishAt = nil
+        if let deadline = flight?.deadline {
+            isOrphaned = true
+            flight?.deadline = min(deadline, now + HubTiming.formerHubTimeout)
+        }
+        effects.append(.closeAll)
+    }
+}
