@@ -3,6 +3,8 @@
 import AdminAPI
 import ClusterSimulator
 import KVBase
+import NodeCore
+import ShardCore
 import SimulatedHosts
 import Testing
 
@@ -172,6 +174,23 @@ private struct Scene {
         }
         try scene.stopPublishing()
         #expect(scene.clients.closures == [1])
+    }
+
+    @Test func messagesPassWhileALargeCommitLocksTheHubsShard() throws {
+        let scene = try Scene(usesPrograms: false)
+        let simulation = scene.cluster.simulation
+        let hub = try #require(simulation.node(named: scene.hub().leader))
+        func isLocked() -> Bool {
+            hub.replicas.contains { $0.state.shards.elements.contains { $0.isLocked } }
+        }
+        for node in simulation.nodes { node.diskLatencyMax = .milliseconds(50) }
+        let script = "for i = 1, 48 do redis.call('SET', 'key' .. i, string.rep('x', 66000)) end"
+        let connection = simulation.connect()
+        connection.send([["EVAL", script, "0"]]) { _ in }
+        try scene.cluster.wait("the lock", until: isLocked)
+        try scene.waitForProgress()
+        #expect(isLocked())
+        try withExtendedLifetime(connection) { try scene.finish() }
     }
 
     @Test func theOnlyNodeRestarts() throws {
