@@ -59,6 +59,8 @@ public struct HubMember: Sendable {
         /// A heartbeat has none, since a router that was merely paused must not lose its stream.
         let deadline: Instant
         let work: Work?
+        /// The clients that the hub has dropped meanwhile. That may undo a subscription which the receipt confirms.
+        var dropped: [UInt32] = []
     }
 
     /// The most names in one restoring request, and the approximate size after which a batch takes no more requests.
@@ -263,6 +265,7 @@ public struct HubMember: Sendable {
         case .dropped(let clients):
             guard isStreaming else { return }
             report.position &+= 1
+            flight?.dropped += clients
             effects.append(.close(clients))
         case .roster(let roster): if isStreaming { adopt(roster) }
         case .joined(let welcome): join(welcome, into: &effects)
@@ -321,7 +324,10 @@ public struct HubMember: Sendable {
         case .resume: if case .restoring = phase { phase = .resumed }
         case .work:
             report.positions.merge(receipt.positions, uniquingKeysWith: max)
-            if flight.work != nil { effects.append(.complete(receipt.results)) }
+            if flight.work != nil {
+                effects.append(.complete(receipt.results))
+                if !flight.dropped.isEmpty { effects.append(.close(flight.dropped)) }
+            }
             if !isAdmitted { pause(now: now) }
         }
     }

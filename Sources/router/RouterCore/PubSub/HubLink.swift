@@ -101,6 +101,11 @@ final class HubLink {
         for call in queue.takeExpired(at: now) {
             timeout = (call.submitted, now)
             call.completion(.failure(Self.timedOut))
+            // The client keeps its subscriptions, but the hub may have stopped sending their messages.
+            if call.isInDoubt, !call.isObsolete, case .unsubscribe(let client, _, _) = call.request
+            {
+                router.subscribers.close([client])
+            }
         }
     }
 
@@ -222,6 +227,7 @@ final class HubLink {
     /// Gives up the batch in flight. Its publications may have been delivered, so they are never sent again.
     private func abandon() {
         let calls = exchange(&inFlight, with: [])
+        for call in calls { call.isInDoubt = true }
         queue.putBack(calls.filter { !$0.isPublication })
         for call in calls where call.isPublication { call.completion(.failure(Self.unconfirmed)) }
     }

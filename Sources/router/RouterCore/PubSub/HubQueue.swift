@@ -16,6 +16,8 @@ final class HubCall {
     let deadline: Instant
     let weight: Int
     let completion: (HubResult) -> Void
+    /// Whether a hub may have executed it without responding.
+    var isInDoubt = false
     private weak var pipeline: Pipeline?
 
     init(

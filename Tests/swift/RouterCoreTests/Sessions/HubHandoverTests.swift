@@ -113,6 +113,17 @@ extension TestHost {
         #expect(listener.isClosed == isFromScript)
     }
 
+    @Test func anUnsubscriptionThatTimesOutAfterItWasSentClosesTheSubscriber() {
+        let (listener, other) = (subscriber(at: host), subscriber(to: "b", at: host))
+        host.isHolding = true
+        #expect(host.exchange(listener, "UNSUBSCRIBE a").isEmpty)
+        #expect(host.hubs.subscriptionCount == 1)
+        host.wait(deadline + .milliseconds(20))
+        host.isHolding = false
+        host.run()
+        #expect(listener.isClosed && !other.isClosed)
+    }
+
     @Test(arguments: [false, true])
     func subscribersWaitOnlySoLongForAHub(isConnected: Bool) {
         let listener = subscriber(at: host)

@@ -79,6 +79,19 @@ import Testing
         #expect(!shop.isClosed && greedy.count(where: \.isClosed) == 10)
     }
 
+    @Test func aSubscriberThatIsDroppedBeforeItsConfirmationIsClosed() {
+        let (listener, publisher) = (connect(as: "greedy"), connect(as: "greedy"))
+        #expect(host.exchange(publisher, "PUBLISH a 0") == ["0"])
+        // Both requests wait, and then reach the hub in one batch.
+        host.hubs.leader = nil
+        #expect(host.exchange(listener, "SUBSCRIBE a").isEmpty)
+        #expect(host.exchange(publisher, "PUBLISH a 1").isEmpty)
+        (host.hubs.leader, host.hubs.backlog) = (NodeID(1), 2 * PubSubLimits.routerBacklogBytesMax)
+        host.wait(HubTiming.retryDelay)
+        #expect(publisher.takeReplies() == ["0"] && host.hubs.subscriptionCount == 0)
+        #expect(listener.isClosed)
+    }
+
     @Test func aBacklogAtTheHubClosesOnlyTheUserThatCausedIt() {
         let shop = connect(as: "shop", subscribingTo: "a")
         let greedy = connect(as: "greedy", subscribingTo: "b")
