@@ -1,10 +1,9 @@
-"""How long the heaviest commands hold a leader's event loop, to check the rates in `WorkCost`.
+"""How long the heaviest commands hold a leader's event loop, before they move to a worker thread.
 
     RANGEKEEPER_BIN=.build/release python3 measure_stalls.py
 
-Each command is repeated within one transaction until the limit on work refuses that, so it runs for as long as the limit
-allows. The figure is the CPU time of the loop, which other load on the host does not raise. The rates aim at 400 ms, and the
-script exits 1 if a command reaches the 600 ms after which a node is suspected.
+Each command is repeated within one transaction until `program.time` refuses that. The figure is the CPU time of the loop,
+which other load on the host does not raise. The script exits 1 if a command reaches the 600 ms after which a node is suspected.
 """
 
 import argparse
@@ -68,6 +67,7 @@ def main() -> int:
         cluster.wait_until_risen()
         client, watch = cluster.redis(timeout=60, db=1), TurnWatch(cluster)
         fill(client, options.elements)
+        cluster.kvctl("config", "set", "program.time", "1s")
         longest = 0.0
         for command in options.commands:
             seconds, ending = measure(client, watch, command)

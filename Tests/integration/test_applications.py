@@ -160,6 +160,7 @@ def test_runaway_scripts_cause_no_election(fresh_cluster):
     fresh_cluster.wait_until_risen()
     client = fresh_cluster.redis()
     client.set("kept", 1)
+    assert fresh_cluster.kvctl("config", "set", "program.time", "100ms").returncode == 0
     fresh_cluster.wait_until_caught_up()
     term = fresh_cluster.group_of("_keys")["term"]
     scripts = ["while true do end", "string.find(string.rep('a', 9999), 'a*a*a*a*a*b')",

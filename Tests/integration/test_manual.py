@@ -38,7 +38,7 @@ LIMITS = {
     "node zone or address": "nodeTextBytesMax", "data directories per node": "dataDirectoriesMax",
     "frame between daemons": "frameBytesMax", "metadata transaction": "transactionBytesMax",
     "response to `kvctl`": "responseBytesMax", "command, transaction or script": "programBytesMax",
-    "records and pages that it changes": "programWriteBytesMax", "records and pages that it reads": "programReadBytesMax",
+    "records and pages that it changes": "programWriteBytesMax",
 }
 #: The others, by their words there or in docs/develop/redis-protocol.md.
 LIMITS_IN_WORDS = {

@@ -7,7 +7,6 @@ static int checked_write(lua_State *L) {
 }
 
 static int read_through_view(lua_State *L) {
-    sandbox_charge(sandbox_of(L), STEPS_PER_CALL);
     sandbox_unseal(L, 1);
     return sandbox_original(L);
 }
@@ -31,7 +30,6 @@ static int unpack(lua_State *L) {
     if (count > LUAI_MAXCSTACK || !lua_checkstack(L, (int)count)) {
         return luaL_error(L, "too many results to unpack");
     }
-    sandbox_charge(sandbox_of(L), 2 * count);
     for (int64_t index = first; index <= last; index++) lua_rawgeti(L, 1, (int)index);
     return (int)count;
 }
@@ -40,7 +38,6 @@ static int unpack(lua_State *L) {
 static int finish_protected(lua_State *L, int status, int first) {
     Sandbox *self = sandbox_of(L);
     if (self->aborted) return lua_error(L);
-    sandbox_charge(self, status ? 100 : 10);
     lua_pushboolean(L, status == 0);
     lua_insert(L, first);
     return lua_gettop(L) - first + 1;
@@ -81,7 +78,6 @@ static int xpcall(lua_State *L) {
 static int tostring(lua_State *L) {
     Sandbox *self = sandbox_of(L);
     int type = lua_type(L, 1);
-    if (type == LUA_TNUMBER) sandbox_charge(self, STEPS_PER_FORMAT);
     if (type != LUA_TTABLE && type != LUA_TFUNCTION) return sandbox_original(L);
     if (luaL_callmeta(L, 1, "__tostring")) return 1;
     if (self->named_objects == 0) {

@@ -7,9 +7,8 @@ enum {
     GRANULE = 16,
     SMALL_BYTES_MAX = GRANULE * SIZE_CLASSES,
     CHUNK_BYTES = 32 << 10,
-    /// Includes the block's later collection.
-    STEPS_PER_ALLOCATION = 12,
-    BUFFER_BYTES_MAX = 32 << 20,
+    /// A larger buffer grows by an eighth instead of doubling.
+    DOUBLED_BYTES_MAX = 1 << 20,
 };
 
 static size_t class_of(size_t size) { return (size - 1) / GRANULE; }
@@ -17,9 +16,7 @@ static size_t class_of(size_t size) { return (size - 1) / GRANULE; }
 // Like realloc, for blocks on the heap's list.
 static void *resize_block(Sandbox *self, void *old, size_t old_size, size_t size) {
     Heap *heap = &self->heap;
-    if (size > old_size && heap->footprint + (size - old_size) > HEAP_BYTES_MAX) {
-        sandbox_exceed(self, LIMIT_MEMORY);
-    }
+    if (size > old_size) sandbox_check_memory(self, size - old_size);
     sandbox_shield(self);
     Block *block = old ? (Block *)old - 1 : NULL;
     Block links = block ? *block : (Block){.next = heap->blocks};
@@ -36,7 +33,7 @@ static void *resize_block(Sandbox *self, void *old, size_t old_size, size_t size
         if (links.next) links.next->previous = block;
         heap->footprint += size - old_size;
     } else {
-        sandbox_exceed(self, LIMIT_MEMORY);
+        sandbox_exceed(self, CLUA_OUT_OF_MEMORY);
     }
     sandbox_unshield(self);
     return block ? block + 1 : NULL;
@@ -64,10 +61,6 @@ static void *take_small(Sandbox *self, size_t class) {
 
 void *sandbox_allocate(void *context, void *old, size_t old_size, size_t size) {
     Sandbox *self = context;
-    if (size > old_size) {
-        if (size > HEAP_BYTES_MAX) sandbox_exceed(self, LIMIT_MEMORY);
-        sandbox_charge(self, STEPS_PER_ALLOCATION + (size - old_size) / BYTES_PER_STEP);
-    }
     if (old_size > SMALL_BYTES_MAX && size > SMALL_BYTES_MAX) {
         return resize_block(self, old, old_size, size);
     }
@@ -100,13 +93,15 @@ void sandbox_drop_heap(Heap *heap) {
 static bool grow(Sandbox *self, Buffer *buffer, size_t needed) {
     size_t capacity = 256;
     while (capacity < needed) capacity *= 2;
+    if (needed > DOUBLED_BYTES_MAX) capacity = needed + needed / 8;
+    if (!sandbox_check_memory(self, capacity - buffer->capacity)) return false;
     sandbox_shield(self);
-    char *start = capacity <= BUFFER_BYTES_MAX ? realloc(buffer->start, capacity) : NULL;
+    char *start = realloc(buffer->start, capacity);
     if (start) {
         buffer->start = start;
         buffer->capacity = capacity;
     } else {
-        sandbox_exceed(self, LIMIT_MEMORY);
+        sandbox_exceed(self, CLUA_OUT_OF_MEMORY);
     }
     sandbox_unshield(self);
     return start;
@@ -116,9 +111,8 @@ void sandbox_append(Sandbox *self, Buffer *buffer, const void *bytes, size_t cou
     if (count == 0) return;
     size_t needed = buffer->count + count;
     if (buffer == &self->output && needed > self->request->reply_bytes_max) {
-        sandbox_exceed(self, LIMIT_REPLY);
+        sandbox_exceed(self, CLUA_REPLY_TOO_LARGE);
     }
-    sandbox_charge(self, 1 + count / BYTES_PER_STEP);
     if (needed > buffer->capacity && !grow(self, buffer, needed)) return;
     memcpy(buffer->start + buffer->count, bytes, count);
     buffer->count = needed;

@@ -21,11 +21,15 @@ static void drop_state(Sandbox *self) {
     self->cached_scripts = self->cached_bytes = 0;
 }
 
-void clua_destroy(Sandbox *self) {
+void clua_free_memory(Sandbox *self) {
     drop_state(self);
     sandbox_reset_buffer(&self->output, 0);
-    free(self->scratch.start);
-    free(self->input.start);
+    sandbox_reset_buffer(&self->scratch, 0);
+    sandbox_reset_buffer(&self->input, 0);
+}
+
+void clua_destroy(Sandbox *self) {
+    clua_free_memory(self);
     free(self);
 }
 
@@ -132,8 +136,7 @@ static int run_protected(lua_State *L) {
         return 0;
     }
     if (request->compile_only) return 0;
-    // Only now, so that the budget does not depend on the cache.
-    sandbox_start_counting(self);
+    sandbox_start_hook(self);
     set_arguments(L, "KEYS", 0, request->key_count);
     set_arguments(L, "ARGV", request->key_count, request->argument_count);
     lua_pushcfunction(L, note_error_line);
@@ -153,39 +156,36 @@ static void run_timed(Sandbox *self) {
     if (sigsetjmp(self->exit, 0) == 0) {
         sandbox_unshield(self);
         if (!self->lua) self->lua = lua_newstate(sandbox_allocate, self);
-        if (lua_cpcall(self->lua, run_protected, NULL) != 0) sandbox_exceed(self, LIMIT_MEMORY);
+        if (lua_cpcall(self->lua, run_protected, NULL) != 0) sandbox_exceed(self, CLUA_OUT_OF_MEMORY);
     }
     sandbox_shield(self);
 }
 
 clua_outcome clua_run(Sandbox *self, const clua_request *request, const clua_host *host,
                       clua_bytes *output) {
-    static const char no_timer[] = "script cannot run without a CPU timer";
-    if (!sandbox_start_timer(self)) {
-        *output = (clua_bytes){no_timer, sizeof no_timer - 1};
-        return CLUA_EXCEEDED;
-    }
     sandbox_reset_buffer(&self->output, KEPT_BUFFER_BYTES_MAX);
+    self->inherited_memory += clua_memory(self);
+    clua_allow(self, request->allowance);
     self->request = request;
     self->host = host;
     self->outcome = CLUA_REPLY;
-    self->steps_left = INT64_MAX;
     self->random = request->seed;
     self->version = 2;
     self->error_line = 1;
     self->named_objects = 0;
     self->aborted = false;
     self->stack_base = (uintptr_t)__builtin_frame_address(0);
-    self->exceeded = NULL;
+    self->exceeded = 0;
     self->shields = 1;
+    self->is_in_host = false;
+    if (!sandbox_start_timer(self)) return CLUA_NO_TIMER;
     run_timed(self);
     sandbox_stop_timer();
 
-    const char *limit = self->exceeded;
+    clua_outcome limit = self->exceeded;
     if (limit || self->heap.footprint > KEPT_HEAP_BYTES_MAX) drop_state(self);
     sandbox_reset_buffer(&self->scratch, KEPT_BUFFER_BYTES_MAX);
     sandbox_reset_buffer(&self->input, KEPT_BUFFER_BYTES_MAX);
-    *output = limit ? (clua_bytes){limit, strlen(limit)}
-                    : (clua_bytes){self->output.start, self->output.count};
-    return self->aborted ? CLUA_ABORTED : limit ? CLUA_EXCEEDED : self->outcome;
+    *output = (clua_bytes){self->output.start, self->output.count};
+    return self->aborted ? CLUA_ABORTED : limit ? limit : self->outcome;
 }

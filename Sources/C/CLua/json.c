@@ -5,14 +5,21 @@
 #include <lua5.1/lua-cjson.h>
 #include <math.h>
 #include <stdlib.h>
-#include <time.h>
 
 enum {
     /// The nesting at which cjson gives up.
     JSON_DEPTH_MAX = 1000,
     /// Per table: cjson fills up to ten holes of an array with null.
-    STEPS_PER_TABLE = 40,
+    TABLE_BYTES = 52,
+    NUMBER_BYTES = 24,
+    /// What printf takes for a number with a small exponent.
+    NUMBER_NANOSECONDS = 500,
 };
+
+/// An estimate of what encoding a value takes.
+typedef struct {
+    int64_t bytes, nanoseconds;
+} Cost;
 
 // Calls the original with the only argument. `text` is erased if a limit is reached meanwhile.
 static int call_shielded(lua_State *L, const char *text, size_t count) {
@@ -29,68 +36,61 @@ static int call_shielded(lua_State *L, const char *text, size_t count) {
     return status ? luaL_error(L, "%s", lua_tostring(L, -1)) : 1;
 }
 
-static int64_t steps_to_encode_scalar(lua_State *L) {
-    int64_t steps = 2 * STEPS_PER_ELEMENT;
+static void add_scalar(lua_State *L, Cost *cost) {
+    cost->bytes += 6;
     if (lua_type(L, -1) == LUA_TNUMBER) {
         // printf computes with as many bits as the exponent says.
         int exponent = 0;
         frexp(lua_tonumber(L, -1), &exponent);
-        steps += STEPS_PER_FORMAT + abs(exponent) / 4;
+        cost->bytes += NUMBER_BYTES;
+        cost->nanoseconds += NUMBER_NANOSECONDS + 2 * abs(exponent);
     } else if (lua_type(L, -1) == LUA_TSTRING) {
         size_t count;
         const uint8_t *text = (const uint8_t *)lua_tolstring(L, -1, &count);
         // A control character becomes an escape of up to six bytes.
-        for (size_t index = 0; index < count; index++) steps += text[index] < ' ' || text[index] == 127 ? 3 : 1;
+        for (size_t index = 0; index < count; index++) cost->bytes += text[index] < ' ' || text[index] == 127 ? 6 : 1;
     }
-    return steps;
 }
 
-// Charges for encoding the value on top of the stack. False where cjson will stop with an error.
-static bool charge_value(lua_State *L, Sandbox *self, int depth) {
-    sandbox_charge(self, steps_to_encode_scalar(L));
+// Adds the cost of the value on top of the stack. False where cjson will stop with an error.
+static bool add_value(lua_State *L, Cost *cost, int depth) {
+    add_scalar(L, cost);
+    // The text exists twice: in cjson's buffer and as a string.
+    sandbox_check_memory(sandbox_of(L), 2 * cost->bytes);
     if (!lua_istable(L, -1)) return true;
     if (depth > JSON_DEPTH_MAX) return false;
-    sandbox_charge(self, STEPS_PER_TABLE);
+    cost->bytes += TABLE_BYTES;
     luaL_checkstack(L, 3, "table is too deep");
     int64_t numbered = 0;
     bool is_sequence = true;
     for (lua_pushnil(L); lua_next(L, -2);) {
-        if (!charge_value(L, self, depth + 1)) return false;
+        if (!add_value(L, cost, depth + 1)) return false;
         lua_pop(L, 1);
         if (is_sequence && lua_type(L, -1) == LUA_TNUMBER && lua_tonumber(L, -1) == numbered + 1) {
             numbered++;
         } else {
             is_sequence = false;
-            sandbox_charge(self, steps_to_encode_scalar(L));
+            add_scalar(L, cost);
         }
     }
     // Only the keys of a sequence are certain not to be printed.
-    if (!is_sequence) sandbox_charge(self, numbered * STEPS_PER_FORMAT);
+    if (!is_sequence) cost->nanoseconds += numbered * NUMBER_NANOSECONDS;
     return true;
-}
-
-static int64_t wall_nanoseconds(void) {
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return now.tv_sec * 1000000000 + now.tv_nsec;
 }
 
 static int encode(lua_State *L) {
     Sandbox *self = sandbox_of(L);
     luaL_argcheck(L, lua_gettop(L) == 1, 1, "expected 1 argument");
-    int64_t start = wall_nanoseconds(), steps = self->steps_left;
-    // cjson visits arrays in another order, so it might not stop where the charges did.
-    if (!charge_value(L, self, 1)) {
+    int64_t before = self->time_left;
+    Cost cost = {0};
+    // cjson visits arrays in another order, so it might not stop where the estimate did.
+    if (!add_value(L, &cost, 1)) {
         return luaL_error(L, "Cannot serialise, excessive nesting (%d)", JSON_DEPTH_MAX + 1);
     }
-    // Emptied or colliding slots take time but no steps. cjson passes over each table twice, which
-    // takes twice as long as the walk above. That took no more than the CPU time used so far.
-    int64_t walk = wall_nanoseconds() - start;
-    int64_t printing = (steps - self->steps_left) * NANOSECONDS_PER_STEP;
-    if (walk + printing > 1000 * 1000) {
-        int64_t left = sandbox_time_left(), used = CPU_NANOSECONDS_MAX - left;
-        if (2 * (walk < used ? walk : used) + printing > left) sandbox_exceed(self, LIMIT_TIME);
-    }
+    // Emptied or colliding slots take time too. cjson passes over each table twice, which takes twice as long as the
+    // walk above. The ticks overstate that by up to the grace period.
+    int64_t left = self->time_left, walk = before - left - GRACE_NANOSECONDS;
+    if (2 * (walk > 0 ? walk : 0) + cost.nanoseconds > left + TICK_NANOSECONDS) sandbox_exceed(self, CLUA_OUT_OF_TIME);
     return call_shielded(L, NULL, 0);
 }
 
@@ -98,7 +98,8 @@ static int decode(lua_State *L) {
     luaL_argcheck(L, lua_gettop(L) == 1, 1, "expected 1 argument");
     size_t count;
     const char *text = luaL_checklstring(L, 1, &count);
-    sandbox_charge(sandbox_of(L), 40 + count);
+    // cjson allocates a buffer of this size.
+    sandbox_check_memory(sandbox_of(L), count);
     return call_shielded(L, text, count);
 }
 

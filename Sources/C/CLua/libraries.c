@@ -1,5 +1,4 @@
-// The string, table, math and bit libraries, with guards that charge for long loops and refuse what
-// would overflow the stack.
+// The string, table, math and bit libraries, with guards that refuse what would overflow the stack or an int.
 #include "sandbox.h"
 
 #include <lua5.1/lua-bitop.h>
@@ -21,27 +20,6 @@ void sandbox_guard(lua_State *L, const luaL_Reg *guards) {
     }
 }
 
-static int charged(lua_State *L) {
-    sandbox_charge(sandbox_of(L), STEPS_PER_CALL);
-    return sandbox_original(L);
-}
-
-// Guards those functions of the table on top of the stack that have no guard yet.
-static void charge_other_calls(lua_State *L) {
-    for (lua_pushnil(L); lua_next(L, -2);) {
-        if (!lua_iscfunction(L, -1)) {
-            lua_pop(L, 1);
-        } else if (lua_getupvalue(L, -1, 1)) {
-            lua_pop(L, 2);
-        } else {
-            lua_pushcclosure(L, charged, 1);
-            lua_pushvalue(L, -2);
-            lua_insert(L, -2);
-            lua_rawset(L, -4);
-        }
-    }
-}
-
 static void remove_field(lua_State *L, const char *name) {
     lua_pushnil(L);
     lua_setfield(L, -2, name);
@@ -50,7 +28,6 @@ static void remove_field(lua_State *L, const char *name) {
 static int string_match(lua_State *L) {
     size_t count, depth = 0;
     const char *pattern = luaL_checklstring(L, 2, &count);
-    sandbox_charge(sandbox_of(L), 20 + count);
     if (count > PATTERN_DEPTH_MAX) {
         for (; *pattern; pattern++) depth += strchr("?*+-()", *pattern) != NULL;
         if (depth > PATTERN_DEPTH_MAX) return luaL_error(L, "pattern too complex");
@@ -64,13 +41,7 @@ static int string_find(lua_State *L) {
 
 static int string_gsub(lua_State *L) {
     sandbox_check_stack(L);
-    sandbox_charge(sandbox_of(L), 2 * lua_objlen(L, 1));
     return string_match(L);
-}
-
-static int string_format(lua_State *L) {
-    sandbox_charge(sandbox_of(L), STEPS_PER_FORMAT / 2 * lua_gettop(L));
-    return sandbox_original(L);
 }
 
 // The original copies byte by byte, and loops even for an empty string.
@@ -83,7 +54,7 @@ static int string_rep(lua_State *L) {
         lua_pushliteral(L, "");
         return 1;
     }
-    if (times * count > HEAP_BYTES_MAX) sandbox_exceed(self, LIMIT_MEMORY);
+    sandbox_check_memory(self, times * count);
     size_t total = (size_t)times * count;
     char *bytes = lua_newuserdata(L, total);
     memcpy(bytes, text, count);
@@ -97,14 +68,12 @@ static int string_rep(lua_State *L) {
 void sandbox_open_string(lua_State *L) {
     static const luaL_Reg guards[] = {
         {"find", string_find}, {"match", string_match},   {"gmatch", string_match},
-        {"gsub", string_gsub}, {"format", string_format}, {"rep", string_rep},
-        {NULL, NULL}};
+        {"gsub", string_gsub}, {"rep", string_rep},       {NULL, NULL}};
     sandbox_open(L, luaopen_string);
     sandbox_guard(L, guards);
     remove_field(L, "dump");
     lua_getfield(L, -1, "gmatch");
     lua_setfield(L, -2, "gfind");
-    charge_other_calls(L);
 }
 
 // A table with a few sparse keys can have a length near 2^31, which the library holds in an int.
@@ -115,52 +84,31 @@ static int64_t table_length(lua_State *L) {
     return length;
 }
 
-static void charge_elements(lua_State *L, int64_t count) {
-    if (count > 0) sandbox_charge(sandbox_of(L), count * STEPS_PER_ELEMENT);
-}
-
 static int table_insert(lua_State *L) {
     sandbox_check_writable(L, 1);
     int64_t length = table_length(L);
-    charge_elements(L, 4);
     // Finding the length is most of the cost of appending, and the original would repeat it.
     if (lua_gettop(L) == 2) {
         lua_rawseti(L, 1, (int)length + 1);
         return 0;
     }
-    if (lua_gettop(L) == 3) charge_elements(L, (length - luaL_checkint(L, 2)) / 2);
     return sandbox_original(L);
 }
 
-static int table_remove(lua_State *L) {
-    int64_t length = table_length(L), position = luaL_optint(L, 2, (int)length);
-    if (position >= 1) charge_elements(L, 4 + (length - position) / 2);
+static int table_visit(lua_State *L) {
+    table_length(L);
     return sandbox_original(L);
 }
 
 static int table_sort(lua_State *L) {
     sandbox_check_stack(L);
-    int64_t length = table_length(L);
-    if (length > 1) charge_elements(L, 2 * length * (63 - __builtin_clzll(length)));
-    return sandbox_original(L);
-}
-
-static int table_concat(lua_State *L) {
-    int64_t length = table_length(L);
-    int64_t count = (int64_t)luaL_optint(L, 4, (int)length) - luaL_optint(L, 3, 1) + 1;
-    charge_elements(L, 2 * (count < length ? count : length));
-    return sandbox_original(L);
-}
-
-static int table_visit(lua_State *L) {
-    charge_elements(L, table_length(L));
-    return sandbox_original(L);
+    return table_visit(L);
 }
 
 void sandbox_open_table(lua_State *L) {
     static const luaL_Reg guards[] = {
-        {"insert", table_insert}, {"remove", table_remove}, {"sort", table_sort},
-        {"concat", table_concat}, {"maxn", table_visit},    {"foreach", table_visit},
+        {"insert", table_insert}, {"remove", table_visit},  {"sort", table_sort},
+        {"concat", table_visit},  {"maxn", table_visit},    {"foreach", table_visit},
         {"foreachi", table_visit}, {NULL, NULL}};
     sandbox_open(L, luaopen_table);
     sandbox_guard(L, guards);
@@ -194,7 +142,6 @@ void sandbox_open_math(lua_State *L) {
         {"random", math_random}, {"randomseed", math_randomseed}, {NULL, NULL}};
     sandbox_open(L, luaopen_math);
     luaL_register(L, NULL, own);
-    charge_other_calls(L);
 }
 
 // The original negates a negative width, which overflows for -2^31 and for what wraps to it.
@@ -210,5 +157,4 @@ void sandbox_open_bit(lua_State *L) {
     static const luaL_Reg guards[] = {{"tohex", bit_tohex}, {NULL, NULL}};
     sandbox_open(L, luaopen_bit);
     sandbox_guard(L, guards);
-    charge_other_calls(L);
 }

@@ -1,16 +1,13 @@
-// The budget of steps, and the CPU timer for work that steps do not measure: pattern matching,
-// comparisons of long strings, colliding hash keys and compilation.
+// The allowance of a run. A hook asks the host for it between instructions, and a CPU timer ends the
+// work that reaches no hook: pattern matching, comparisons of long strings and compilation.
 #define _GNU_SOURCE
 #include "sandbox.h"
 
 #include <pthread.h>
-#include <stdatomic.h>
 #include <time.h>
 #include <unistd.h>
 
 enum {
-    /// Time for the hook to end the run, before the signal handler does.
-    GRACE_NANOSECONDS = 1000 * 1000,
     INSTRUCTIONS_PER_HOOK = 1000,
     /// Checked where C calls back into Lua. Other recursion has its own bounds, and adds at most as much.
     STACK_BYTES_MAX = 256 << 10,
@@ -24,15 +21,12 @@ static _Thread_local bool has_timer;
 static pthread_key_t timer_owner;
 static bool has_handler;
 
-static void record(Sandbox *self, const char *limit) {
-    if (self->exceeded) return;
-    self->exceeded = limit;
-    // A jump out of cjson would leak its buffer. At a zero byte it fails and frees the buffer itself.
-    if (self->json) memset(self->json, 0, self->json_count);
-}
-
-void sandbox_exceed(Sandbox *self, const char *limit) {
-    record(self, limit);
+void sandbox_exceed(Sandbox *self, clua_outcome limit) {
+    if (!self->exceeded) {
+        self->exceeded = limit;
+        // A jump out of cjson would leak its buffer. At a zero byte it fails and frees the buffer itself.
+        if (self->json) memset(self->json, 0, self->json_count);
+    }
     if (!self->shields) siglongjmp(self->exit, 1);
 }
 
@@ -50,9 +44,9 @@ void sandbox_unshield(Sandbox *self) {
 static void on_timer(int number) {
     (void)number;
     Sandbox *self = running;
-    if (!self) return;
-    if (self->exceeded && !self->shields) siglongjmp(self->exit, 1);
-    record(self, LIMIT_TIME);
+    if (!self || self->is_in_host) return;
+    self->time_left -= TICK_NANOSECONDS * (1 + (int64_t)timer_getoverrun(timer));
+    if (self->time_left < 0 || atomic_load(&self->is_interrupted)) sandbox_exceed(self, CLUA_OUT_OF_TIME);
 }
 
 static void delete_timer(void *pointer) { timer_delete(*(timer_t *)pointer); }
@@ -79,10 +73,10 @@ static bool create_timer(void) {
 }
 
 bool sandbox_start_timer(Sandbox *self) {
-    static const struct itimerspec limit = {
-        .it_value.tv_nsec = CPU_NANOSECONDS_MAX, .it_interval.tv_nsec = GRACE_NANOSECONDS};
+    static const struct itimerspec ticks = {
+        .it_value.tv_nsec = TICK_NANOSECONDS, .it_interval.tv_nsec = TICK_NANOSECONDS};
     if (running || !(has_timer || create_timer())) return false;
-    if (timer_settime(timer, 0, &limit, NULL) != 0) return false;
+    if (timer_settime(timer, 0, &ticks, NULL) != 0) return false;
     running = self;
     return true;
 }
@@ -93,20 +87,47 @@ void sandbox_stop_timer(void) {
     timer_settime(timer, 0, &never, NULL);
 }
 
-int64_t sandbox_time_left(void) {
-    struct itimerspec left;
-    return timer_gettime(timer, &left) == 0 ? left.it_value.tv_nsec : 0;
+void clua_allow(Sandbox *self, clua_allowance allowance) {
+    self->time_left = allowance.nanoseconds + GRACE_NANOSECONDS;
+    self->memory_max = allowance.bytes;
+}
+
+void clua_interrupt(Sandbox *self) { atomic_store(&self->is_interrupted, true); }
+
+int64_t clua_memory(const Sandbox *self) {
+    size_t buffers = self->output.capacity + self->scratch.capacity + self->input.capacity;
+    return (int64_t)(self->heap.footprint + buffers) - self->inherited_memory;
+}
+
+bool sandbox_check_memory(Sandbox *self, double added) {
+    if (added <= self->memory_max - clua_memory(self)) return true;
+    sandbox_exceed(self, CLUA_OUT_OF_MEMORY);
+    return false;
+}
+
+void sandbox_enter_host(Sandbox *self) {
+    sandbox_shield(self);
+    self->is_in_host = true;
+}
+
+void sandbox_leave_host(lua_State *L, bool continues) {
+    Sandbox *self = sandbox_of(L);
+    self->aborted |= !continues;
+    self->is_in_host = false;
+    sandbox_unshield(self);
+    if (!self->aborted) return;
+    lua_pushliteral(L, "aborted");
+    lua_error(L);
 }
 
 static void on_instructions(lua_State *L, lua_Debug *event) {
     (void)event;
     Sandbox *self = sandbox_of(L);
-    if (self->exceeded) sandbox_exceed(self, self->exceeded);
-    sandbox_charge(self, INSTRUCTIONS_PER_HOOK);
+    sandbox_enter_host(self);
+    sandbox_leave_host(L, self->host->proceed(self->host->context));
 }
 
-void sandbox_start_counting(Sandbox *self) {
-    self->steps_left = STEPS_MAX;
+void sandbox_start_hook(Sandbox *self) {
     lua_sethook(self->lua, on_instructions, LUA_MASKCOUNT, INSTRUCTIONS_PER_HOOK);
 }
 

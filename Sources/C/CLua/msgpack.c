@@ -43,7 +43,6 @@ static void pack_table(lua_State *L, Sandbox *self, int depth) {
     bool is_array = true;
     for (lua_pushnil(L); lua_next(L, -2); count++) {
         lua_pop(L, 1);
-        sandbox_charge(self, STEPS_PER_ELEMENT);
         double key = lua_type(L, -1) == LUA_TNUMBER ? lua_tonumber(L, -1) : 0;
         is_array &= key >= 1 && key == trunc(key);
         highest = fmax(highest, key);
@@ -71,7 +70,6 @@ static void pack_table(lua_State *L, Sandbox *self, int depth) {
 // Pops the value.
 static void pack_value(lua_State *L, Sandbox *self, int depth) {
     int type = lua_type(L, -1);
-    sandbox_charge(self, 2 * STEPS_PER_ELEMENT);
     if (type == LUA_TSTRING) {
         size_t count = lua_objlen(L, -1);
         if (count < 32) {
@@ -149,7 +147,6 @@ static void unpack_table(Reader *reader, uint64_t count, bool is_array, int dept
 static void unpack_value(Reader *reader, int depth) {
     lua_State *L = reader->lua;
     luaL_checkstack(L, 3, "too many values to unpack");
-    sandbox_charge(sandbox_of(L), 2 * STEPS_PER_ELEMENT);
     int tag = (int)take(reader, 1);
     switch (tag) {
     case 0x00 ... 0x7f:

@@ -1,7 +1,8 @@
 // The `redis` table.
 #include "sandbox.h"
 
-enum { STEPS_PER_COMMAND = 300, STEPS_PER_DIGEST = 200 };
+/// The buffer of a larger reply is freed as soon as it has been read.
+enum { KEPT_REPLY_BYTES_MAX = 1 << 20 };
 
 // Pushes {field = the value on top of the stack} in its place.
 static int wrap(lua_State *L, const char *field) {
@@ -27,20 +28,18 @@ static int run_command(lua_State *L, bool raises) {
         if (lua_isstring(L, index)) continue;
         return fail(L, "Lua redis lib command arguments must be strings or integers", raises);
     }
-    sandbox_charge(self, STEPS_PER_COMMAND);
     sandbox_write_command(L);
     lua_settop(L, 0);
     self->input.count = 0;
-    sandbox_shield(self);
     clua_bytes command = {self->scratch.start, self->scratch.count};
-    if (!self->exceeded) self->aborted = !self->host->call(self->host->context, command, self->version);
-    sandbox_unshield(self);
-    if (self->aborted) {
-        lua_pushnil(L);
-        return lua_error(L);
-    }
+    sandbox_enter_host(self);
+    sandbox_leave_host(L, self->exceeded || self->host->call(self->host->context, command, self->version));
     sandbox_push_reply(L);
-    return raises && self->input.start[0] == '-' ? lua_error(L) : 1;
+    bool is_error = self->input.start[0] == '-';
+    sandbox_shield(self);
+    sandbox_reset_buffer(&self->input, KEPT_REPLY_BYTES_MAX);
+    sandbox_unshield(self);
+    return raises && is_error ? lua_error(L) : 1;
 }
 
 void clua_set_reply(Sandbox *self, clua_bytes reply) {
@@ -86,7 +85,8 @@ static int sha1hex(lua_State *L) {
     Sandbox *self = sandbox_of(L);
     clua_bytes input;
     input.start = lua_tolstring(L, 1, &input.count);
-    sandbox_charge(self, STEPS_PER_DIGEST + input.count / 4);
+    // The host cannot be interrupted, and needs about a nanosecond per byte.
+    if ((int64_t)input.count > self->time_left + TICK_NANOSECONDS) sandbox_exceed(self, CLUA_OUT_OF_TIME);
     char digits[40];
     sandbox_sha1_hex(self, input, digits);
     lua_pushlstring(L, digits, sizeof digits);

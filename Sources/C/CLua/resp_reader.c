@@ -66,7 +66,6 @@ static void read_aggregate(Reader *reader, char type, long long count, int depth
 static void read_value(Reader *reader, int depth) {
     lua_State *L = reader->lua;
     luaL_checkstack(L, 6, "reply is too deep");
-    sandbox_charge(sandbox_of(L), 2 * STEPS_PER_ELEMENT);
     require(reader, reader->end - reader->next >= 3);
     char type = *reader->next;
     const char *line = reader->next + 1, *end = memchr(line, '\r', reader->end - line - 1);

@@ -35,12 +35,11 @@ typedef struct {
 } Decimal;
 
 // The fewest digits that read back as `value`, which must be finite and positive.
-static Decimal shortest_decimal(Sandbox *self, double value) {
+static Decimal shortest_decimal(double value) {
     char text[32];
     // Unless the value is subnormal, rounding it to DBL_DIG digits only appends zeros to any shorter form.
     int count = value < DBL_MIN ? 1 : DBL_DIG;
     for (;; count++) {
-        sandbox_charge(self, STEPS_PER_FORMAT);
         snprintf(text, sizeof text, "%.*e", count - 1, value);
         if (count == DBL_DECIMAL_DIG || strtod(text, NULL) == value) break;
     }
@@ -71,19 +70,19 @@ static Digits text_digits(const char *text, size_t count) {
 }
 
 // For an argument of a command. Negative zero loses its sign.
-static Digits number_digits(Sandbox *self, double value) {
+static Digits number_digits(double value) {
     if (fabs(value) <= 0x1p62 && value == trunc(value)) return integer_digits((int64_t)value);
     char text[32];
     const char *sign = signbit(value) ? "-" : "";
-    int count = isfinite(value) ? print_decimal(text, sign, shortest_decimal(self, fabs(value)))
+    int count = isfinite(value) ? print_decimal(text, sign, shortest_decimal(fabs(value)))
                                 : snprintf(text, sizeof text, "%s%s", sign, isnan(value) ? "nan" : "inf");
     return text_digits(text, count);
 }
 
 // For a reply, where zero has a sign and NaN has none.
-static Digits double_digits(Sandbox *self, double value) {
+static Digits double_digits(double value) {
     if (value == 0 && signbit(value)) return text_digits("-0", 2);
-    return number_digits(self, isnan(value) ? fabs(value) : value);
+    return number_digits(isnan(value) ? fabs(value) : value);
 }
 
 static void put_text(Sandbox *self, const char *text) {
@@ -118,10 +117,8 @@ void sandbox_write_command(lua_State *L) {
     self->scratch.count = 0;
     put_header(self, &self->scratch, '*', lua_gettop(L));
     for (int index = 1; index <= lua_gettop(L); index++) {
-        // The host works for each argument, too.
-        sandbox_charge(self, 20);
         if (lua_type(L, index) == LUA_TNUMBER) {
-            Digits digits = number_digits(self, lua_tonumber(L, index));
+            Digits digits = number_digits(lua_tonumber(L, index));
             put_bulk(self, &self->scratch, start_of(&digits), digits.count);
         } else {
             put_bulk(self, &self->scratch, lua_tostring(L, index), lua_objlen(L, index));
@@ -185,13 +182,12 @@ static bool write_verbatim(lua_State *L, Sandbox *self) {
 static void write_table(lua_State *L, Sandbox *self, int depth) {
     int table = lua_gettop(L);
     bool is_resp3 = self->request->version == 3;
-    sandbox_charge(self, 12 * STEPS_PER_ELEMENT);
     if (push_field(L, table, "err", LUA_TSTRING)) return sandbox_write_error(L);
     if (push_field(L, table, "ok", LUA_TSTRING)) {
         return put_line(self, "+", lua_tostring(L, -1), strlen(lua_tostring(L, -1)));
     }
     if (push_field(L, table, "double", LUA_TNUMBER)) {
-        Digits digits = double_digits(self, lua_tonumber(L, -1));
+        Digits digits = double_digits(lua_tonumber(L, -1));
         if (is_resp3) return put_line(self, ",", start_of(&digits), digits.count);
         return put_bulk(self, &self->output, start_of(&digits), digits.count);
     }
@@ -204,7 +200,6 @@ static void write_table(lua_State *L, Sandbox *self, int depth) {
     if (push_field(L, table, "set", LUA_TTABLE)) return write_members(L, self, false, depth);
     int count = 0;
     for (; lua_rawgeti(L, table, count + 1), !lua_isnil(L, -1); lua_pop(L, 1)) count++;
-    sandbox_charge(self, count);
     put_header(self, &self->output, '*', count);
     for (int index = 1; index <= count; index++) {
         lua_rawgeti(L, table, index);
@@ -216,7 +211,6 @@ static void write_table(lua_State *L, Sandbox *self, int depth) {
 static void write_value(lua_State *L, Sandbox *self, int depth) {
     int below = lua_gettop(L) - 1, type = lua_type(L, -1);
     bool is_resp3 = self->request->version == 3;
-    sandbox_charge(self, STEPS_PER_ELEMENT);
     if (type == LUA_TSTRING) {
         put_bulk(self, &self->output, lua_tostring(L, -1), lua_objlen(L, -1));
     } else if (type == LUA_TNUMBER) {

@@ -12,30 +12,18 @@
 #include <lua5.1/lualib.h>
 #include <setjmp.h>
 #include <signal.h>
+#include <stdatomic.h>
 #include <string.h>
 
 enum {
-    /// A step is one instruction of Lua, or other work of about that duration.
-    NANOSECONDS_PER_STEP = 10,
-    STEPS_MAX = 6 * 1000 * 1000,
-    /// Bytes that are allocated or copied in one step.
-    BYTES_PER_STEP = 8,
-    /// Visiting one element of a table from C.
-    STEPS_PER_ELEMENT = 4,
-    /// Printing a number with printf.
-    STEPS_PER_FORMAT = 100,
-    /// Calling a small function of a library.
-    STEPS_PER_CALL = 8,
-    HEAP_BYTES_MAX = 64 << 20,
-    CPU_NANOSECONDS_MAX = 90 * 1000 * 1000,
+    /// The period of the CPU timer.
+    TICK_NANOSECONDS = 2 * 1000 * 1000,
+    /// Added to each allowance, because a tick may count time from before it. It also lets the hook end most runs,
+    /// which keeps the state and its compiled scripts.
+    GRACE_NANOSECONDS = 2 * TICK_NANOSECONDS,
     /// Small blocks come in this many sizes.
     SIZE_CLASSES = 32,
 };
-
-#define LIMIT_STEPS "script exceeded the instruction limit"
-#define LIMIT_MEMORY "script exceeded the memory limit"
-#define LIMIT_TIME "script exceeded the CPU time limit"
-#define LIMIT_REPLY "script exceeded the reply size limit"
 
 typedef struct Block {
     struct Block *previous, *next;
@@ -70,7 +58,11 @@ typedef struct clua_interpreter {
     const clua_request *request;
     const clua_host *host;
     clua_outcome outcome;
-    int64_t steps_left;
+    /// The allowance, of which the timer's ticks use up the time.
+    volatile int64_t time_left;
+    int64_t memory_max;
+    /// The memory that earlier runs have left.
+    int64_t inherited_memory;
     uint64_t random;
     /// As chosen by redis.setresp.
     int version;
@@ -78,9 +70,12 @@ typedef struct clua_interpreter {
     bool aborted, stopped_collector;
     uintptr_t stack_base;
     sigjmp_buf exit;
-    /// The first limit that was reached.
-    const char *volatile exceeded;
+    /// The outcome for the first limit that was reached, or 0.
+    volatile sig_atomic_t exceeded;
     volatile sig_atomic_t shields;
+    /// The host measures its own time.
+    volatile sig_atomic_t is_in_host;
+    atomic_bool is_interrupted;
     /// The text that cjson is parsing, if any.
     char *volatile json;
     volatile size_t json_count;
@@ -97,26 +92,25 @@ static inline Sandbox *sandbox_of(lua_State *L) {
 /// Starts the CPU timer. False if this thread cannot have one, or is in a run.
 bool sandbox_start_timer(Sandbox *self);
 void sandbox_stop_timer(void);
-/// Gives the run its whole budget of steps.
-void sandbox_start_counting(Sandbox *self);
+/// Starts to call `clua_host.proceed`.
+void sandbox_start_hook(Sandbox *self);
 /// Ends the run. Under a shield it returns, and the run ends with the shield.
-void sandbox_exceed(Sandbox *self, const char *limit);
+void sandbox_exceed(Sandbox *self, clua_outcome limit);
 void sandbox_shield(Sandbox *self);
 void sandbox_unshield(Sandbox *self);
-/// The CPU time that the run has left, in nanoseconds. Takes a system call.
-int64_t sandbox_time_left(void);
+/// Ends the run unless it may have `added` more bytes. Under a shield it returns false instead.
+bool sandbox_check_memory(Sandbox *self, double added);
+/// These enclose a callback that renews the allowance. Unless it `continues`, a Lua error aborts the script.
+void sandbox_enter_host(Sandbox *self);
+void sandbox_leave_host(lua_State *L, bool continues);
 /// Raises a Lua error if the run has used too much of the thread's stack.
 void sandbox_check_stack(lua_State *L);
-
-static inline void sandbox_charge(Sandbox *self, int64_t steps) {
-    if ((self->steps_left -= steps) < 0) sandbox_exceed(self, LIMIT_STEPS);
-}
 
 // heap.c
 
 void *sandbox_allocate(void *self, void *old, size_t old_size, size_t size);
 void sandbox_drop_heap(Heap *heap);
-/// Charges for the bytes. Under a shield it may fail to append, having recorded a limit.
+/// Under a shield it may fail to append, having recorded a limit.
 void sandbox_append(Sandbox *self, Buffer *buffer, const void *bytes, size_t count);
 /// Empties the buffer, and frees it if it has more than `kept` bytes.
 void sandbox_reset_buffer(Buffer *buffer, size_t kept);

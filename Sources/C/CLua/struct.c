@@ -39,7 +39,6 @@ static size_t read_size(Format *format, size_t absent) {
 static bool next_item(Format *format, size_t offset) {
     lua_State *L = format->lua;
     for (;;) {
-        sandbox_charge(sandbox_of(L), STEPS_PER_ELEMENT);
         size_t size;
         switch (format->code = *format->next++) {
         case 0: return false;

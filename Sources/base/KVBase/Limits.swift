@@ -20,9 +20,8 @@ public enum Limits {
     /// replies.
     public static let programBytesMax = 8 << 20
     /// The most bytes of records and pages that one evaluated command, transaction or script may
-    /// write, and the most that it may read.
+    /// write if its effects must fit into one log entry.
     public static let programWriteBytesMax = 6 << 20
-    public static let programReadBytesMax = 32 << 20
     /// An inline hash that exceeds this size is promoted to a table.
     public static let smallHashBytes = 32 << 10
     /// The default and the maximum number of records in one page of a listing.

@@ -37,7 +37,7 @@ public enum ControllerEffect: Hashable, Sendable {
     /// Reads every object of the data backup. The runtime responds with `.backupEnded`.
     case verifyData(OperationID)
     case verifyNoMore(OperationID)
-    /// Sends daemons the cluster's format version again, along with `copy.rate` and whether an upgrade is finalizing.
+    /// Sends daemons the cluster's format version again, along with the settings of nodes and whether an upgrade is finalizing.
     case formatVersions
     /// Send the cluster's new security state to every daemon.
     case security(SecurityState)

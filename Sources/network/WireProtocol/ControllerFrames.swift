@@ -14,9 +14,12 @@ public struct ControllerRole: Hashable, Sendable {
     public var formatVersions: FormatVersions?
     /// Whether routers should send `clientHeat`. It follows `formatVersions`, and is false if absent.
     public var wantsClientHeat = false
-    /// The cluster's `copy.rate` in bytes per second, for nodes, from format version 7. It is sent last, and only
-    /// with `formatVersions` and while it is set.
+    /// The cluster's `copy.rate` in bytes per second, for nodes, from format version 7. It is sent only with
+    /// `formatVersions`, and while it is set.
     public var copyRate: UInt64?
+    /// For nodes, from format version 7, unless they are the defaults. They follow `copyRate`, which has all bits set
+    /// if there is none.
+    public var programLimits: ProgramLimits?
 
     public struct FormatVersions: Hashable, Sendable {
         /// The controller's term. Announcements from earlier terms are ignored.
@@ -52,7 +55,10 @@ public struct ControllerRole: Hashable, Sendable {
         writer.write(formatVersions.finalized.rawValue)
         writer.write(formatVersions.finalization)
         writer.write(wantsClientHeat)
-        if let copyRate { writer.write(copyRate) }
+        if copyRate != nil || programLimits != nil { writer.write(copyRate ?? .max) }
+        guard let programLimits else { return }
+        writer.write(programLimits.cpuTime.count)
+        writer.write(UInt64(programLimits.memoryBytes))
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -66,6 +72,15 @@ public struct ControllerRole: Hashable, Sendable {
         }
         if !reader.isAtEnd { wantsClientHeat = try reader.readBool() }
         if !reader.isAtEnd { copyRate = try reader.readUInt64() }
+        if copyRate == .max { copyRate = nil }
+        if !reader.isAtEnd {
+            let (time, memory) = (try reader.readUInt64(), try reader.readUInt64())
+            guard (1..<1 << 50).contains(time), (1..<1 << 50).contains(memory) else {
+                throw DatabaseError(
+                    .malformed, "protocol error: the controller sent invalid limits for programs")
+            }
+            programLimits = ProgramLimits(cpuTime: Nanoseconds(time), memoryBytes: Int(memory))
+        }
         guard copyRate != 0 else {
             throw DatabaseError(
                 .malformed, "protocol error: the controller sent a copy rate limit of zero")

@@ -16,6 +16,10 @@ public struct RequestCost: Equatable, Sendable {
     /// entry, which may be sampled, and is meaningful only in sums.
     public let isExecution: Bool
 
+    /// Whether this reports no cost, but that the request waits for a long program, or is one. Its router then waits
+    /// for another `request.deadline`.
+    public var isKeepAlive: Bool { isExecution && time == .zero }
+
     public init(token: UInt32, time: Nanoseconds, isExecution: Bool) {
         self.token = token
         self.time = time

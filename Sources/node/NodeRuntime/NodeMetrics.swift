@@ -14,6 +14,7 @@ struct NodeMetrics: Sendable {
     let gets: Counter
     let lists: Counter
     let expiredRecords: Counter
+    let longPrograms: Counter
     let proposalsCommitted: Counter
     let proposalsRefused: Counter
     let proposalsUnknown: Counter
@@ -95,6 +96,9 @@ struct NodeMetrics: Sendable {
         expiredRecords = registry.counter(
             "kvnode_expired_records_total",
             "Deletions logged for records whose TTL had expired.")
+        longPrograms = registry.counter(
+            "kvnode_long_programs_total",
+            "Evaluations of commands, scripts and transactions on a worker thread.")
         func proposals(_ result: String) -> Counter {
             registry.counter(
                 "kvnode_proposals_total",

@@ -49,9 +49,7 @@ final class CountedTree {
                 (position, offset) = (position + 1, slot.end)
             }
             guard position > wanted else { throw .corruptCollection("a leaf lacks elements") }
-            let isList = slots.first.map(leaf.key)?.isEmpty == true
-            try tree.pages.store.charge(
-                slots.count * (isList ? WorkCost.listElement : WorkCost.keyedElement))
+            try tree.pages.store.reserve(slots.count * CountedTree.visitedElementBytes)
             if isReversed {
                 unread = unread.dropLast(slots.count)
             } else {
@@ -60,6 +58,9 @@ final class CountedTree {
             }
         }
     }
+
+    /// The memory that a command may keep for each element that it visits, in order to sort or combine them.
+    private static let visitedElementBytes = 96
 
     let root: Page
     private(set) var count: Int
@@ -88,7 +89,7 @@ final class CountedTree {
 
     /// The first element whose key is not below `key`, or the place to insert it.
     func seek(_ key: ByteSlice) throws(DatabaseError) -> Cursor {
-        try chargeForDescent()
+        try pages.store.checkTime()
         var (page, position) = (root, 0)
         while !page.isLeaf {
             let (slot, before) = try page.child(covering: key)
@@ -121,7 +122,7 @@ final class CountedTree {
     private func leaf(holding position: Int, keepsLeaf: Bool) throws(DatabaseError) -> (
         leaf: Page, start: Int
     ) {
-        try chargeForDescent()
+        try pages.store.checkTime()
         var (page, start) = (root, 0)
         while !page.isLeaf {
             let (slot, before) = try page.child(holding: position - start)
@@ -131,13 +132,6 @@ final class CountedTree {
         return (page, start)
     }
 
-    /// Charges the work of one lookup to the command's limit. An oversized root, in a collection that may not have
-    /// pages, costs extra, since it is read once but searched for each element.
-    private func chargeForDescent() throws(DatabaseError) {
-        let search = root.size > 4 * Page.bytesMax ? root.size / 64 : 0
-        try pages.store.charge(WorkCost.descent(levels: Int(root.level) + 1) + search)
-    }
-
     // MARK: Changing
 
     func insert(key: ByteSlice, value: ByteSlice, at cursor: Cursor) throws(DatabaseError) {
@@ -145,7 +139,7 @@ final class CountedTree {
             throw DatabaseError(
                 .tooLarge, "collection too large: it has \(count) elements, the most allowed")
         }
-        try pages.store.charge(WorkCost.insertion)
+        try pages.store.reserve(key.count + value.count)
         let growth: PageSplitter.Growth =
             cursor.position == count ? .atEnd : cursor.position == 0 ? .atStart : .inside
         cursor.leaf.replace(cursor.offset..<cursor.offset, withKey: key, value: value)
@@ -172,7 +166,7 @@ final class CountedTree {
     /// Removes the elements at these positions, all in `0..<count`. Leaves wholly in the range are freed unread.
     func remove(_ range: Range<Int>) throws(DatabaseError) {
         guard !range.isEmpty else { return }
-        try chargeForDescent()
+        try pages.store.checkTime()
         // A page at either end is about to be emptied or refilled, so merging it would be wasted.
         let isInside = range.lowerBound > 0 && range.upperBound < count
         try PageTrimmer(pages, merges: isInside).remove(range, fromRoot: root)

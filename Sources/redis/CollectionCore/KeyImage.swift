@@ -7,8 +7,10 @@ public struct KeyImage {
     /// The collection's pages, except page 0, which only holds the name of its key.
     private(set) var pages: [(number: UInt32, bytes: Bytes)] = []
 
-    /// Reads all pages of `value`, which is stored at `key`. Throws once they exceed what one command may write.
-    public init(of value: NewValue, at key: Bytes, in store: any RecordStore) throws(DatabaseError)
+    /// Reads all pages of `value`, which is stored at `key`. Throws once they exceed `bytesMax`, or what one command
+    /// may write.
+    public init(of value: NewValue, at key: Bytes, in store: any RecordStore, bytesMax: Int = .max)
+        throws(DatabaseError)
     {
         self.value = value
         guard try value.withStored({ $0.pageOwner }) != 0 else { return }
@@ -21,6 +23,12 @@ public struct KeyImage {
                 branches.append(page)
                 byteCount += page.size
                 try store.checkWrite(of: byteCount)
+                guard byteCount <= bytesMax else {
+                    throw DatabaseError(
+                        .tooLarge,
+                        "collection too large to copy to another database: it has more than"
+                            + " \(bytesMax >> 20) MiB; use kvctl keys export and import")
+                }
             }
         }
     }

@@ -65,7 +65,6 @@ struct MemberTree<Element> {
                     moved[index] = moved[undrawn] ?? undrawn
                 }
                 let entry = try tree.seek(position: position).entry()
-                try store.charge(entry.key.count)
                 if let element = try decode(entry) { return element }
             }
             return nil

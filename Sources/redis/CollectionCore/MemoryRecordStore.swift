@@ -8,8 +8,6 @@ public final class MemoryRecordStore: RecordStore {
         public var pageReads = 0
         public var pageWrites = 0
         public var valueWrites = 0
-        /// The number of bytes that were read or charged.
-        public var bytes = 0
     }
 
     public var now = Timestamp(milliseconds: 1_000_000)
@@ -44,7 +42,6 @@ public final class MemoryRecordStore: RecordStore {
 
     public func value(of key: Bytes) throws(DatabaseError) -> NewValue? {
         guard let value = values[key] else { return nil }
-        try charge(value.content.count)
         let isLive = try value.withStored { (stored) throws(DatabaseError) in
             try stored.found(at: now) != nil
         }
@@ -61,7 +58,6 @@ public final class MemoryRecordStore: RecordStore {
 
     public func page(_ page: PageID, of key: Bytes) throws(DatabaseError) -> Bytes? {
         usage.pageReads += 1
-        try charge(pages[page]?.count ?? 0)
         return pages[page]
     }
 
@@ -70,12 +66,6 @@ public final class MemoryRecordStore: RecordStore {
         usage.pageWrites += 1
         oldPages.append((page, pages[page]))
         pages[page] = content
-    }
-
-    public func charge(_ byteCount: Int) throws(DatabaseError) {
-        usage.bytes += byteCount
-        guard usage.bytes > Limits.programReadBytesMax else { return }
-        throw DatabaseError(.tooLarge, "command too large: it reads too much")
     }
 
     public func nextRandom() -> UInt64 { generator.next() }

@@ -126,7 +126,7 @@ extension RecordStore {
                 try setPage(id, of: key, to: key)
                 return id.owner
             }
-            try charge(Page.bytesMax)
+            try checkTime()
         }
     }
 }

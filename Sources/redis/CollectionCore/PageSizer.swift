@@ -1,4 +1,4 @@
-// Measures the pages of a collection, within the limit on the work of one command.
+// Measures the pages of a collection, with a bounded amount of work.
 
 import KVBase
 import ValueCore
@@ -12,10 +12,9 @@ public enum SizeSampling {
 struct PageSizer {
     /// The fixed cost of looking up a page, in bytes of the work budget, in addition to the page's size.
     private static let lookupBytes = 1_024
-    /// The work budget, in bytes, for reading all pages. With `sampleBudget` for each of two trees, a measurement uses
-    /// at most three quarters of a command's limit.
-    private static let walkBudget = Limits.programReadBytesMax * 3 / 8
-    private static let sampleBudget = Limits.programReadBytesMax * 3 / 16
+    /// The work budgets, in bytes, for reading all pages, and for sampling one of two trees.
+    private static let walkBudget = 12 << 20
+    private static let sampleBudget = 6 << 20
     /// The work budget in bytes, in place of the other two, for the default sample count. It takes about a millisecond.
     private static let defaultBudget = 384 << 10
     /// The step between sampled positions: 2^32 divided by the golden ratio. Any number of its multiples is spread

@@ -207,7 +207,7 @@ public struct PagedHash {
                 try update.apply(to: nil, at: now, isField: true)
             }
         // A command can name one large field many times.
-        try record.store.charge(old?.value.count ?? 0)
+        try record.store.reserve(old?.value.count ?? 0)
         switch outcome.effect {
         case .unchanged: break
         case .removed:

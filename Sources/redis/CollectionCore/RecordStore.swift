@@ -26,8 +26,10 @@ public protocol RecordStore: AnyObject {
     /// Writes a page of the collection at `key`, of at most `StoredValue.pageBytesMax` bytes, or deletes it for nil.
     func setPage(_ page: PageID, of key: Bytes, to content: Bytes?) throws(DatabaseError)
 
-    /// Counts CPU work, expressed in bytes, against the command's read limit. Throws once that is exceeded.
-    func charge(_ byteCount: Int) throws(DatabaseError)
+    /// Counts memory, besides records and pages, that the command may keep until it ends. Throws if the command is out
+    /// of memory or time. Each access to a record, a page or a tree checks both too, so a command needs this only for
+    /// memory or time that is out of proportion to those.
+    func reserve(_ byteCount: Int) throws(DatabaseError)
     /// Throws if writing `byteCount` bytes would exceed the command's limit, so that it need not prepare them first.
     func checkWrite(of byteCount: Int) throws(DatabaseError)
     /// Returns a number from a seeded generator.
@@ -42,6 +44,11 @@ public protocol RecordStore: AnyObject {
 extension RecordStore {
     public var allowsLargeFields: Bool { true }
     public var allowsConsumerGroups: Bool { true }
+
+    public func reserve(_ byteCount: Int) throws(DatabaseError) {}
+
+    /// Throws if the command is out of time.
+    public func checkTime() throws(DatabaseError) { try reserve(0) }
 
     public func checkWrite(of byteCount: Int) throws(DatabaseError) {}
 }

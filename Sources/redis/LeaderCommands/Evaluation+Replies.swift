@@ -7,7 +7,8 @@ import RESP
 extension Evaluation {
     func checkReplySize() throws(DatabaseError) {
         guard reply.count > Limits.programBytesMax else { return }
-        throw .replyTooLarge
+        guard repliesToScript else { throw .replyTooLarge }
+        try store.reserve(reply.count - exchange(&reservedReplyBytes, with: reply.count))
     }
 
     /// Throws if that many elements cannot fit into a reply, before they are read. The shortest bulk string has 6 bytes.

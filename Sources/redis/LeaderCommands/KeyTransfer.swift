@@ -24,7 +24,9 @@ public enum KeyTransfer {
         (command, evaluation) throws(DatabaseError) in
         let (key, store) = (command.bytes(1), evaluation.store)
         guard let value = try store.value(of: key) else { return try evaluation.write(array: []) }
-        let image = try KeyImage(of: value, at: key, in: store).encode()
+        let image = try KeyImage(
+            of: value, at: key, in: store, bytesMax: Limits.programWriteBytesMax
+        ).encode()
         try evaluation.write(
             array: stride(from: 0, to: image.count, by: Limits.valueBytesMax).map {
                 image[$0...].prefix(Limits.valueBytesMax)

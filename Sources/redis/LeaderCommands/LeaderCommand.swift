@@ -40,6 +40,10 @@ public final class Evaluation {
     /// Whether the command is outside a transaction or script, so that its router can run it again in several parts.
     public let isDivisible: Bool
     public var reply: RESPWriter
+    /// Whether a script gets the replies, so that only memory limits their size.
+    var repliesToScript = false
+    /// How much of `reply` is counted as memory of the command.
+    var reservedReplyBytes = 0
     /// The keys that a blocking command waits for, if it found nothing. `reply` then has the reply for a timeout.
     public var wait: Wait?
     /// A hash command has outgrown the inline form.

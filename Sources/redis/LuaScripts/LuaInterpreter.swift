@@ -1,24 +1,40 @@
-// Runs the scripts of EVAL in a sandbox, within limits of instructions, memory and CPU time.
+// Runs the scripts of EVAL in a sandbox, within an allowance of CPU time and memory.
 
 import CLua
 import KVBase
 import RESP
 
 public enum LuaOutcome: Equatable, Sendable {
-    /// The script's reply, encoded in the requested RESP version. Compile and runtime errors are error replies.
+    /// The script's reply, encoded in the requested RESP version. A runtime error is an error reply.
     case reply(Bytes)
-    /// The script reached the limit that the text names. Its writes must be discarded.
+    /// The script does not compile. The text is one line, without the code `ERR`.
+    case invalid(String)
+    /// The script reached the limit that the text names. As in the following cases, its writes must be discarded.
     case exceeded(String)
-    /// The script was aborted, because the `call` closure of `run` returned nil.
+    case outOfTime
+    case outOfMemory
+    /// One of the closures of `run` returned nil.
     case aborted
 }
 
 /// Runs Lua scripts, on one thread at a time. They share a Lua state, but cannot affect each other.
 public final class LuaInterpreter {
+    /// Gets the bytes that the script uses, and returns its remaining CPU time and the most bytes that it may use, or
+    /// nil to abort it. It is called at the start, after each command and every few microseconds.
+    public typealias Allowance = (_ usedBytes: Int) -> ProgramLimits?
+
     /// What the callbacks of one run need.
     private struct Host {
         let interpreter: LuaInterpreter
+        let allowance: Allowance
         let call: (UnsafeRawBufferPointer, RESPVersion) -> Bytes?
+
+        func renewAllowance() -> Bool {
+            let sandbox = interpreter.sandbox
+            guard let renewed = allowance(Int(clua_memory(sandbox))) else { return false }
+            clua_allow(sandbox, clua_allowance(renewed))
+            return true
+        }
     }
 
     private let sandbox: OpaquePointer
@@ -37,23 +53,26 @@ public final class LuaInterpreter {
         (try? Shebang(of: source))?.declaresNoWrites ?? false
     }
 
-    /// Compiles a script without running it. Returns the error as one line without the code `ERR`, or nil.
-    public func check(_ source: UnsafeRawBufferPointer) -> String? {
+    /// Makes the running script and later ones end within milliseconds. Any thread may call it.
+    public func interrupt() { clua_interrupt(sandbox) }
+
+    /// Frees the Lua state with its compiled scripts. The next run makes a new one.
+    public func freeMemory() { clua_free_memory(sandbox) }
+
+    /// Compiles a script without running it. The reply is empty.
+    public func compile(_ source: UnsafeRawBufferPointer, allowance: Allowance) -> LuaOutcome {
         var request = clua_request()
         request.compile_only = true
-        switch perform(source, request, call: { _, _ in nil }) {
-        case .invalid(let message), .ran(.exceeded(let message)): return message
-        case .ran: return nil
-        }
+        return perform(source, request, allowance: allowance) { _, _ in nil }
     }
 
     /// Runs a script. `call` executes each command that it issues: it gets a RESP array of bulk strings and the version
     /// that `redis.setresp` chose, and returns the encoded reply, or nil to abort the script. `call` must not run a
-    /// script. Its CPU time counts toward the limit, but it is never interrupted.
+    /// script. It is never interrupted.
     public func run(
         _ source: UnsafeRawBufferPointer, keys: [UnsafeRawBufferPointer],
         arguments: [UnsafeRawBufferPointer], version: RESPVersion, seed: UInt64,
-        call: (UnsafeRawBufferPointer, RESPVersion) -> Bytes?
+        allowance: Allowance, call: (UnsafeRawBufferPointer, RESPVersion) -> Bytes?
     ) -> LuaOutcome {
         var all: [clua_bytes] = []
         all.reserveCapacity(keys.count + arguments.count)
@@ -66,26 +85,20 @@ public final class LuaInterpreter {
             request.argument_count = arguments.count
             request.version = Int32(version.rawValue)
             request.seed = seed
-            switch perform(source, request, call: call) {
-            case .invalid(let message): return .reply(Bytes("-ERR \(message)\r\n".utf8))
-            case .ran(let outcome): return outcome
-            }
+            return perform(source, request, allowance: allowance, call: call)
         }
-    }
-
-    private enum Attempt {
-        case invalid(String)
-        case ran(LuaOutcome)
     }
 
     private func perform(
-        _ source: UnsafeRawBufferPointer, _ request: clua_request,
+        _ source: UnsafeRawBufferPointer, _ request: clua_request, allowance: Allowance,
         call: (UnsafeRawBufferPointer, RESPVersion) -> Bytes?
-    ) -> Attempt {
+    ) -> LuaOutcome {
         guard source.count <= Limits.valueBytesMax else {
-            return .ran(.exceeded("script exceeded the source size limit"))
+            return .exceeded("script exceeded the source size limit")
         }
+        guard let initial = allowance(0) else { return .aborted }
         var request = request
+        request.allowance = clua_allowance(initial)
         request.source = clua_bytes(source)
         request.reply_bytes_max = Limits.programBytesMax
         do {
@@ -94,19 +107,24 @@ public final class LuaInterpreter {
             return .invalid(error.message)
         }
         var output = clua_bytes()
-        let outcome = withoutActuallyEscaping(call) { call in
-            var host = Host(interpreter: self, call: call)
-            return withUnsafeMutablePointer(to: &host) { host in
-                var callbacks = Self.callbacks(to: host)
-                return clua_run(sandbox, &request, &callbacks, &output)
+        let outcome = withoutActuallyEscaping(allowance) { allowance in
+            withoutActuallyEscaping(call) { call in
+                var host = Host(interpreter: self, allowance: allowance, call: call)
+                return withUnsafeMutablePointer(to: &host) { host in
+                    var callbacks = Self.callbacks(to: host)
+                    return clua_run(sandbox, &request, &callbacks, &output)
+                }
             }
         }
         switch outcome {
-        case CLUA_REPLY: return .ran(.reply(Bytes(output.buffer)))
+        case CLUA_REPLY: return .reply(Bytes(output.buffer))
         case CLUA_INVALID:
             return .invalid("Error compiling script (new function): \(output.line)")
-        case CLUA_EXCEEDED: return .ran(.exceeded(output.line))
-        default: return .ran(.aborted)
+        case CLUA_OUT_OF_TIME: return .outOfTime
+        case CLUA_OUT_OF_MEMORY: return .outOfMemory
+        case CLUA_REPLY_TOO_LARGE: return .exceeded("script exceeded the reply size limit")
+        case CLUA_NO_TIMER: return .exceeded("script cannot run without a CPU timer")
+        default: return .aborted
         }
     }
 
@@ -118,14 +136,21 @@ public final class LuaInterpreter {
                 let bytes = host.interpreter.sha1(input.buffer)
                 digest!.update(from: bytes, count: min(bytes.count, 20))
             },
+            proceed: { $0!.assumingMemoryBound(to: Host.self).pointee.renewAllowance() },
             call: { context, command, version in
                 let host = context!.assumingMemoryBound(to: Host.self).pointee
-                guard let reply = host.call(command.buffer, version == 3 ? .three : .two) else {
-                    return false
-                }
+                guard let reply = host.call(command.buffer, version == 3 ? .three : .two),
+                    host.renewAllowance()
+                else { return false }
                 reply.withUnsafeBytes { clua_set_reply(host.interpreter.sandbox, clua_bytes($0)) }
                 return true
             })
+    }
+}
+
+extension clua_allowance {
+    fileprivate init(_ limits: ProgramLimits) {
+        self.init(nanoseconds: Int64(limits.cpuTime.count), bytes: Int64(limits.memoryBytes))
     }
 }
 

@@ -137,8 +137,9 @@ import Testing
         let cluster = try SimulatedCluster.start()
         defer { cluster.shutDown() }
         let push = "RPUSH l " + words(4) { _ in String(repeating: "x", count: 900_000) }
-        try cluster.expect(
-            "\(push), \(push), MULTI, COPY l m, DEL l, EXEC", "4 8 OK QUEUED QUEUED TOOLARGE")
+        try cluster.expect("\(push), \(push)", "4 8")
+        try cluster.configure("program.memory", "8MiB")
+        try cluster.expect("MULTI, COPY l m, DEL l, EXEC", "OK QUEUED QUEUED TOOLARGE")
         #expect(try cluster.eval("redis.pcall('copy', 'l', 'm') redis.call('del', 'l')").isError)
         try cluster.expect("LLEN l", "8")
     }

@@ -47,6 +47,12 @@ extension SimulatedCluster {
         #expect(found == replies, sourceLocation: sourceLocation)
     }
 
+    /// Changes a runtime setting, and waits until the nodes have it.
+    func configure(_ name: String, _ value: String) throws {
+        try admin(API.SetSetting(name: name, value: value))
+        try run(for: .milliseconds(100))
+    }
+
     func declareSharded(_ number: Int) throws {
         try admin(API.CreateTable(name: "_db\(number)", partitioning: "SLOT", virtualRanges: 4))
     }

@@ -36,6 +36,8 @@ import Testing
         defer { cluster.shutDown() }
         #expect(try cluster.eval("redis.call('set', 'a', 1) error('no')").isError)
         let leader = cluster.leader(of: cluster.shards(of: 0)[0].group)
+        try cluster.configure("program.time", "100ms")
+        try cluster.configure("program.memory", "8MiB")
         for ending in [
             "while true do end",
             "for i = 1, 99 do redis.pcall('set', 'k' .. i, string.rep('x', 100000)) end",

@@ -183,10 +183,11 @@ import Testing
             "OK QUEUED QUEUED [1 3800] [h:1 t]")
     }
 
-    /// It is too much work for pages, and has too many records for a table.
+    /// It takes too long with pages, and has too many records for a table.
     @Test func aTransactionThatCannotSucceedConvertsNothing() throws {
         let cluster = try start(isPaged: false)
         defer { cluster.shutDown() }
+        try cluster.configure("program.time", "10ms")
         let fill = Self.fill(30_000, bytes: 10)
         try cluster.expect(
             "MULTI, \(fill), \(fill.replacing(" f", with: " g")), EXEC, KV.TABLES, HLEN h:1",

@@ -70,9 +70,9 @@ import ValueCore
         #expect(abs(estimate - storedBytes) <= storedBytes / 100)
     }
 
-    @Test func aCollectionAboveTheLimitOnWorkIsExtrapolated() throws {
+    @Test func aCollectionAboveTheBudgetIsExtrapolated() throws {
         try fill("RPUSH k", count: 80, bytes: 500_000)
-        #expect(storedBytes > Limits.programReadBytesMax)
+        #expect(storedBytes > 32 << 20)
         #expect(abs(try size(samples: .max) - storedBytes) <= storedBytes / 100)
     }
 

@@ -95,7 +95,8 @@ import Testing
     ])
     func sourcesAreChecked(source: String, isValid: Bool, declaresNoWrites: Bool) {
         Bytes(source.utf8).withUnsafeBytes { source in
-            #expect((runner.interpreter.check(source) == nil) == isValid)
+            let outcome = runner.interpreter.compile(source) { _ in runner.limits }
+            #expect((outcome == .reply([])) == isValid)
             #expect(LuaInterpreter.declaresNoWrites(source) == declaresNoWrites)
         }
     }

@@ -51,13 +51,31 @@ import Testing
         "local t = {} for i = 1, 60 do t = {t, t} end return t",
         "local t = {} for i = 1, 60 do t = {t, t} end cjson.encode(t)",
         "local t = {} for i = 1, 9 do t[i] = t end cmsgpack.pack(t)",
-        "cjson.decode('[' .. ('{},'):rep(1e6) .. '1]')",
+        "cjson.decode('[' .. ('{},'):rep(2e6) .. '1]')",
         "local s = ('a'):rep(1e6) return {s, s, s, s, s, s, s, s, s}",
     ])
     func aLimitEndsTheScript(source: String) {
         // The second run shows that the timer still works after a jump out of its handler.
-        for _ in 0..<2 { #expect(runner.reply("do end \(source)").hasPrefix("exceeded")) }
+        for _ in 0..<2 {
+            switch runner.outcome("do end \(source)") {
+            case .reply, .invalid: Issue.record("the script has ended by itself")
+            case .exceeded, .outOfTime, .outOfMemory, .aborted: break
+            }
+        }
         #expect(runner.reply("return 1") == ":1")
+    }
+
+    @Test func anInterruptEndsWorkThatReachesNoHook() {
+        runner.limits.cpuTime = .seconds(3_600)
+        runner.interpreter.interrupt()
+        #expect(runner.outcome("('a'):rep(99):find(('a*'):rep(30) .. 'b')") == .outOfTime)
+    }
+
+    @Test func memoryFollowsTheAllowance() {
+        let source = "return #('a'):rep(4e7)"
+        #expect(runner.outcome(source) == .outOfMemory)
+        runner.limits = ProgramLimits(cpuTime: .seconds(10), memoryBytes: 128 << 20)
+        #expect(runner.reply(source) == ":40000000")
     }
 
     @Test(arguments: [

@@ -24,6 +24,8 @@ private final class MovingShard: ProgramHost {
     let allowsPages = true
     let allowsLargeFields = true
     let allowsConsumerGroups = true
+    let allowsLargeEffects = true
+    private(set) var budget = ProgramBudget(.standard, share: .standard, on: LoopThread())
     let lackOfSpace: DatabaseError? = nil
     let elapsed = Nanoseconds.zero
     var isObstructed: Bool { !misses.keys.isEmpty }
@@ -102,6 +104,7 @@ private final class MovingShard: ProgramHost {
         var program = Program(version: .two)
         program.commands = writer.take()
         misses = RecordMisses()
+        budget = ProgramBudget(.standard, share: .standard, on: LoopThread())
         cost.evaluations += 1
         return try ProgramRunner.run(program, on: self, scripts: engine)
     }

@@ -131,6 +131,14 @@ import WireProtocol
             }
             #expect(read == (limit == 0 ? nil : role))
         }
+        role.programLimits = .standard
+        for copyRate: UInt64? in [nil, 4_096] {
+            role.copyRate = copyRate
+            let read = try ByteReader.decode(encoded(role)) { (reader) throws(DatabaseError) in
+                try ControllerRole(from: &reader)
+            }
+            #expect(read == role)
+        }
     }
 
     @Test func messagesComeBackAndCutsThrow() throws {

@@ -20,6 +20,13 @@ extension ClusterRecords {
         formatVersion >= .copyRateLimit ? runtime.explicit(.copyRate) : nil
     }
 
+    /// The settings `program.time` and `program.memory`; nil at their defaults, or while some nodes may not know them.
+    public var programLimits: ProgramLimits? {
+        let limits = ProgramLimits(
+            cpuTime: runtime.time(.programTime), memoryBytes: Int(runtime[.programMemory]))
+        return formatVersion >= .longPrograms && limits != .standard ? limits : nil
+    }
+
     /// The longest time that any rule waits before it reacts to a failure or to load.
     public var longestWait: Nanoseconds {
         max(

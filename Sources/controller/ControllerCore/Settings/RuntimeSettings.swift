@@ -75,7 +75,7 @@ public enum RuntimeSetting: Int, CaseIterable, Sendable {
         healthSustain, healthErrorsPercent, healthLatencyFactor, healthLatencyMin,
         healthClientPercent, healthClientRate, healthStuckAfter, healthCertificateBefore,
         healthLimitPercent
-    case clusterName, routersRemoveAfter, copyRate
+    case clusterName, routersRemoveAfter, copyRate, programTime, programMemory
 
     enum Form: Sendable {
         case mode
@@ -134,6 +134,8 @@ public enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .clusterName: "cluster.name"
         case .routersRemoveAfter: "routers.remove.after"
         case .copyRate: "copy.rate"
+        case .programTime: "program.time"
+        case .programMemory: "program.memory"
         case .upgradeAfter: "upgrade.after"
         case .upgradeHold: "upgrade.hold"
         case .dataBackupKeep: "data-backup.keep"
@@ -159,6 +161,8 @@ public enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .clusterName: return .name
         case .routersRemoveAfter: return .duration(.zero...day * 30)
         case .copyRate: return .bytes((4 << 10)...(16 << 30))
+        case .programTime: return .duration(.milliseconds(10)...Nanoseconds.seconds(600))
+        case .programMemory: return .bytes((8 << 20)...(256 << 30))
         case .repairLostMax: return .count(1...100)
         case .replacementsMax: return .count(1...64)
         case .replicasMin: return .count(1...5)
@@ -205,6 +209,8 @@ public enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .repairAfter: settings.repairAfter.count
         case .clusterName, .routersRemoveAfter: 0
         case .copyRate: 16 << 30
+        case .programTime: ProgramLimits.standard.cpuTime.count
+        case .programMemory: UInt64(ProgramLimits.standard.memoryBytes)
         case .repairGrace: settings.repairGrace.count
         case .repairLostMax: 35
         case .repairPauseMax: Nanoseconds.seconds(300).count
@@ -268,6 +274,12 @@ public enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .copyRate:
             "if set, the maximum bytes per second per disk for copies on every node, from format "
                 + "version 7; a node's own copy.rate applies if it is lower"
+        case .programTime:
+            "CPU time after which a collection command, script or transaction is aborted, from "
+                + "format version 7"
+        case .programMemory:
+            "memory above which a collection command, script or transaction is aborted, from "
+                + "format version 7; a node allows at most half of its own"
         case .repairAfter: "how long a node is down before repair begins"
         case .repairGrace:
             "how long repair waits for a node that was stopped cleanly, or whose replacement "

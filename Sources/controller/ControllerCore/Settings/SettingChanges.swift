@@ -31,7 +31,9 @@ enum SettingChanges {
         _ outbox: inout Outbox
     ) {
         let (bytes, copyRate) = (cluster.runtime[.splitBytes], cluster.copyRateLimit)
+        let programLimits = cluster.programLimits
         cluster.runtime = settings
+        if cluster.programLimits != programLimits { outbox.emit(.formatVersions) }
         if cluster.copyRateLimit != copyRate {
             outbox.emit(.formatVersions)
             // Earlier copies may have been held back by a limit that no longer applies.

@@ -54,8 +54,6 @@ final class ArchivedPages: RecordStore {
     func nextSequencer() -> Sequencer { .zero }
     func sequencer(of key: Bytes) -> Sequencer { .zero }
 
-    func charge(_ byteCount: Int) {}
-
     // Iterating over a collection needs none of these.
 
     func value(of key: Bytes) throws(DatabaseError) -> NewValue? { throw Self.misuse }

@@ -93,7 +93,10 @@ final class ControllerSession: RPCConnectionDelegate {
         var controllerRole = core.role
         if !knowsFormatVersions { controllerRole.formatVersions = nil }
         controllerRole.wantsClientHeat = role == .router
-        if role == .node { controllerRole.copyRate = core.controller?.copyRateLimit }
+        if role == .node {
+            controllerRole.copyRate = core.controller?.copyRateLimit
+            controllerRole.programLimits = core.controller?.programLimits
+        }
         if !controllerRole.isActive {
             (followsMap, waitsForMap) = (false, false)
             for (_, _, token) in popHeld() { respond(token, core.notActiveError) }

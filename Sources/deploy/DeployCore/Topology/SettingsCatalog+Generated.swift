@@ -57,6 +57,8 @@ extension SettingsCatalog {
         Setting("cluster.name", .string, help: ""),
         Setting("routers.remove.after", .duration(Nanoseconds(0)...Nanoseconds(2592000000000000)), help: ""),
         Setting("copy.rate", .bytes(4096...17179869184), help: ""),
+        Setting("program.time", .duration(Nanoseconds(10000000)...Nanoseconds(600000000000)), help: ""),
+        Setting("program.memory", .bytes(8388608...274877906944), help: ""),
     ]
     public static let common: [Setting] = [
         Setting("log.level", .choice(["error", "warning", "notice", "info", "debug"]), default: "info", reloads: true, help: ""),

@@ -62,8 +62,13 @@ final class RequestCosts {
         timer.exclude(time)
         tableLoads.add(time: time, to: table)
         load.add(time: time, to: parts, group: group)
-        if context.formatVersion >= .measuredLoad {
-            sessions.session(of: waiter)?.report(time, isExecution: true, for: waiter)
+        guard context.formatVersion >= .measuredLoad else { return }
+        // One report carries at most 2.1 s.
+        var unreported = time
+        while unreported > .zero {
+            let part = min(unreported, .seconds(2))
+            sessions.session(of: waiter)?.report(part, isExecution: true, for: waiter)
+            unreported = unreported - part
         }
     }
 

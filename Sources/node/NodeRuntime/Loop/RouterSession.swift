@@ -103,6 +103,11 @@ final class RouterSession {
         respond(as: .surcharges) { surcharge.encode(into: &$0) }
     }
 
+    /// Tells a router that a request is delayed, but not lost. Operator tools of earlier releases would reject that.
+    func keepAlive(_ waiter: Waiter) {
+        if connection.peer?.role == .router { report(.zero, isExecution: true, for: waiter) }
+    }
+
     /// Reserves space for the costs of the responses that follow. It must be filled before they are handed over.
     func reserveCosts() {
         endFrame()

@@ -64,6 +64,7 @@ final class ClusterMember: ControllerLinkDelegate {
         markDisks()
         services.controllers.copyLimit.receive(role.copyRate, term: formatVersions.term)
         services.diskSupervisor.applyCopyLimit()
+        services.programWorkers.configure(role.programLimits, term: formatVersions.term)
     }
 
     /// Adopts the identity that a controller has assigned, after making it durable.

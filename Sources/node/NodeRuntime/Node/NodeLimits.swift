@@ -1,6 +1,7 @@
 // Size limits that are not settings. The simulator lowers them, so that a few records reach the paths of large data.
 
 import BackupCore
+import KVBase
 import NodeCore
 import ReplicationCore
 import StorageAPI
@@ -23,6 +24,8 @@ struct NodeLimits {
     var sliceBytesMax = SliceSize.bytesMax
     /// A shard copy of up to this size goes through the log, not in slices.
     var loggedCopyBytesMax = RecordBlock.bytesTarget
+    /// What a command, script or transaction may use on the loop. Beyond that, it runs again on a worker thread.
+    var programSlice = ProgramLimits(cpuTime: .milliseconds(2), memoryBytes: 4 << 20)
     /// Request bytes per turn from which reads use lanes.
     var laneTurnBytesMin = LaneScheduler.turnBytesMin
     /// The bytes of records in one page of the data backup.

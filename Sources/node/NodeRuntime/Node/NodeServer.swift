@@ -144,7 +144,8 @@ final class NodeServer: LoopService {
                 context: context, replicas: replicas, sessions: sessions, costs: costs),
             diskSupervisor: diskSupervisor, maintenance: maintenance, backup: backup,
             archiveReads: archiveReads, transfers: transfers, shardReads: shardReads,
-            scripts: SharedLuaEngine(), observer: observer)
+            programWorkers: ProgramWorkers(
+                context, memoryBytes: environment.memoryBytes, vitals: vitals), observer: observer)
         lifecycle = ReplicaLifecycle(
             context, replicas: replicas, disks: disks, changes: changes,
             garbage: maintenance.garbage,
@@ -275,6 +276,7 @@ final class NodeServer: LoopService {
             quorum.antiEntropy.forgetChanges()
         }
         context.shares = TurnShares()
+        services.programWorkers.shares.endTurn()
         intake.laneScheduler.endTurn()
         responder.measureResponses()
         sessions.flush()
@@ -409,6 +411,7 @@ final class NodeServer: LoopService {
         // Views of an engine must be gone before it closes.
         for replica in replicas.elements { replica.pushedSnapshots?.cancelSenders() }
         for replica in replicas.elements { replica.snapshots.end() }
+        services.programWorkers.close()
         backup.close()
         services.archiveReads.close()
         maintenance.digests.close()

@@ -34,9 +34,11 @@ struct FormerRecords {
         let asked: Instant
     }
 
+    /// A program that reads more from a moving shard waits until the copy is complete.
+    static let programBytesMax = 32 << 20
     /// The cache is cleared beyond this size. It exceeds what one program may read and read ahead, so any program
     /// completes.
-    private static let bytesMax = 3 * Limits.programReadBytesMax
+    private static let bytesMax = 3 * programBytesMax
     private static let overheadBytes = 160
     private static let fetchesMax = 256
     private static let taskBytesMax = 8 << 20

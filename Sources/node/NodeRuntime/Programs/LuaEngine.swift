@@ -5,13 +5,31 @@ import KVBase
 import LeaderCommands
 import LuaScripts
 import RESP
+import Threads
 
 final class LuaEngine: ScriptEngine {
     private let interpreter = LuaInterpreter { SHA1.digest($0) }
+    /// The interpreter's timer measures real CPU time, which must not decide anything in a simulation.
+    private let timerSlack = Host.virtual == nil ? Nanoseconds.zero : .seconds(10)
+
+    /// Ends the running script, and all later ones. Any thread may call it.
+    func interrupt() { interpreter.interrupt() }
+
+    /// Frees the Lua state, so that this is not left to the thread that releases the engine.
+    func freeMemory() { interpreter.freeMemory() }
 
     func sha1(_ bytes: UnsafeRawBufferPointer) -> Bytes { SHA1.digest(bytes) }
 
-    func check(_ source: UnsafeRawBufferPointer) -> String? { interpreter.check(source) }
+    func check(_ source: UnsafeRawBufferPointer, within budget: ProgramBudget) -> String? {
+        defer { budget.endScript() }
+        let outcome = interpreter.compile(source) { allowance(using: $0, of: budget) }
+        if case .invalid(let message) = outcome { return message }
+        switch convert(outcome, budget) {
+        case .reply: return nil
+        case .exceeded(let limit): return limit
+        case .aborted: return "the compilation was aborted"
+        }
+    }
 
     func declaresNoWrites(_ source: UnsafeRawBufferPointer) -> Bool {
         LuaInterpreter.declaresNoWrites(source)
@@ -20,14 +38,30 @@ final class LuaEngine: ScriptEngine {
     func run(
         _ source: UnsafeRawBufferPointer, keys: [UnsafeRawBufferPointer],
         arguments: [UnsafeRawBufferPointer], version: RESPVersion, seed: UInt64,
-        call: (UnsafeRawBufferPointer, RESPVersion) -> Bytes?
+        within budget: ProgramBudget, call: (UnsafeRawBufferPointer, RESPVersion) -> Bytes?
     ) -> ScriptOutcome {
+        defer { budget.endScript() }
         let outcome = interpreter.run(
-            source, keys: keys, arguments: arguments, version: version, seed: seed, call: call)
-        return switch outcome {
-        case .reply(let reply): .reply(reply)
-        case .exceeded(let limit): .exceeded(limit)
-        case .aborted: .aborted
+            source, keys: keys, arguments: arguments, version: version, seed: seed,
+            allowance: { allowance(using: $0, of: budget) }, call: call)
+        return convert(outcome, budget)
+    }
+
+    private func allowance(using byteCount: Int, of budget: ProgramBudget) -> ProgramLimits? {
+        guard var allowance = budget.allowance(ofScriptUsing: byteCount) else { return nil }
+        allowance.cpuTime = allowance.cpuTime + timerSlack
+        return allowance
+    }
+
+    private func convert(_ outcome: LuaOutcome, _ budget: ProgramBudget) -> ScriptOutcome {
+        switch outcome {
+        case .reply(let reply): return .reply(reply)
+        case .invalid(let message): return .reply(Bytes("-ERR \(message)\r\n".utf8))
+        case .exceeded(let limit): return .exceeded(limit)
+        case .outOfTime: budget.didExceed(.time)
+        case .outOfMemory: budget.didExceed(.memory)
+        case .aborted: break
         }
+        return .aborted
     }
 }

@@ -5,6 +5,15 @@ import ShardCore
 
 /// A program that a leader has admitted, with what its attempts so far have learned.
 struct ProgramJob {
+    enum Size {
+        /// It has not yet outlasted a slice of the loop.
+        case short
+        /// It needs a worker.
+        case long
+        /// It needs a worker, and one of the node's few claims to much memory.
+        case large
+    }
+
     let code: OperationCode
     let shard: ShardID
     let epoch: Epoch
@@ -13,13 +22,22 @@ struct ProgramJob {
     let transaction: EnclosingTransaction?
     let waiter: Waiter
     let seed: UInt64
+    let flow: ProgramFlow
+    let admitted: Instant
     var deadline: Instant
+    var size = Size.short
+    var run: LongPrograms.Run?
+    /// Whether it is long or has waited for a hold. Its router is then told to go on waiting.
+    var isDelayed = false
+    /// Whether it is a query whose result depends on a time that the log has yet to reach.
+    var needsLog = false
+    /// Whether it reads too much to fetch from the shard's former owner.
+    var waitsForCopy = false
     var reservation = KeyReservations.Request()
     /// The hashes of the keys with pending writes that blocked the last attempt.
     var keyHashes: [UInt64] = []
     var misses: [Bytes] = []
     var readAhead = PageReadAheadBudget()
-    var notBefore = Instant.origin
     /// The CPU time of all attempts.
     var cpuTime = Nanoseconds.zero
 

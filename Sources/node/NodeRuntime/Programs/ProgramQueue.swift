@@ -3,17 +3,22 @@ import KVBase
 import LeaderCommands
 import NodeCore
 import ReplicationCore
+import SecurityCore
 import ShardCore
 import ValueCore
 
 /// Evaluates a leader's programs at the end of a turn, and logs their effects. A program must see the state at its
 /// place in the log. The effects of earlier programs are known (`ProgramLog`), but the results of ordinary writes and
-/// shard commands are not, so it waits until those are applied.
+/// shard commands are not, so it waits until those are applied. One that outlasts its slice of the loop is evaluated
+/// again on a worker (`LongPrograms`).
 ///
 /// A client has at most one request with a program for each key, so programs may be evaluated in any order.
 final class ProgramQueue {
     private static let bytesMax = 64 << 20
     private static let pollInterval = Nanoseconds.milliseconds(10)
+    private static let keepAliveInterval = Nanoseconds.milliseconds(50)
+    /// A delayed program is refused if it has not started after this time, plus twice the limit on CPU time.
+    private static let delayMax = Nanoseconds.seconds(60)
 
     @exclusivity(unchecked) private(set) var former = FormerRecords()
     let log: ProgramLog
@@ -23,19 +28,24 @@ final class ProgramQueue {
     private let writes: WritePipeline
     private let importer: ShardImporter
     private let intake: RequestIntake
-    private let scripts: SharedLuaEngine
+    private let workers: ProgramWorkers
+    private let long: LongPrograms
     let waits: ProgramWaits
     private let meter: ProgramMeter
     private var jobs: [ProgramJob] = []
     private var jobBytes = 0
+    /// The shards with short programs that have waited for a hold. These run before the next hold begins.
+    private var behindHolds: Set<ShardID> = []
     private var isPolling = false
+    private var nextKeepAlive = Instant.origin
 
     init(
         _ raft: RaftDriver, writes: WritePipeline, importer: ShardImporter, intake: RequestIntake,
-        scripts: SharedLuaEngine
+        workers: ProgramWorkers
     ) {
         (self.raft, context, self.writes) = (raft, raft.context, writes)
-        (self.importer, self.intake, self.scripts) = (importer, intake, scripts)
+        (self.importer, self.intake, self.workers) = (importer, intake, workers)
+        long = LongPrograms(raft, writes: writes, workers: workers)
         waits = ProgramWaits(raft, intake: intake)
         meter = ProgramMeter(raft, writes: writes, intake: intake)
         log = ProgramLog(raft, writes: writes, waits: waits, meter: meter)
@@ -54,14 +64,19 @@ final class ProgramQueue {
                 .unavailable,
                 "this command requires cluster format version 6: see kvctl upgrade status")
         }
-        guard jobBytes <= Self.bytesMax else { throw writes.queueIsFull() }
         var waiter = waiter
         if waiter.acks == .all { try writes.checkVoters() } else { waiter.acks = .majority }
+        let program = try Program(operation.value)
+        var user = program.user
+        let flow = ProgramFlow(
+            user: user.withUTF8 { stableHash(UnsafeRawBufferPointer($0)) }, shard: operation.shard)
+        let now = context.now
         let job = ProgramJob(
             code: operation.code, shard: operation.shard, epoch: operation.epoch,
-            number: operation.number, program: try Program(operation.value),
-            transaction: transaction, waiter: waiter, seed: context.random.next(),
-            deadline: context.now + ShardCopies.operationWait)
+            number: operation.number, program: program, transaction: transaction, waiter: waiter,
+            seed: context.random.next(), flow: flow, admitted: now,
+            deadline: now + ShardCopies.operationWait)
+        guard jobBytes <= Self.bytesMax || isWithinShare(job) else { throw writes.queueIsFull() }
         guard transaction == nil || job.program.isTransaction else {
             throw DatabaseError(.invalidRequest, "protocol error: a pipeline within a transaction")
         }
@@ -70,13 +85,36 @@ final class ProgramQueue {
         raft.markDirty()
     }
 
+    /// Whether a full queue still takes the job, because others have filled it: other users, or its user on other shards.
+    private func isWithinShare(_ job: ProgramJob) -> Bool {
+        var (users, shards) = (FairShares<UInt64>(), FairShares<ShardID>())
+        for other in jobs {
+            users.add(other.byteCount, to: other.flow.user)
+            shards.add(other.byteCount, to: other.shard)
+        }
+        return users.admits(job.byteCount, for: job.flow.user, limit: Self.bytesMax)
+            || shards.admits(job.byteCount, for: job.shard, limit: Self.bytesMax)
+    }
+
+    /// Cancels the evaluations under a hold that an applied command has made void.
+    func didApply(_ command: LogCommand) {
+        guard case .shard(let command) = command else { return }
+        for index in jobs.indices
+        where jobs[index].run?.holdsShard == true && command.disturbs(jobs[index].shard) {
+            long.endRun(of: &jobs[index])
+            extendDeadline(of: &jobs[index])
+        }
+    }
+
     /// Call after each applied batch. With `changedState`, shards may have left, so blocked clients are told to retry.
     func didApply(changedState: Bool) {
         waits.didApply(changedState: changedState)
         log.didApply()
         writes.reservations.didApply(through: raft.store.state.applied.index)
         if raft.store.imports.isEmpty, !former.isEmpty { former = FormerRecords() }
+        long.releaseCommitted()
         if hasWaiting { raft.markDirty() }
+        if !writes.holds.isEmpty { pollSoon() }
     }
 
     /// Handles a former owner's response to a program's fetch. Returns false if it is not one.
@@ -96,6 +134,9 @@ final class ProgramQueue {
     /// Refuses all waiting programs, none of which has taken effect, because leadership ended or a proposal was
     /// refused.
     func abandon() {
+        // The last first, so that no worker is granted to a job that is about to end.
+        for index in jobs.indices.reversed() { long.endRun(of: &jobs[index]) }
+        long.releaseCommitted(all: true)
         let waiters = jobs.map(\.waiter)
         (jobs, jobBytes, former, writes.reservations) = ([], 0, FormerRecords(), KeyReservations())
         for waiter in waiters { raft.respondNotLeader(waiter) }
@@ -110,15 +151,19 @@ final class ProgramQueue {
     func evaluate(wallClock: UInt64) {
         let isStateKnown = log.knowsUnapplied && !writes.requests.hasCommands
         let end = context.shares.programs.end(from: context.now)
-        var isOutOfTime = false
+        var (isOutOfTime, isPostponed) = (false, false)
         var waiting: [ProgramJob] = []
         writes.reservations.beginRound()
         for var job in exchange(&jobs, with: []) {
             // An error of the engine can end the replica at once.
             isOutOfTime = isOutOfTime || context.now > end || raft.isFailed
-            if isOutOfTime || !attempt(&job, wallClock: wallClock, isStateKnown: isStateKnown) {
+            let mustWait = isOutOfTime || job.size == .short && !workers.shares.mayRun(job.flow)
+            isPostponed = isPostponed || mustWait
+            if mustWait || !attempt(&job, wallClock: wallClock, isStateKnown: isStateKnown) {
                 waiting.append(job)
                 writes.reservations.reserve(job.reservation)
+            } else {
+                long.endRun(of: &job)
             }
             if log.hasFullEntry { log.logStaged() }
         }
@@ -126,8 +171,11 @@ final class ProgramQueue {
         jobs = waiting
         guard !raft.isFailed else { return abandon() }
         jobBytes = waiting.reduce(0) { $0 + $1.byteCount }
-        if isOutOfTime { raft.postpone() }
-        if hasWaiting { pollSoon() }
+        let behind = Set(waiting.lazy.filter { $0.isDelayed && $0.size == .short }.map(\.shard))
+        if !behindHolds.isSubset(of: behind) { raft.markDirty() }
+        behindHolds = behind
+        if isPostponed { raft.postpone() }
+        if hasWaiting || !writes.holds.isEmpty { pollSoon() }
     }
 
     /// Tries to run the job. Returns false if it must wait, and true if it is done, refused or its router is gone.
@@ -135,79 +183,190 @@ final class ProgramQueue {
         guard let session = intake.sessions[job.waiter] else { return true }
         if job.code == .wait, waits.endIfCancelled(job) { return true }
         do throws(DatabaseError) {
-            guard !writes.holds.contains(job.shard) else {
-                // Reservations are shared with other shards, whose writes must go on.
-                job.reservation = KeyReservations.Request()
-                job.deadline = context.now + ShardCopies.operationWait
-                return false
+            if job.run?.hasStarted == true {
+                return try finishRun(&job, isStateKnown: isStateKnown)
             }
+            let isHeld = writes.holds.contains(job.shard) && job.run?.holdsShard != true
+            if isHeld || job.size != .short { extendDeadline(of: &job) }
+            guard context.now < job.deadline else { throw job.isDelayed ? Self.busy : Self.late }
+            guard !isHeld else { return wait(&job) }
             let owned = try raft.store.state.owned(job.shard, job.epoch)
-            guard context.now < job.deadline else {
-                throw DatabaseError(
-                    .unavailable,
-                    "the command waited too long for earlier writes, the disk or a moving shard"
-                )
-            }
-            guard !session.isCongested, job.notBefore <= context.now,
+            guard !session.isCongested, !(job.waitsForCopy && owned.isImporting),
                 !job.misses.contains(where: { former.isFetching($0, of: owned) }),
                 !job.keyHashes.contains(where: writes.requests.isWritten)
-            else { return false }
-            if job.code == .query, raft.core.canServeReads(at: context.now) {
-                let view = ShardView(
-                    owned, .applied, of: raft, writes, self, wallClock: wallClock, seed: job.seed)
-                guard let output = try run(&job, on: view, owned) else { return false }
-                if !output.hasUnloggedExpiry, output.effects.isEmpty {
-                    meter.count(output, of: job, in: owned)
-                    intake.respond(to: job.waiter, with: output.result)
-                    return true
+            else { return wait(&job) }
+            let isRead = job.code == .query && raft.core.canServeReads(at: context.now)
+            if isRead, job.size == .short {
+                let attempt = try evaluateOnLoop(&job, in: owned, .applied, wallClock: wallClock)
+                guard let output = attempt.output else { return false }
+                if respondUnlogged(output, to: job, in: owned) { return true }
+            } else if isRead, !job.needsLog, job.run?.holdsShard != true {
+                if long.hasWorker(for: &job) {
+                    try startRun(job, in: owned, .applied, wallClock: wallClock)
                 }
+                return false
             }
             guard raft.core.canPropose else {
                 raft.respondNotLeader(job.waiter)
                 return true
             }
+            guard job.size == .short else {
+                guard long.hasWorker(for: &job),
+                    job.run!.holdsShard || !behindHolds.contains(job.shard)
+                else { return false }
+                log.logStaged()
+                if long.hasQuietShard(for: job), isStateKnown {
+                    try startRun(job, in: owned, .logged, wallClock: wallClock)
+                }
+                return false
+            }
             guard isStateKnown, !log.isFull else { return false }
-            let view = ShardView(
-                owned, .logged, of: raft, writes, self, wallClock: wallClock, seed: job.seed)
-            guard let output = try run(&job, on: view, owned) else { return false }
-            if let transaction = job.transaction {
-                return try log.log(
-                    output, of: job, keyHashes: view.keyHashes, in: owned, within: transaction)
-            }
-            if job.code == .wait {
-                waits.block(job, output, in: owned)
-            } else {
-                try log.stage(output, of: job, in: owned)
-            }
+            let attempt = try evaluateOnLoop(&job, in: owned, .logged, wallClock: wallClock)
+            return try commit(attempt, of: job, in: owned)
         } catch {
             raft.refuse(job.waiter, error)
+            return true
         }
+    }
+
+    private static let late = DatabaseError(
+        .unavailable, "the command waited too long for earlier writes, the disk or a moving shard")
+    private static let busy = DatabaseError(
+        .overloaded,
+        "the command waited too long for long scripts, transactions or a moving shard; nothing was"
+            + " applied")
+
+    /// Lets a job that cannot start give back its worker. Returns false, for `attempt`.
+    private func wait(_ job: inout ProgramJob) -> Bool {
+        if job.run != nil, long.hasWorker(for: &job) { long.endRun(of: &job) }
+        return false
+    }
+
+    /// Gives more time to a job that is long, or waits for one that is.
+    private func extendDeadline(of job: inout ProgramJob) {
+        job.isDelayed = true
+        // Reservations are shared with other shards, whose writes must go on.
+        job.reservation = KeyReservations.Request()
+        guard context.formatVersion >= .longPrograms else { return }
+        let last = job.admitted + Self.delayMax + workers.limits.cpuTime * 2
+        job.deadline = min(context.now + ShardCopies.operationWait, last)
+    }
+
+    private func evaluateOnLoop(
+        _ job: inout ProgramJob, in owned: OwnedShard, _ basis: ShardView.Basis, wallClock: UInt64
+    ) throws(DatabaseError) -> ProgramAttempt {
+        let (clock, thread) = (intake.vitals.threadClock, workers.loopThread)
+        let view = try ShardView(
+            for: job, in: owned, basis, isForWorker: false, of: raft, writes, self,
+            wallClock: wallClock,
+            budget: ProgramBudget(workers.limits, share: context.limits.programSlice, on: thread))
+        let (start, began) = (clock(), thread.readTime())
+        let attempt = try view.evaluate(job.program, scripts: workers.engine)
+        workers.shares.add(thread.readTime() - began, to: job.flow)
+        learn(from: attempt, cpuTime: clock() - start, of: &job, in: owned)
+        return attempt
+    }
+
+    private func startRun(
+        _ job: ProgramJob, in owned: OwnedShard, _ basis: ShardView.Basis, wallClock: UInt64
+    ) throws(DatabaseError) {
+        // No later entry may have an earlier time than the program sees, even if the wall clock goes back.
+        if basis == .logged { _ = writes.clock.issue(1, wallClock: wallClock) }
+        try long.start(job) { (budget) throws(DatabaseError) in
+            try ShardView(
+                for: job, in: owned, basis, isForWorker: true, of: raft, writes, self,
+                wallClock: wallClock, budget: budget)
+        }
+    }
+
+    /// Responds to a job or logs its output, once its worker has finished. Returns false if it must wait.
+    private func finishRun(_ job: inout ProgramJob, isStateKnown: Bool) throws(DatabaseError)
+        -> Bool
+    {
+        let run = job.run!
+        guard let (result, cpuTime) = run.outcome else {
+            job.deadline = context.now + ShardCopies.operationWait
+            return false
+        }
+        // Another program may have locked the shard since a query took its view.
+        guard run.holdsShard || !writes.holds.contains(job.shard) else { return false }
+        let owned = try raft.store.state.owned(job.shard, job.epoch)
+        if run.holdsShard {
+            guard raft.core.canPropose else {
+                raft.respondNotLeader(job.waiter)
+                return true
+            }
+            guard isStateKnown, !log.isFull else { return false }
+        }
+        let attempt = try result.get()
+        if !exchange(&run.isCounted, with: true) {
+            learn(from: attempt, cpuTime: cpuTime, of: &job, in: owned)
+        }
+        if attempt.output != nil, run.holdsShard {
+            // Only a transaction on tables waits here, possibly for another shard's hold.
+            guard job.transaction == nil || context.now < job.deadline else { throw Self.late }
+            writes.clock.observe(attempt.lastSequencer)
+            return try long.withoutHold(of: job) { () throws(DatabaseError) in
+                try commit(attempt, of: job, in: owned)
+            }
+        }
+        if let output = attempt.output {
+            if respondUnlogged(output, to: job, in: owned) { return true }
+            job.needsLog = true
+        }
+        long.endRun(of: &job)
+        raft.markDirty()
+        return false
+    }
+
+    /// Charges an evaluation, and records what the job needs before its next one.
+    private func learn(
+        from attempt: ProgramAttempt, cpuTime time: Nanoseconds, of job: inout ProgramJob,
+        in owned: OwnedShard
+    ) {
+        job.cpuTime = job.cpuTime + time
+        intake.costs.charge(time, to: [owned], group: raft.store.group, for: job.waiter)
+        if attempt.misses.keys.isEmpty { meter.charge(time, of: attempt.output, job, in: owned) }
+        job.misses = []
+        if !attempt.misses.keys.isEmpty {
+            job.waitsForCopy = attempt.misses.readBytes > FormerRecords.programBytesMax
+            let bytes = job.readAhead.take(after: attempt.misses)
+            job.misses = former.enqueue(attempt.misses, of: owned, readAheadBytes: bytes)
+            sendFetches()
+        }
+        guard attempt.output == nil else { return }
+        job.keyHashes = attempt.hasPendingWrite ? attempt.keyHashes : []
+        job.reservation.add(job.keyHashes)
+        guard attempt.needsMore else { return }
+        job.size = job.size == .short ? .long : .large
+        raft.markDirty()
+    }
+
+    /// Responds to a query, unless its result must be logged. Returns whether it did.
+    private func respondUnlogged(
+        _ output: ProgramRunner.Output, to job: ProgramJob, in owned: OwnedShard
+    ) -> Bool {
+        guard !output.hasUnloggedExpiry, output.effects.isEmpty else { return false }
+        meter.count(output, of: job, in: owned)
+        intake.respond(to: job.waiter, with: output.result)
         return true
     }
 
-    /// Evaluates the program once. Returns nil if it must wait for a pending write, a former owner's record or the
-    /// disk.
-    private func run(_ job: inout ProgramJob, on view: ShardView, _ owned: OwnedShard)
-        throws(DatabaseError) -> ProgramRunner.Output?
+    /// Logs the output of an evaluation at the end of the log. Returns false if the job must wait.
+    private func commit(_ attempt: ProgramAttempt, of job: ProgramJob, in owned: OwnedShard)
+        throws(DatabaseError) -> Bool
     {
-        let clock = intake.vitals.threadClock
-        let start = clock()
-        let output = try ProgramRunner.run(job.program, on: view, scripts: scripts.engine)
-        let time = clock() - start
-        job.cpuTime = job.cpuTime + time
-        intake.costs.charge(time, to: [owned], group: raft.store.group, for: job.waiter)
-        if view.misses.keys.isEmpty { meter.charge(time, of: output, job, in: owned) }
-        job.misses = []
-        if !view.misses.keys.isEmpty {
-            let bytes = job.readAhead.take(after: view.misses)
-            job.misses = former.enqueue(view.misses, of: owned, readAheadBytes: bytes)
-            sendFetches()
+        guard let output = attempt.output else { return false }
+        if let transaction = job.transaction {
+            return try log.log(
+                output, of: job, keyHashes: attempt.keyHashes, in: owned, within: transaction)
         }
-        guard output == nil else { return output }
-        if view.isDelayed { job.notBefore = context.now + Self.pollInterval }
-        job.keyHashes = view.hasPendingWrite ? view.keyHashes : []
-        job.reservation.add(job.keyHashes)
-        return nil
+        if job.code == .wait {
+            waits.block(job, output, in: owned)
+        } else {
+            try log.stage(output, of: job, in: owned)
+        }
+        return true
     }
 
     private func sendFetches() {
@@ -233,7 +392,19 @@ final class ProgramQueue {
         if let asked = former.expireSilent(at: now) {
             importer.passOverSource(asked: asked, now: now)
         }
-        if hasWaiting { raft.markDirty() }
+        long.releaseCommitted()
+        if now >= nextKeepAlive { sendKeepAlives() }
+        if hasWaiting { raft.markDirty() } else if !writes.holds.isEmpty { pollSoon() }
     }
 
+    /// Tells routers to go on waiting for the long programs, and for the requests behind them.
+    private func sendKeepAlives() {
+        guard context.formatVersion >= .longPrograms else { return }
+        nextKeepAlive = context.now + Self.keepAliveInterval
+        let delayed = jobs.lazy.filter(\.isDelayed).map(\.waiter)
+        for waiter in delayed + long.committingWaiters + writes.holds.waiters {
+            guard intake.sessions[waiter]?.isCongested == false else { continue }
+            intake.sessions.session(of: waiter)?.keepAlive(waiter)
+        }
+    }
 }

@@ -41,13 +41,13 @@ struct PageReadAheadBudget {
 
     /// The read-ahead bytes left. They suffice for the largest range; for scattered reads, more would only fill the
     /// cache.
-    private var remaining = Limits.programReadBytesMax
+    private var remaining = FormerRecords.programBytesMax
     private var lastReadBytes = 0
 
     /// The bytes to read ahead in each direction.
     mutating func take(after misses: RecordMisses) -> Int {
         // An evaluation that gets much less far than the last one has lost its records from the cache.
-        if misses.readBytes < lastReadBytes / 2 { remaining = Limits.programReadBytesMax }
+        if misses.readBytes < lastReadBytes / 2 { remaining = FormerRecords.programBytesMax }
         lastReadBytes = misses.readBytes
         let bytes = max(
             Self.bytesRange.lowerBound, min(misses.readBytes, remaining, Self.bytesRange.upperBound)

@@ -2,9 +2,27 @@ import KVBase
 import LeaderCommands
 import NodeCore
 import ShardCore
+import StorageAPI
+import Threads
 import ValueCore
 
-/// A shard as a program on the leader reads it. It lives for one evaluation, during which the replica does not change.
+/// What one evaluation of a program has yielded and learned.
+struct ProgramAttempt: Sendable {
+    /// Nil if the program must be evaluated again.
+    var output: ProgramRunner.Output?
+    /// The hashes of the storage keys that were read. Pages are left out: only programs write them.
+    var keyHashes: [UInt64] = []
+    /// Whether a key that was read has an ordinary write that is not applied yet, so that its value is unknown.
+    var hasPendingWrite = false
+    var misses = RecordMisses()
+    /// Whether it lacked nothing but more time or memory than its thread allowed.
+    var needsMore = false
+    /// The highest sequencer that a worker has issued.
+    var lastSequencer = Sequencer.zero
+}
+
+/// A shard as a program on the leader reads it, for one evaluation. On the loop it reads the replica, which does not
+/// change meanwhile. For a worker it has a view of the engine and copies of all else.
 final class ShardView: ProgramHost {
     enum Basis {
         /// The engine alone: for reads under the lease.
@@ -13,61 +31,103 @@ final class ShardView: ProgramHost {
         case logged
     }
 
-    /// A lookup that takes longer has waited for the disk.
-    private static let warmLookupMax = Nanoseconds.microseconds(100)
-    private static let diskWaitMax = Nanoseconds.milliseconds(40)
-
-    let now: Timestamp
-    /// The hashes of the storage keys that were read. Pages are left out: only programs write them.
-    private(set) var keyHashes: [UInt64] = []
-    /// Whether a key that was read has an ordinary write that is not applied yet, so that its value is unknown.
-    private(set) var hasPendingWrite = false
-    private(set) var misses = RecordMisses()
-
-    private let raft: RaftDriver
-    private let writes: WritePipeline
-    private let programs: ProgramQueue
-    private let owned: OwnedShard
-    private let basis: Basis
-    private let began: Instant
-    /// The wall clock of the proposal that follows the evaluation, in nanoseconds since 1970.
-    private let wallClock: UInt64
-    private var generator: SeededRandom
-    private var diskWait = Nanoseconds.zero
-
-    /// `seed` must be the same for each attempt of a program, or a retry could need other records than were fetched.
-    init(
-        _ owned: OwnedShard, _ basis: Basis, of raft: RaftDriver, _ writes: WritePipeline,
-        _ programs: ProgramQueue, wallClock: UInt64,
-        seed: UInt64
-    ) {
-        (self.raft, self.writes, self.programs) = (raft, writes, programs)
-        self.owned = owned
-        self.basis = basis
-        self.wallClock = wallClock
-        now = Timestamp(milliseconds: max(writes.clock.floor.time, wallClock) / 1_000_000)
-        began = raft.context.now
-        generator = SeededRandom(seed: seed)
+    /// The parts of the replica that only the loop may use.
+    private struct Replica {
+        let writes: WritePipeline
+        let log: ProgramLog
     }
 
-    var loggedTime: Timestamp { basis == .applied ? Timestamp(raft.store.state.floor) : now }
+    /// How long an evaluation that lacks a record goes on, to find the others that it lacks.
+    private static let discoveryTime = Nanoseconds.milliseconds(100)
+
+    let now: Timestamp
+    let loggedTime: Timestamp
+    let allowsLargeFields: Bool
+    let allowsConsumerGroups: Bool
+    let allowsLargeEffects: Bool
+    let lackOfSpace: DatabaseError?
+    let budget: ProgramBudget
+
+    /// Nil for a worker, whose shard has no unapplied writes that concern the program.
+    private let replica: Replica?
+    private let engine: any EngineReader
+    private let store: StoreID
+    private let key: StorageKey
+    private let owned: OwnedShard
+    private let basis: Basis
+    private let began = Instant.monotonic
+    /// The wall clock of the proposal that follows the start of the evaluation, in nanoseconds since 1970.
+    private let wallClock: UInt64
+    private var former: FormerRecords?
+    private var clock: SequencerClock
+    private var generator: SeededRandom
+    @exclusivity(unchecked) private var attempt = ProgramAttempt()
+    /// What the loop knows about each watched key: whether an unapplied effect changes it, and otherwise whether it has
+    /// been missing since WATCH.
+    private var watches: [Bytes: (isChanged: Bool, isAbsent: Bool)] = [:]
+    /// For a worker: the slots of `attempt.keyHashes`, which needs only one hash for each.
+    private var keySlots: Set<Int> = []
+
+    /// Throws if the engine has no view left for a worker.
+    init(
+        for job: ProgramJob, in owned: OwnedShard, _ basis: Basis, isForWorker: Bool,
+        of raft: RaftDriver, _ writes: WritePipeline, _ programs: ProgramQueue, wallClock: UInt64,
+        budget: ProgramBudget
+    ) throws(DatabaseError) {
+        let (live, formatVersion) = (raft.store, raft.context.formatVersion)
+        (self.owned, self.basis, self.wallClock, self.budget) = (owned, basis, wallClock, budget)
+        replica = isForWorker ? nil : Replica(writes: writes, log: programs.log)
+        engine = isForWorker ? try live.engine.snapshot() : live.engine
+        (store, key) = (live.id, isForWorker ? StorageKey() : live.key)
+        former = owned.isImporting ? programs.former : nil
+        clock = writes.clock
+        now = Timestamp(milliseconds: max(clock.floor.time, wallClock) / 1_000_000)
+        loggedTime = basis == .applied ? Timestamp(live.state.floor) : now
+        allowsLargeFields = formatVersion >= .largeFields
+        allowsConsumerGroups = formatVersion >= .consumerGroups
+        allowsLargeEffects = formatVersion >= .largeCommits && job.transaction == nil
+        lackOfSpace = raft.disk.lackOfSpace
+        // Each attempt has the same seed, or a retry could need other records than were fetched.
+        generator = SeededRandom(seed: job.seed)
+        for watched in job.program.watched
+        where watched.key.count <= Limits.keyBytesMax && holds(watched.key) {
+            try locate(watched.key)
+            let isChanged =
+                programs.log.unapplied[.init(owned.shard.table, HashedBytes(watched.key))] != nil
+            let isAbsent = live.absenceWatches.isValid(
+                watched.sequencer, for: stableHash(key.bytes), in: owned
+            ) { _ in false }
+            watches[watched.key] = (isChanged, isAbsent && watches[watched.key]?.isAbsent != false)
+        }
+    }
+
+    /// Evaluates the program. Call it once.
+    func evaluate(_ program: Program, scripts: any ScriptEngine) throws(DatabaseError)
+        -> ProgramAttempt
+    {
+        // While this copy exists, the loop's next change would copy the whole cache.
+        defer { former = nil }
+        let output = try ProgramRunner.run(program, on: self, scripts: scripts)
+        attempt.needsMore = output == nil && budget.hasYielded && !lacksRecords
+        (attempt.output, attempt.lastSequencer) = (output, clock.floor)
+        return exchange(&attempt, with: ProgramAttempt())
+    }
+
     var partitioning: Partitioning { owned.partitioning }
     var allowsPages: Bool { owned.hasWholeSlots }
-    var allowsLargeFields: Bool { raft.context.formatVersion >= .largeFields }
-    var allowsConsumerGroups: Bool { raft.context.formatVersion >= .consumerGroups }
-    var lackOfSpace: DatabaseError? { raft.disk.lackOfSpace }
-    /// Whether the evaluation was cut short by slow disk reads. The next attempt finds what this one read in the
-    /// caches.
-    private(set) var isDelayed = false
-    var isObstructed: Bool { hasPendingWrite || !misses.keys.isEmpty || isDelayed }
-    var elapsed: Nanoseconds { raft.context.now - began }
+    var isObstructed: Bool { lacksRecords || budget.hasYielded }
+    var elapsed: Nanoseconds { .monotonic - began }
+
+    private var lacksRecords: Bool { attempt.hasPendingWrite || !attempt.misses.keys.isEmpty }
 
     func nextRandom() -> UInt64 { generator.next() }
 
-    func nextSequencer() -> Sequencer { writes.clock.issue(1, wallClock: wallClock) }
+    func nextSequencer() -> Sequencer {
+        replica?.writes.clock.issue(1, wallClock: wallClock) ?? clock.issue(1, wallClock: wallClock)
+    }
 
     func sequencer(of key: HashedBytes) throws(DatabaseError) -> Sequencer? {
-        guard basis == .applied || programs.log.unapplied[.init(owned.shard.table, key)] == nil
+        guard basis == .applied || replica?.log.unapplied[.init(owned.shard.table, key)] == nil
         else {
             return nil
         }
@@ -84,68 +144,59 @@ final class ShardView: ProgramHost {
         try locate(key.bytes)
         if basis == .logged {
             if !key.bytes.withUnsafeBytes(ReservedKey.isReserved) {
-                let hash = stableHash(raft.store.key.bytes)
-                keyHashes.append(hash)
-                if writes.requests.isWritten(hash) { hasPendingWrite = true }
+                let hash = stableHash(self.key.bytes)
+                if replica != nil || keySlots.insert(RequestQueue.slot(hash)).inserted {
+                    attempt.keyHashes.append(hash)
+                }
+                if replica?.writes.requests.isWritten(hash) == true {
+                    attempt.hasPendingWrite = true
+                }
             }
-            if let value = programs.log.unapplied[.init(owned.shard.table, key)] { return value }
+            if let value = replica?.log.unapplied[.init(owned.shard.table, key)] { return value }
         }
         let value = try stored()?.value
-        misses.didRead(byteCount: value?.content.count ?? 0)
+        attempt.misses.didRead(byteCount: value?.content.count ?? 0)
         return value
     }
 
     func expectPages(from key: HashedBytes) {
         guard owned.isImporting, (try? locate(key.bytes)) != nil else { return }
-        let routedKey = raft.store.key.routedKey
-        if !owned.isFinal(routedKey) { misses.expect(firstPage: Bytes(routedKey)) }
+        let routedKey = self.key.routedKey
+        if !owned.isFinal(routedKey) { attempt.misses.expect(firstPage: Bytes(routedKey)) }
     }
 
     func isUnchanged(_ watched: Program.WatchedKey) throws(DatabaseError) -> Bool {
-        let key = UnappliedEffects.Key(owned.shard.table, HashedBytes(watched.key))
-        guard programs.log.unapplied[key] == nil else { return false }
         try locate(watched.key)
-        let hash = stableHash(raft.store.key.bytes)
+        guard let watch = watches[watched.key], !watch.isChanged else { return false }
         if let found = try stored(), now <= found.value.deadline {
             return found.sequencer == watched.sequencer
         }
-        return watched.sequencer == .zero
-            || raft.store.absenceWatches.isValid(watched.sequencer, for: hash, in: owned) { _ in
-                false
-            }
+        return watched.sequencer == .zero || watch.isAbsent
     }
 
     private func locate(_ key: Bytes) throws(DatabaseError) {
         try key.withRawBytes { (key) throws(DatabaseError) in
-            try raft.store.key.set(raft.store.id, owned, key)
+            try self.key.set(store, owned, key)
         }
     }
 
-    /// The record under `store.key`: the newer of this group's and, during a move, the former owner's.
+    /// The record under `key`: the newer of this group's and, during a move, the former owner's.
     private func stored() throws(DatabaseError) -> (value: NewValue, sequencer: Sequencer)? {
-        guard diskWait <= Self.diskWaitMax else {
-            isDelayed = true
-            throw DatabaseError(.unavailable, "the disk is slow")
-        }
-        let (key, start) = (raft.store.key, raft.context.now)
-        defer {
-            let took = raft.context.now - start
-            if took > Self.warmLookupMax { diskWait = diskWait + took }
-        }
         var version: RecordVersion?
         var value: NewValue?
-        let isValid = try raft.store.engine.get(key.bytes) { bytes in
+        let isValid = try engine.get(key.bytes) { bytes in
             guard let bytes else { return true }
             guard let record = StoredRecord(bytes) else { return false }
             (version, value) = (record.version, record.isTombstone ? nil : NewValue(record.value))
             return true
         }
         guard isValid else { throw DatabaseError(.malformed, "a record is damaged") }
-        if owned.isImporting, !owned.isNewest(version, key.routedKey) {
+        if let former, !owned.isNewest(version, key.routedKey) {
             let routedKey = Bytes(key.routedKey)
-            switch programs.former.record(routedKey, of: owned) {
+            switch former.record(routedKey, of: owned) {
             case nil:
-                misses.add(routedKey)
+                attempt.misses.add(routedKey)
+                budget.yield(within: Self.discoveryTime)
                 return nil
             case let record?? where record.sequencer > version?.sequencer ?? .zero:
                 return record.withStored {

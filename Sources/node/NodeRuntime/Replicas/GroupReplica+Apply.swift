@@ -85,6 +85,7 @@ extension GroupReplica {
             services.startDigest(for: command, at: self)
         }
         lists.repeatLists()
+        for applied in commands { programs.didApply(applied.command) }
         programs.didApply(changedState: changedState)
         return true
     }

@@ -59,7 +59,8 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
         lists = ListServer(
             raft, writes: writes, records: records, importer: importer, intake: intake)
         programs = ProgramQueue(
-            raft, writes: writes, importer: importer, intake: intake, scripts: services.scripts)
+            raft, writes: writes, importer: importer, intake: intake,
+            workers: services.programWorkers)
         applier = LogApplier(raft, writes: writes, records: records, intake: intake)
         records.didFindDamage = { [weak self] in self?.stop(because: "a record is damaged") }
     }

@@ -17,7 +17,7 @@ struct ReplicaServices {
     let archiveReads: ArchiveReads
     let transfers: Transfers
     let shardReads: ShardReadServer
-    let scripts: SharedLuaEngine
+    let programWorkers: ProgramWorkers
     let observer: (any NodeObserver)?
 
     /// Updates the node's load figures, sizes and backup pages for what a command has done to a shard.
@@ -65,9 +65,4 @@ struct ReplicaServices {
             replica.disk.report(error)
         }
     }
-}
-
-/// Creates the node's Lua engine when the first program runs.
-final class SharedLuaEngine {
-    private(set) lazy var engine = LuaEngine()
 }

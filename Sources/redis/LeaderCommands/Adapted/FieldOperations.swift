@@ -92,9 +92,8 @@ struct FieldOperations {
 }
 
 extension InlineFields {
-    /// Parses the fields of an inline hash, and charges the store for that work.
+    /// Parses the fields of an inline hash at the time of the store.
     init(of value: StoredValue?, in store: any RecordStore) throws(DatabaseError) {
         try self.init(of: value, at: store.now)
-        try store.charge(all.count * WorkCost.inlineField)
     }
 }

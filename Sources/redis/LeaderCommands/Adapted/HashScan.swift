@@ -10,7 +10,7 @@ struct HashScan {
         .tooLarge, "the hash is too large to scan at once")
 
     /// A larger hash is not returned in one reply if the router can read it in parts. That would probably exceed the
-    /// reply limit, after blocking the event loop in vain.
+    /// reply limit, after reading it in vain.
     private static let atomicFieldsMax = 100_000
 
     private let request: ScanRequest
@@ -40,7 +40,7 @@ struct HashScan {
                 undrawn.swapAt(index, undrawn.count - 1)
                 undrawn.removeLast()
             }
-            try evaluation.store.charge(16)
+            try evaluation.store.checkTime()
             try write(name: field.name, value: field.value.content)
         }
     }

@@ -5,6 +5,9 @@ import KVBase
 import ValueCore
 
 struct HashWriter {
+    /// The memory for sorting and applying one update of an inline hash.
+    private static let updateBytes = 512
+
     let key: Bytes
     let evaluation: Evaluation
 
@@ -28,7 +31,7 @@ struct HashWriter {
     )
         throws(DatabaseError) -> [ValueResponse]?
     {
-        try store.charge(updates.count * WorkCost.sorting)
+        try store.reserve(updates.count * Self.updateBytes)
         let attempt = Result { () throws(DatabaseError) in
             try RecordUpdate(.fields(updates, condition)).apply(to: value, at: store.now)
         }

@@ -59,7 +59,6 @@ enum BitCommands {
         let last = command.count > 2 ? try command.int(3) : -1
         guard first >= 0 || last >= 0 || first <= last else { return evaluation.write(0) }
         let bits = bits(first, last, unit: try unit(command, 4), of: string)
-        try evaluation.store.charge(WorkCost.pass(over: bits.count / 8))
         evaluation.write(string.countOnes(in: bits))
     }
 
@@ -78,8 +77,6 @@ enum BitCommands {
         // Without an end, the string counts as followed by zeros.
         let fallback = bit == 0 && !hasEnd && !bits.isEmpty ? bits.upperBound : -1
         let found = string.firstPosition(of: bit == 1, in: bits)
-        try evaluation.store.charge(
-            WorkCost.pass(over: ((found ?? bits.upperBound) - bits.lowerBound) / 8))
         evaluation.write(found ?? fallback)
     }
 
@@ -99,7 +96,6 @@ enum BitCommands {
         for position in 4..<command.count {
             let other = try BitString(command.bytes(position), in: store).bytes
             result += repeatElement(0, count: max(0, other.count - result.count))
-            try store.charge(WorkCost.pass(over: result.count))
             for index in result.indices {
                 let (own, byte) = (result[index], index < other.count ? other[index] : 0)
                 result[index] = isAnd ? own & byte : isOr ? own | byte : own ^ byte

@@ -67,12 +67,8 @@ struct Combination {
     var aggregate = Aggregate.sum
     /// An intersection stops at this many members.
     var limit = Int.max
-    private let store: any RecordStore
 
-    init(_ operands: [Operand], in store: any RecordStore) {
-        self.operands = operands
-        self.store = store
-    }
+    init(_ operands: [Operand]) { self.operands = operands }
 
     /// Returns the resulting members, in no particular order.
     func result(of operation: Operation) throws(DatabaseError) -> [ScoredMember] {
@@ -91,7 +87,6 @@ struct Combination {
         for operand in operands {
             let elements = operand.elements()
             while let element = try elements.next() {
-                try store.charge(WorkCost.hashing)
                 if let index = indexes[element.member] {
                     result[index].score = aggregate.of(result[index].score, element.score)
                 } else {
@@ -111,7 +106,6 @@ struct Combination {
         let elements = operands[0].elements()
         candidates: while result.count < limit, var element = try elements.next() {
             for other in operands.dropFirst() {
-                try store.charge(element.member.count)
                 let score = try other.score(of: element.member)
                 guard (score != nil) == keepsCommon else { continue candidates }
                 if let score { element.score = aggregate.of(element.score, score) }

@@ -23,8 +23,9 @@ struct CommonSubsequence {
         let second = try string(command.bytes(2), in: evaluation.store)
         let request = try CommonSubsequence(command)
         // The table of lengths.
-        try evaluation.store.charge(4 * (first.count + 1) * (second.count + 1))
-        request.write(matches(first, second), of: first, into: evaluation)
+        try evaluation.store.reserve(4 * (first.count + 1) * (second.count + 1))
+        let matches = try matches(first, second, in: evaluation.store)
+        request.write(matches, of: first, into: evaluation)
     }
 
     private var wantsLength = false
@@ -65,11 +66,14 @@ struct CommonSubsequence {
     }
 
     /// Returns the runs of the longest common subsequence, the last one first.
-    private static func matches(_ first: Bytes, _ second: Bytes) -> [Match] {
+    private static func matches(_ first: Bytes, _ second: Bytes, in store: any RecordStore)
+        throws(DatabaseError) -> [Match]
+    {
         // At `row * width + column`: the result's length for prefixes of these lengths.
         let width = second.count + 1
         var lengths = [UInt32](repeating: 0, count: (first.count + 1) * width)
         for row in first.indices {
+            try store.checkTime()
             for column in second.indices {
                 let diagonal = row * width + column
                 lengths[diagonal + width + 1] =

@@ -66,6 +66,6 @@ enum SetAlgebraCommands {
         let operands = try keys.map { (position) throws(DatabaseError) in
             try Operand(set: command.bytes(position), in: evaluation.store)
         }
-        return Combination(operands, in: evaluation.store)
+        return Combination(operands)
     }
 }

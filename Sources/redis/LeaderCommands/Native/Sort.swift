@@ -89,7 +89,6 @@ struct Sort {
         let list = try StoredList(replacing: command.bytes(destination), in: evaluation.store)
         for element in selected {
             for _ in 0..<copies {
-                try evaluation.store.charge(element.count)
                 try list.insert(element, at: list.count)
             }
         }
@@ -107,11 +106,7 @@ struct Sort {
             case .sortedSet(let elements): elements.map { $0.member }
             case .hash, .stream, nil: throw .wrongKind
             }
-        var elements: [ByteSlice] = []
-        while let element = try source.next() {
-            try store.charge(WorkCost.sorting)
-            elements.append(element)
-        }
+        let elements = try source.all()
         if keepsOrder, value.kind != .set { return elements }
         if keepsOrder || isAlphabetic { return elements.sorted { $0.sorts(before: $1) } }
         let scored = try elements.map { (element) throws(DatabaseError) in

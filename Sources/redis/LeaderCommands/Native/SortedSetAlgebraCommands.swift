@@ -54,7 +54,7 @@ enum SortedSetAlgebraCommands {
             let operands = try keys.map { (position) throws(DatabaseError) in
                 try Operand(setOrSortedSet: command.bytes(position), in: evaluation.store)
             }
-            var combination = Combination(operands, in: evaluation.store)
+            var combination = Combination(operands)
             let withScores = try readOptions(
                 command, from: keys.upperBound, operation, output, into: &combination)
             let result = try combination.result(of: operation)

@@ -15,9 +15,13 @@ public protocol ProgramHost: AnyObject {
     var allowsLargeFields: Bool { get }
     /// Whether consumer groups may be created. True from format version 7.
     var allowsConsumerGroups: Bool { get }
+    /// Whether the effects may exceed `Limits.programWriteBytesMax`.
+    var allowsLargeEffects: Bool { get }
+    var budget: ProgramBudget { get }
     /// The error for writes that add data while the disk is too full; otherwise nil.
     var lackOfSpace: DatabaseError? { get }
-    /// Whether a record read so far may be outdated. The current command is then discarded, and run again later.
+    /// Whether a record read so far may be outdated, or the budget has yielded. The current command is then discarded,
+    /// and run again later.
     var isObstructed: Bool { get }
     /// Time since the evaluation of this program began.
     var elapsed: Nanoseconds { get }
@@ -40,13 +44,13 @@ public protocol ScriptEngine: AnyObject {
     /// Returns the SHA-1 digest, in 20 raw bytes.
     func sha1(_ bytes: UnsafeRawBufferPointer) -> Bytes
     /// Compiles a script without running it, and returns the error message, if any.
-    func check(_ source: UnsafeRawBufferPointer) -> String?
+    func check(_ source: UnsafeRawBufferPointer, within budget: ProgramBudget) -> String?
     func declaresNoWrites(_ source: UnsafeRawBufferPointer) -> Bool
     /// Runs a script. `call` executes each of its commands, and returns the RESP reply, or nil to abort it.
     func run(
         _ source: UnsafeRawBufferPointer, keys: [UnsafeRawBufferPointer],
         arguments: [UnsafeRawBufferPointer], version: RESPVersion, seed: UInt64,
-        call: (UnsafeRawBufferPointer, RESPVersion) -> Bytes?
+        within budget: ProgramBudget, call: (UnsafeRawBufferPointer, RESPVersion) -> Bytes?
     ) -> ScriptOutcome
 }
 
@@ -55,5 +59,6 @@ public enum ScriptOutcome {
     case reply(Bytes)
     /// The script exceeded the limit that the text names.
     case exceeded(String)
+    /// A command or the budget has ended the script, and has recorded why.
     case aborted
 }

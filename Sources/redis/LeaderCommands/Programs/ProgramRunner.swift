@@ -7,7 +7,7 @@ import ShardCore
 import ValueCore
 
 public struct ProgramRunner {
-    public struct Output {
+    public struct Output: Sendable {
         public var result = ProgramResult()
         public var effects: [ProgramEffect] = []
         /// The first key of each command that was run, for load accounting.
@@ -23,7 +23,7 @@ public struct ProgramRunner {
 
     /// A pipeline ends early once its replies or effects have this size, or it has taken this long.
     private static let pipelineBytesMax = 256 << 10
-    private static let pipelineTimeMax = Nanoseconds.milliseconds(10)
+    private static let pipelineTimeMax = Nanoseconds.milliseconds(4)
 
     private static let repliesTooLarge = DatabaseError(
         .tooLarge,
@@ -45,8 +45,8 @@ public struct ProgramRunner {
     /// The storage engine's error, if a read has failed.
     private var fault: DatabaseError?
 
-    /// Evaluates a program, and returns its result and writes. Nil if it must run again later, because it read possibly
-    /// outdated records before any command was complete. Throws errors of the storage engine.
+    /// Evaluates a program, and returns its result and writes. Nil if it must run again later, because it yielded or read
+    /// possibly outdated records before any command was complete. Throws errors of the storage engine.
     public static func run(
         _ program: Program, on host: any ProgramHost, scripts engine: any ScriptEngine
     ) throws(DatabaseError) -> Output? {
@@ -225,6 +225,8 @@ extension Evaluation {
         -> (reply: Bytes, error: DatabaseError?)
     {
         let (start, pageMisses) = (workspace.savepoint, workspace.pageMisses.distinct)
+        reservedReplyBytes = 0
+        defer { workspace.endCommand(begunAt: start) }
         do throws(DatabaseError) {
             guard definition.spec.accepts(command.count) else {
                 throw .wrongArity(definition.spec.name)

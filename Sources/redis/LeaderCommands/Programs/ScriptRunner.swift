@@ -14,8 +14,6 @@ final class ScriptRunner {
         var slot: UInt16?
     }
 
-    /// No script of a transaction starts after this time, so that many short ones cannot hold the event loop.
-    private static let transactionTimeMax = Nanoseconds.milliseconds(100)
     private static let guessesPerMissingPage = 8
 
     private let engine: any ScriptEngine
@@ -54,9 +52,6 @@ final class ScriptRunner {
     /// Returns the reply to EVAL, EVAL_RO or SCRIPT.
     func evaluate(_ command: ParsedCommand) -> Bytes {
         do throws(DatabaseError) {
-            if program.isTransaction, host.elapsed > Self.transactionTimeMax {
-                throw exceeded("the scripts of the transaction ran for too long")
-            }
             let isReadOnly = command.argument(0, is: "EVAL_RO")
             if isReadOnly || command.argument(0, is: "EVAL"), command.count >= 3 {
                 return try run(command, isReadOnly: isReadOnly)
@@ -83,7 +78,7 @@ final class ScriptRunner {
         let outcome = engine.run(
             command[1], keys: keys.map { command[$0] },
             arguments: (keys.upperBound..<command.count).map { command[$0] },
-            version: program.version, seed: host.nextRandom()
+            version: program.version, seed: host.nextRandom(), within: host.budget
         ) { encoded, version in
             let reply = call(encoded, version, scope)
             return workspace.failure == nil ? reply : nil
@@ -125,7 +120,7 @@ final class ScriptRunner {
         {
             return refusal
         }
-        evaluation.reply.version = version
+        (evaluation.reply.version, evaluation.repliesToScript) = (version, true)
         let missesBefore = workspace.pageMisses.all
         let (reply, error) = evaluation.run(definition, command, in: workspace)
         guard error != nil, workspace.pageMisses.all > missesBefore, mayGuess else { return reply }
@@ -186,7 +181,7 @@ final class ScriptRunner {
                     channel: command.bytes(1), payload: command.bytes(2), isSharded: isSharded))
             messageBytes += command.byteCount + 16
             // Fails the workspace before the messages take much memory.
-            try? workspace.charge(2 * command.byteCount)
+            if messageBytes > Limits.programBytesMax { workspace.fail(.replyTooLarge) }
             // The receivers are not known until the commit.
             return RESPWriter.encode { $0.integer(0) }
         }

@@ -51,8 +51,9 @@ struct ScriptStore {
         }
         let digest = ScriptCommands.text(ofDigest: engine.sha1(source))
         guard try workspace.script(digest) == nil else { return digest }
-        try workspace.charge(16 * source.count)
-        if let problem = engine.check(source) { throw DatabaseError(.invalidRequest, problem) }
+        if let problem = engine.check(source, within: workspace.budget) {
+            throw DatabaseError(.invalidRequest, problem)
+        }
         try workspace.setScript(digest, to: Bytes(source))
         try keepNewest(Self.countMax, of: (workspace.script([]) ?? []) + digest)
         return digest

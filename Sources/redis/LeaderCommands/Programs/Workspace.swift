@@ -12,7 +12,6 @@ final class Workspace: RecordStore {
     }
 
     fileprivate struct Usage {
-        var readBytes = 0
         /// The size of all records that the unit has changed, in their latest version.
         var changedBytes = 0
         /// Bytes added minus bytes removed.
@@ -25,17 +24,11 @@ final class Workspace: RecordStore {
         var unit = 0
     }
 
-    /// The fixed charge against the read limit for a lookup in the engine. `repeatBytes` is that for a cached record.
-    private static let lookupBytes = 1_024
-    private static let repeatBytes = 96
+    /// The memory for a version of a record in `entries` or `undo`, besides its key and content.
+    private static let entryBytes = 192
     /// The size of a record in the log, besides its key and content.
     private static let overheadBytes = 48
 
-    private static let readsTooMuch = DatabaseError(
-        .tooLarge,
-        "too much work for one command, script or transaction: it handles too many elements, or reads"
-            + " more than \(Limits.programReadBytesMax >> 20) MiB; use ranges, scans or smaller"
-            + " commands; nothing was applied")
     private static let writesTooMuch = DatabaseError(
         .tooLarge,
         "too much work for one command, script or transaction: it changes more than"
@@ -47,8 +40,9 @@ final class Workspace: RecordStore {
 
     private(set) var now: Timestamp
     let allowsPages: Bool
+    let budget: ProgramBudget
     /// The error that requires discarding the current command, script or transaction, even if a script catches it.
-    private(set) var failure: DatabaseError?
+    var failure: DatabaseError? { ownFailure ?? budget.failure }
     private(set) var hasUnloggedExpiry = false
     /// Whether a paged hash was read that has not expired, and that the program did not create.
     private(set) var hasFoundPagedHash = false
@@ -61,6 +55,8 @@ final class Workspace: RecordStore {
     private let usesSlots: Bool
     private let droppedTable: TableID
     private let tableNames: Set<Bytes>
+    private let changedBytesMax: Int
+    private var ownFailure: DatabaseError?
     private var entries: [HashedBytes: Entry] = [:]
     /// Each write, with the entry that it replaced.
     private var undo: [(key: HashedBytes, entry: Entry?)] = []
@@ -74,6 +70,8 @@ final class Workspace: RecordStore {
         self.host = host
         self.droppedTable = droppedTable
         self.tableNames = tableNames
+        budget = host.budget
+        changedBytesMax = host.allowsLargeEffects ? .max : Limits.programWriteBytesMax
         now = host.now
         loggedTime = host.loggedTime
         allowsPages = host.allowsPages
@@ -99,25 +97,43 @@ final class Workspace: RecordStore {
         unit += 1
         earlierChangedBytes += usage.changedBytes
         usage = Usage()
-        failure = nil
+        ownFailure = nil
+        budget.beginUnit()
         return savepoint
     }
 
     var savepoint: Savepoint { Savepoint(undoCount: undo.count, usage: usage) }
 
-    /// Undoes the writes since the savepoint. Reads stay charged.
+    /// Undoes the writes since the savepoint.
     func rollBack(to savepoint: Savepoint) {
         while undo.count > savepoint.undoCount, let (key, entry) = undo.popLast() {
-            entries[key] = entry
+            budget.recordBytes -= Self.memory(of: key, exchange(&entries[key], with: entry))
         }
         usage.changedBytes = savepoint.usage.changedBytes
         usage.growth = savepoint.usage.growth
     }
 
+    /// Frees what only a rollback of the command needed. Otherwise a script that changes one page many times would
+    /// keep each version.
+    func endCommand(begunAt savepoint: Savepoint) {
+        budget.endCommand()
+        guard !hidesPagedValues else { return }
+        var kept = savepoint.undoCount
+        for index in kept..<undo.count {
+            if undo[index].entry?.unit == unit {
+                budget.recordBytes -= Self.memory(of: undo[index].key, undo[index].entry)
+            } else {
+                undo.swapAt(kept, index)
+                kept += 1
+            }
+        }
+        undo.removeLast(undo.count - kept)
+    }
+
     /// Sets `failure` unless it is set, so that the current unit is discarded. Returns `error`, to be thrown.
     @discardableResult
     func fail(_ error: DatabaseError) -> DatabaseError {
-        failure = failure ?? error
+        ownFailure = failure ?? error
         return error
     }
 
@@ -162,13 +178,10 @@ final class Workspace: RecordStore {
         try write(content.map { NewValue(kind: .page, content: $0) }, to: pageKey(page, of: key))
     }
 
-    func charge(_ byteCount: Int) throws(DatabaseError) {
-        usage.readBytes += min(max(byteCount, 0), Limits.programReadBytesMax + 1)
-        guard usage.readBytes <= Limits.programReadBytesMax else { throw fail(Self.readsTooMuch) }
-    }
+    func reserve(_ byteCount: Int) throws(DatabaseError) { try budget.reserve(byteCount) }
 
     func checkWrite(of byteCount: Int) throws(DatabaseError) {
-        guard byteCount <= Limits.programWriteBytesMax else { throw fail(Self.writesTooMuch) }
+        guard byteCount <= changedBytesMax else { throw fail(Self.writesTooMuch) }
     }
 
     func nextRandom() -> UInt64 { host.nextRandom() }
@@ -252,16 +265,18 @@ final class Workspace: RecordStore {
 
     private func record(_ key: HashedBytes) throws(DatabaseError) -> NewValue? {
         if let entry = entries[key] {
-            // A page is searched in place, but a value may be copied.
-            let count = entry.value?.content.count ?? 0
-            try charge(Self.repeatBytes + (key.bytes.count + count) / 8)
+            // A page is searched in place, but a large value may be copied or parsed.
+            let isLarge = entry.value?.content.count ?? 0 > Limits.smallHashBytes / 4
+            try isLarge ? budget.check() : budget.reserve(0)
             return entry.value
         }
+        // The lookup may wait for the disk.
+        try budget.check()
         let value: NewValue?
         do { value = try host.value(of: key) } catch { throw fail(error) }
         entries[key] = Entry(value: value)
         if let value, value.kind == .pagedHash, now <= value.deadline { hasFoundPagedHash = true }
-        try charge(Self.lookupBytes + key.bytes.count + (value?.content.count ?? 0))
+        budget.recordBytes += Self.memory(of: key, Entry(value: value))
         return value
     }
 
@@ -278,9 +293,13 @@ final class Workspace: RecordStore {
         usage.growth += size - before + (replaced?.value == nil && value != nil ? 1 : 0)
         usage.changedBytes +=
             replaced?.unit == unit ? size - before : Self.overheadBytes + key.bytes.count + size
+        budget.recordBytes += Self.memory(of: key, Entry(value: value))
         try checkWrite(of: usage.changedBytes)
-        // Bounds the versions in `undo`.
-        try charge(Self.repeatBytes + size / 4)
+        try budget.reserve(0)
+    }
+
+    private static func memory(of key: HashedBytes, _ entry: Entry?) -> Int {
+        entryBytes + key.bytes.count + (entry?.value?.content.count ?? 0)
     }
 }
 

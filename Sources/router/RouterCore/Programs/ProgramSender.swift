@@ -96,7 +96,9 @@ final class ProgramSender {
     }
 
     func mayRetry(_ destination: Destination) -> Bool {
-        router.now - pipeline.replies[destination.slot].opened < router.core.tuning.requestDeadline
+        let extended = router.core.clients[Int(destination.client)].extendedAt
+        let since = max(pipeline.replies[destination.slot].opened, extended)
+        return router.now - since < router.core.tuning.requestDeadline
     }
 
     // MARK: Claims

@@ -253,12 +253,19 @@ public final class Router {
     public func receiveCosts(from node: NodeID, _ body: UnsafeRawBufferPointer)
         throws(DatabaseError)
     {
-        receivesCosts = true
+        if body.isEmpty { receivesCosts = true }
         var reader = ByteReader(body)
+        var hasTicked = false
         while !reader.isAtEnd {
             let cost = try RequestCost(from: &reader)
+            if !cost.isKeepAlive { receivesCosts = true }
             guard let destination = core.destination(of: cost.token, sentTo: node) else { continue }
-            clients[destination.client]?.usage.charge(cost, destination)
+            guard cost.isKeepAlive else {
+                clients[destination.client]?.usage.charge(cost, destination)
+                continue
+            }
+            if !exchange(&hasTicked, with: true) { tick() }
+            core.extendDeadlines(of: destination.client, now: now)
         }
     }
 

@@ -107,6 +107,8 @@ struct ClientState {
     var heldCount: UInt32 = 0
     var firstHeld = PendingOperation.none
     var isListedAsHeld = false
+    /// When a node last reported that it delays one of the client's operations for a long program.
+    var extendedAt = Instant.origin
     /// The highest serial among the client's multi-key reads (`readRecords`) that have ended.
     var lastLookMany: UInt64 = 0
     /// The latest `RequestRouter.routeVersion` at which the client had no pending operation from an earlier version.

@@ -74,6 +74,20 @@ extension RequestRouter {
         clients[client].last = index
     }
 
+    /// Restarts the deadlines of all operations of a client, which keeps them in order in the list of all operations.
+    mutating func extendDeadlines(of client: UInt32, now: Instant) {
+        guard exchange(&clients[Int(client)].extendedAt, with: now) != now else { return }
+        var index = clients[Int(client)].first
+        while index != PendingOperation.none {
+            operations[Int(index)].deadline = max(
+                now + tuning.requestDeadline, operations[Int(newest)].deadline)
+            join(operations[Int(index)].older, operations[Int(index)].newer)
+            join(newest, index)
+            join(index, PendingOperation.none)
+            index = operations[Int(index)].nextOfClient
+        }
+    }
+
     /// Puts `fresh`, a copy of `index`, at the positions that `index` has in both lists.
     mutating func replace(_ index: UInt32, by fresh: UInt32) {
         let old = operations[Int(index)]

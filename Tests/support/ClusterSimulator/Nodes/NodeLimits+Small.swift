@@ -22,6 +22,8 @@ extension NodeLimits {
         // Most simulated shards hold a few hundred bytes.
         limits.loggedCopyBytesMax = random.below(5) == 0 ? 512 : 0
         limits.laneTurnBytesMin = 1 << random.below(9)
+        // A simulated evaluation counts 10 microseconds for each record, so many programs need a worker.
+        limits.programSlice.cpuTime = .microseconds(10 << random.below(6))
         limits.backupPageBytesMax = 2 << 10
         limits.backupChangedBytesMin = 1 << 10
         return limits

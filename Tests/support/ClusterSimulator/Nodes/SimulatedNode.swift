@@ -131,6 +131,7 @@ public final class SimulatedNode {
             "readsAhead": metrics.readsAhead, "spilledBytesRead": metrics.spillBytesRead,
             "expiredRecords": metrics.expiredRecords, "hintsDelivered": metrics.hintsDelivered,
             "backupObjects": metrics.backupObjects, "appliedEntries": metrics.appliedEntries,
+            "longPrograms": metrics.longPrograms,
         ]
         for (name, counter) in counters { recorder.count("node.\(name)", Int(counter.value)) }
     }

@@ -1,0 +1,113 @@
+import KVBase
+import LeaderCommands
+import NodeCore
+import ReplicationCore
+import ShardCore
+
+/// Takes a leader's long programs through their evaluation on a worker thread.
+///
+/// A program first waits for a worker. Unless it only reads, it then holds its shard, and waits until the log before
+/// the hold is applied. The worker's view of the engine is then the state at which the effects will be logged.
+final class LongPrograms {
+    /// One evaluation of a job, from its request for a worker until its output is logged or discarded.
+    final class Run {
+        fileprivate let ticket: ProgramWorkers.Ticket
+        /// The last entry before its hold; nil while it does not hold the shard.
+        fileprivate var heldAfter: LogIndex?
+
+        /// Whether the outcome has been charged.
+        var isCounted = false
+
+        fileprivate init(_ ticket: ProgramWorkers.Ticket) { self.ticket = ticket }
+
+        var holdsShard: Bool { heldAfter != nil }
+        var hasStarted: Bool { ticket.hasStarted }
+        var outcome: WorkerEvaluation.Outcome? { ticket.outcome }
+    }
+
+    private let raft: RaftDriver
+    private let writes: WritePipeline
+    private let workers: ProgramWorkers
+    /// The programs whose effects are being committed under a hold. They keep their claim to memory until it ends.
+    private var committing: [(ticket: ProgramWorkers.Ticket, shard: ShardID, waiter: Waiter)] = []
+
+    init(_ raft: RaftDriver, writes: WritePipeline, workers: ProgramWorkers) {
+        (self.raft, self.writes, self.workers) = (raft, writes, workers)
+    }
+
+    var committingWaiters: [Waiter] { committing.map(\.waiter) }
+
+    /// Queues the job for a worker unless it is queued, and returns whether it has one.
+    func hasWorker(for job: inout ProgramJob) -> Bool {
+        if job.run == nil {
+            let ticket = workers.request(for: job.flow, isLarge: job.size == .large) {
+                [weak raft] in raft?.markDirty()
+            }
+            job.run = Run(ticket)
+        }
+        return job.run!.ticket.isGranted
+    }
+
+    /// Holds the shard of a job that has a worker, and returns whether all earlier writes are applied. Requests that
+    /// have waited for an earlier hold go first. Precondition: no effects are staged.
+    func hasQuietShard(for job: ProgramJob) -> Bool {
+        let run = job.run!
+        if run.heldAfter == nil, !writes.holds.delays(job.shard) {
+            writes.holds.begin(job.shard)
+            run.heldAfter = writes.lastQueuedEntry
+        }
+        return run.heldAfter.map { $0 <= raft.store.state.applied.index } ?? false
+    }
+
+    func start(_ job: ProgramJob, makeView: (ProgramBudget) throws(DatabaseError) -> ShardView)
+        throws(DatabaseError)
+    {
+        try workers.start(job.run!.ticket, job.program, makeView: makeView)
+    }
+
+    /// Runs `body`, which logs the job's output, as if the job did not hold its shard.
+    func withoutHold(of job: ProgramJob, _ body: () throws(DatabaseError) -> Bool)
+        throws(DatabaseError) -> Bool
+    {
+        writes.holds.end(job.shard)
+        defer { writes.holds.begin(job.shard) }
+        return try body()
+    }
+
+    /// Ends the job's run, if it has one: cancels the evaluation, and gives up the worker and the hold.
+    func endRun(of job: inout ProgramJob) {
+        guard let run = job.run.take() else { return }
+        if run.holdsShard {
+            writes.holds.end(job.shard)
+            raft.markDirty()
+        }
+        guard run.holdsShard, run.outcome != nil, writes.holds.contains(job.shard) else {
+            return workers.release(run.ticket)
+        }
+        workers.discardOutcome(of: run.ticket)
+        committing.append((run.ticket, job.shard, job.waiter))
+    }
+
+    /// Releases the workers of the programs whose commits have ended, or with `all` of every one.
+    func releaseCommitted(all: Bool = false) {
+        guard !committing.isEmpty else { return }
+        for entry in exchange(&committing, with: []) {
+            if all || !writes.holds.contains(entry.shard) {
+                workers.release(entry.ticket)
+            } else {
+                committing.append(entry)
+            }
+        }
+    }
+}
+
+extension ShardCommand {
+    /// Whether it may change the records or the bounds of the shard, so that an evaluation on an earlier view is void.
+    func disturbs(_ id: ShardID) -> Bool {
+        switch self {
+        case .advance, .finish, .verify, .inspect: false
+        case .merge(let left, _, let right, _): id == left || id == right
+        default: id == shard
+        }
+    }
+}

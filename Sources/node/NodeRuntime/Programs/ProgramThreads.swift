@@ -1,0 +1,90 @@
+// The threads that evaluate programs, as their budgets see them: the event loop and the workers.
+
+import KVBase
+import LeaderCommands
+import Synchronization
+import Threads
+
+/// The clock of a simulation stands still during an evaluation, so there each look at the clock counts as this long.
+private let simulatedStep = Nanoseconds.microseconds(10)
+
+/// Measures elapsed time, because a wait for the disk or for a processor holds up the loop as much as work does. That
+/// decides only where a program runs, never whether it succeeds.
+final class LoopThread: ProgramThread {
+    private let isSimulated = Host.virtual != nil
+    private var simulatedTime = Nanoseconds.zero
+
+    var isCancelled: Bool { false }
+
+    func extendShare() -> Bool { false }
+
+    func readTime() -> Nanoseconds {
+        guard isSimulated else { return Instant.monotonic - .origin }
+        simulatedTime = simulatedTime + simulatedStep
+        return simulatedTime
+    }
+}
+
+/// One evaluation on a worker thread, with an interpreter of its own. It measures the thread's CPU time.
+///
+/// `@unchecked`: other threads use only `cancel`, and `takeOutcome` once `evaluate` has returned.
+final class WorkerEvaluation: ProgramThread, @unchecked Sendable {
+    typealias Outcome = (attempt: Result<ProgramAttempt, DatabaseError>, cpuTime: Nanoseconds)
+
+    /// Reading the CPU clock takes a system call, so a reading is reused for this long.
+    private static let readingInterval = Nanoseconds.microseconds(500)
+
+    private let program: Program
+    private let threadClock: @Sendable () -> Nanoseconds
+    private let enlarge: @Sendable () -> Bool
+    private let engine = LuaEngine()
+    private let isSimulated = Host.virtual != nil
+    private let cancelled = Atomic(false)
+    private var view: ShardView?
+    private var outcome: Outcome?
+    private var cpuTime = Nanoseconds.zero
+    private var nextReading = Instant.origin
+
+    /// `makeView` must return a view that refers to nothing which the loop changes.
+    init(
+        _ program: Program, threadClock: @escaping @Sendable () -> Nanoseconds,
+        enlarge: @escaping @Sendable () -> Bool,
+        makeView: (any ProgramThread) throws(DatabaseError) -> ShardView
+    ) throws(DatabaseError) {
+        (self.program, self.threadClock, self.enlarge) = (program, threadClock, enlarge)
+        view = try makeView(self)
+    }
+
+    var isCancelled: Bool { cancelled.load(ordering: .relaxed) }
+
+    func extendShare() -> Bool { enlarge() }
+
+    func readTime() -> Nanoseconds {
+        if isSimulated {
+            cpuTime = cpuTime + simulatedStep
+        } else if Instant.monotonic >= nextReading {
+            (cpuTime, nextReading) = (threadClock(), .monotonic + Self.readingInterval)
+        }
+        return cpuTime
+    }
+
+    func evaluate() {
+        guard let view = view.take() else { return }
+        let start = threadClock()
+        let attempt = Result { () throws(DatabaseError) in
+            try view.evaluate(program, scripts: engine)
+        }
+        engine.freeMemory()
+        outcome = (attempt, threadClock() - start)
+    }
+
+    func cancel() {
+        cancelled.store(true, ordering: .relaxed)
+        engine.interrupt()
+    }
+
+    func takeOutcome() -> Outcome? { outcome.take() }
+
+    /// Releases the engine's view. Precondition: `evaluate` is not running, and will not be called.
+    func close() { view = nil }
+}

@@ -1,0 +1,157 @@
+import KVBase
+import LeaderCommands
+import Metrics
+import Synchronization
+import Threads
+
+/// What the leaders of a node share for their programs: the loop's interpreter and time, the limits, and the worker
+/// threads for programs that outlast their slice of the loop.
+final class ProgramWorkers {
+    /// A claim to a worker thread and its memory. It lasts until `release`.
+    final class Ticket {
+        fileprivate let request: WorkerSchedule.Request
+        fileprivate let notify: () -> Void
+        fileprivate var evaluation: WorkerEvaluation?
+        fileprivate var isReleased = false
+        /// How long it has occupied a thread.
+        fileprivate var time = Nanoseconds.zero
+        fileprivate(set) var isGranted = false
+        fileprivate(set) var outcome: WorkerEvaluation.Outcome?
+
+        fileprivate init(_ request: WorkerSchedule.Request, notify: @escaping () -> Void) {
+            (self.request, self.notify) = (request, notify)
+        }
+
+        var hasStarted: Bool { evaluation != nil || outcome != nil }
+    }
+
+    /// A value that other threads use too.
+    private final class Shared<Value: Sendable>: Sendable {
+        let value: Mutex<Value>
+
+        init(_ value: Value) { self.value = Mutex(value) }
+    }
+
+    /// The memory of a program that is not large.
+    private static let smallBytes = 32 << 20
+    /// Routers of older format versions give up on a request after their usual deadline.
+    private static let legacyLimits = ProgramLimits(cpuTime: .seconds(1), memoryBytes: 256 << 20)
+
+    /// The interpreter of the event loop, which is created for the first program.
+    private(set) lazy var engine = LuaEngine()
+    let loopThread = LoopThread()
+    @exclusivity(unchecked) var shares = TimeShares()
+
+    private let context: NodeContext
+    private let threadClock: @Sendable () -> Nanoseconds
+    /// The most memory of all large programs together.
+    private let memoryBytesMax: Int
+    private let schedule = Shared(WorkerSchedule())
+    @exclusivity(unchecked) private var configured = ProgramLimits.standard
+    private var controllerTerm = Term.none
+    private var tickets: [UInt64: Ticket] = [:]
+    private var lastID: UInt64 = 0
+    private var threads: [WorkerThread] = []
+    private var idleThreads: [WorkerThread] = []
+    private var cleaner: WorkerThread?
+
+    init(_ context: NodeContext, memoryBytes: UInt64, vitals: any VitalsSource) {
+        (self.context, threadClock) = (context, vitals.threadClock)
+        memoryBytesMax = max(Self.smallBytes, Int(clamping: memoryBytes / 2))
+        configure(nil, term: .none)
+    }
+
+    var limits: ProgramLimits {
+        context.formatVersion >= .longPrograms
+            ? configured : configured.capped(at: Self.legacyLimits)
+    }
+
+    /// Adopts the cluster's settings, or the defaults for nil, unless a controller of a later term was already heard.
+    func configure(_ limits: ProgramLimits?, term: Term) {
+        guard term >= controllerTerm else { return }
+        (configured, controllerTerm) = (limits ?? .standard, term)
+        configured.memoryBytes = min(configured.memoryBytes, memoryBytesMax)
+        let largeMax = memoryBytesMax / configured.memoryBytes
+        schedule.value.withLock { $0.largeMax = largeMax }
+        dispatch()
+    }
+
+    // MARK: Tickets
+
+    /// Queues for a worker. `notify` is called when the ticket is granted, and when it has an outcome.
+    func request(for flow: ProgramFlow, isLarge: Bool, notify: @escaping () -> Void) -> Ticket {
+        lastID += 1
+        let request = WorkerSchedule.Request(id: lastID, flow: flow, isLarge: isLarge)
+        let ticket = Ticket(request, notify: notify)
+        tickets[request.id] = ticket
+        schedule.value.withLock { $0.add(request) }
+        dispatch()
+        return ticket
+    }
+
+    /// Evaluates a program with a granted ticket. Throws if there is no view or no thread for it.
+    func start(
+        _ ticket: Ticket, _ program: Program,
+        makeView: (ProgramBudget) throws(DatabaseError) -> ShardView
+    ) throws(DatabaseError) {
+        if idleThreads.isEmpty {
+            threads.append(try WorkerThread(name: "program-\(threads.count)", isBackground: true))
+            idleThreads.append(threads.last!)
+        }
+        let (id, limits) = (ticket.request.id, limits)
+        var share = limits
+        if !ticket.request.isLarge { share.memoryBytes = Self.smallBytes }
+        let evaluation = try WorkerEvaluation(
+            program, threadClock: threadClock,
+            enlarge: { [schedule] in schedule.value.withLock { $0.enlarge(id) } },
+            makeView: { (thread) throws(DatabaseError) in
+                try makeView(ProgramBudget(limits, share: share, on: thread))
+            })
+        ticket.evaluation = evaluation
+        context.metrics.longPrograms.increment()
+        let (thread, began) = (idleThreads.removeLast(), context.now)
+        context.jobs.run(on: thread) {
+            evaluation.evaluate()
+        } then: { [unowned self] in
+            idleThreads.append(thread)
+            ticket.time = context.now - began
+            ticket.outcome = ticket.evaluation.take()?.takeOutcome()
+            if ticket.isReleased { release(ticket) } else { ticket.notify() }
+        }
+    }
+
+    /// Ends a ticket. If its program is running, that is cancelled, and its thread becomes free a little later.
+    func release(_ ticket: Ticket) {
+        ticket.isReleased = true
+        if let evaluation = ticket.evaluation { return evaluation.cancel() }
+        discardOutcome(of: ticket)
+        let (request, time) = (ticket.request, ticket.time)
+        tickets[request.id] = nil
+        schedule.value.withLock { $0.remove(request.id, of: request.flow, after: time) }
+        if ticket.isGranted { dispatch() }
+    }
+
+    /// Drops the ticket's outcome. Freeing many effects takes long, so another thread does it.
+    func discardOutcome(of ticket: Ticket) {
+        let shared = Shared(ticket.outcome.take())
+        let count = shared.value.withLock { (try? $0?.attempt.get())?.output?.effects.count ?? 0 }
+        guard count > 1_024 else { return }
+        cleaner = cleaner ?? (try? WorkerThread(name: "program-free", isBackground: true))
+        cleaner?.submit { shared.value.withLock { $0 = nil } }
+    }
+
+    private func dispatch() {
+        while let id = schedule.value.withLock({ $0.grant() }), let ticket = tickets[id] {
+            ticket.isGranted = true
+            ticket.notify()
+        }
+    }
+
+    /// Cancels all programs, ends the threads and releases their views. Call it before the engines close.
+    func close() {
+        for ticket in tickets.values { ticket.evaluation?.cancel() }
+        for thread in threads { thread.close() }
+        cleaner?.close()
+        for ticket in exchange(&tickets, with: [:]).values { ticket.evaluation.take()?.close() }
+    }
+}

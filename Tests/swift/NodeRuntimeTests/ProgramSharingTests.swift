@@ -1,0 +1,86 @@
+// How a node shares its loop and its workers between users and shards.
+
+import KVBase
+import Testing
+
+@testable import NodeRuntime
+
+private func flow(user: UInt64, shard: UInt32) -> ProgramFlow {
+    ProgramFlow(user: user, shard: ShardID(shard))
+}
+
+@Suite struct TimeSharesTests {
+    private var shares = TimeShares()
+
+    /// Runs programs of 1 ms, one of each flow in turn, for as long as any may. Returns how many each has run.
+    private mutating func run(_ flows: [ProgramFlow]) -> [Int] {
+        var counts = flows.map { _ in 0 }
+        while flows.contains(where: shares.mayRun) {
+            for (index, flow) in flows.enumerated() where shares.mayRun(flow) {
+                shares.add(.milliseconds(1), to: flow)
+                counts[index] += 1
+            }
+        }
+        return counts
+    }
+
+    @Test mutating func usersGetEqualPartsHoweverManyShardsTheyUse() {
+        let flows = [flow(user: 1, shard: 1), flow(user: 2, shard: 1), flow(user: 2, shard: 2)]
+        #expect(run(flows) == [4, 2, 2])
+        #expect(shares.mayRun(flow(user: 2, shard: 3)))
+        shares.endTurn()
+        #expect(run(flows) == [4, 2, 2])
+    }
+
+    @Test mutating func aRoundOutlastsAFullTurn() {
+        let flows = (1...5).map { flow(user: $0, shard: 1) }
+        _ = run(flows)
+        shares.endTurn()
+        #expect(run(flows + [flow(user: 6, shard: 1)]) == [0, 0, 0, 0, 0, 4])
+        shares.endTurn()
+        #expect(run([flows[0]]) == [4])
+    }
+}
+
+@Suite struct WorkerScheduleTests {
+    private var schedule = WorkerSchedule()
+
+    private mutating func add(_ id: UInt64, user: UInt64, shard: UInt32, isLarge: Bool = false) {
+        schedule.add(.init(id: id, flow: flow(user: user, shard: shard), isLarge: isLarge))
+    }
+
+    private mutating func grants() -> [UInt64] {
+        var ids: [UInt64] = []
+        while let id = schedule.grant() { ids.append(id) }
+        return ids
+    }
+
+    @Test mutating func aBacklogDoesNotDelayAnotherUserOrShard() {
+        for id: UInt64 in 1...100 { add(id, user: 1, shard: 1) }
+        add(200, user: 2, shard: 1)
+        add(300, user: 1, shard: 2)
+        #expect(grants() == [1, 300])
+        schedule.remove(1, of: flow(user: 1, shard: 1), after: .milliseconds(60))
+        #expect(grants() == [200])
+    }
+
+    @Test mutating func oneUserLeavesThreadsForOthers() {
+        for shard: UInt32 in 1...10 { add(UInt64(shard), user: 1, shard: shard) }
+        #expect(grants().count == WorkerSchedule.userThreadsMax)
+        for shard: UInt32 in 11...20 { add(UInt64(shard), user: 2, shard: shard) }
+        #expect(grants().count == WorkerSchedule.threadsMax - WorkerSchedule.userThreadsMax)
+    }
+
+    @Test mutating func largeProgramsQueueForMemoryAndSmallOnesPass() {
+        add(1, user: 1, shard: 1, isLarge: true)
+        add(2, user: 1, shard: 2, isLarge: true)
+        add(3, user: 1, shard: 3)
+        #expect(grants() == [1, 3])
+        let isEnlargedEarly = schedule.enlarge(3)
+        schedule.remove(1, of: flow(user: 1, shard: 1), after: .seconds(1))
+        #expect(grants() == [2])
+        schedule.remove(2, of: flow(user: 1, shard: 2), after: .seconds(1))
+        let isEnlarged = schedule.enlarge(3)
+        #expect(!isEnlargedEarly && isEnlarged)
+    }
+}
