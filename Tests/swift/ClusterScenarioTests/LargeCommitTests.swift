@@ -245,8 +245,8 @@ private final class Generations: OpaqueInFailures {
         let data = try Generations(TestCluster(groups: 1))
         for node in data.cluster.simulation.nodes { node.diskLatencyMax = .milliseconds(200) }
         try data.begin(until: .locked)
-        let leader = try #require(data.cluster.simulation.node(named: data.members.leader))
-        leader.leaveFree(bytes: 512 << 20)
+        // Otherwise another replica would take over, and the router would try there.
+        for node in data.cluster.simulation.nodes { node.leaveFree(bytes: 512 << 20) }
         #expect(try data.waitForReply().hasPrefix("TRYAGAIN"))
         try data.expect(generation: 1)
     }
@@ -300,8 +300,10 @@ private final class Generations: OpaqueInFailures {
         cluster.simulation.healNetwork()
         try cluster.restart(data.members.all)
         try data.expect(generation: 2)
+        let time = cluster.simulation.wallClock / 1_000_000 + 500
+        try cluster.run(for: .seconds(1))
         try backup.backUp()
-        try backup.restore(Generations.table, at: "latest", as: "_db2")
+        try backup.restore(Generations.table, at: "time:\(time)", as: "_db2")
         #expect(try Generations.generation(in: cluster, database: 2) == "2")
     }
 }

@@ -19,7 +19,10 @@ public struct CommitStep {
         case abort
     }
 
-    private enum Tag: UInt8 { case begin, stage, decide, apply, finish, abort }
+    /// The raw values are in the log.
+    private enum Tag: UInt8 {
+        case begin, stage, decide, apply, finish, abort
+    }
 
     static let code: UInt8 = 24
 
