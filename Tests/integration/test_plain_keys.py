@@ -657,7 +657,7 @@ EXEC -> [9]
 def test_lists_are_no_part_of_a_transaction(port, prefix):
     with Connection(port) as connection:
         connection.ask(f"HSET {prefix} k v")
-        for command in (f"HGETALL {prefix}", "KEYS *", "DBSIZE", "SUBSCRIBE a", "KV.CREATE t"):
+        for command in (f"HGETALL {prefix}", "RANDOMKEY", "SUBSCRIBE a", "KV.CREATE t"):
             assert connection.ask("MULTI") == "OK"
             assert "before MULTI or after EXEC" in connection.ask(command)
             assert connection.ask("EXEC").startswith("EXECABORT ")
@@ -722,12 +722,16 @@ def test_a_default_pipeline_takes_effect_at_once(client, prefix):
     a, b = f"{prefix}:a", f"{prefix}:b"
     assert client.pipeline().set(a, 1).incr(a).mset({b: 5}).expire(b, 100).mget(a, b).execute() == [
         True, 2, True, True, ["2", "5"]]
-    with pytest.raises(redis.ResponseError, match="at most 4096"):
+    with pytest.raises(redis.ResponseError, match="at most 262144 commands and 8 MiB"):
         pipeline = client.pipeline()
-        for number in range(5_000):
-            pipeline.set(a, number)
+        for _ in range(5_000):
+            pipeline.set(a, bytes(2_000))
         pipeline.execute()
     assert client.get(a) == "2"
+    pipeline = client.pipeline()
+    for number in range(5_000):
+        pipeline.set(a, number)
+    assert pipeline.execute() == [True] * 5_000
     pipeline = client.pipeline(transaction=False)
     for number in range(5_000):
         pipeline.set(a, number)

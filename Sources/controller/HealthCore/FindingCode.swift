@@ -59,6 +59,7 @@ public enum FindingCode: String, CaseIterable, Sendable {
     case dataBackupCheckFailed = "RK066"
 
     // Symptoms
+    case commandsAborted = "RK093"
     case clientErrors = "RK090"
     case highLatency = "RK091"
     case telemetryMissing = "RK092"

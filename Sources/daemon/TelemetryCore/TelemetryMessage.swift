@@ -52,6 +52,7 @@ private enum TelemetryField: UInt8 {
     case hidesNames = 12
     case memory = 13
     case diskTraffic = 14
+    case abortedCommands = 15
 }
 
 extension TelemetryReport {
@@ -92,6 +93,16 @@ extension TelemetryReport {
             field(.diskTraffic) {
                 $0.write(diskTraffic.readBytes)
                 $0.write(diskTraffic.writtenBytes)
+            }
+        }
+        if !abortedCommands.isEmpty {
+            field(.abortedCommands) {
+                $0.write(list: abortedCommands) {
+                    $0.write($1.table)
+                    $0.write($1.name)
+                    $0.write($1.count)
+                    $0.write($1.age.count)
+                }
             }
         }
         field(.followers) {
@@ -145,6 +156,13 @@ extension TelemetryReport {
         case .diskTraffic:
             diskTraffic = DiskTraffic(
                 readBytes: try reader.readAmount(), writtenBytes: try reader.readAmount())
+        case .abortedCommands:
+            abortedCommands = try reader.readFirst(AbortedCommands.seriesMax) {
+                (reader) throws(DatabaseError) in
+                AbortedCommand(
+                    table: try reader.read(), name: try reader.readName(),
+                    count: try reader.readCount(), age: Nanoseconds(try reader.readAmount()))
+            }
         case .followers:
             followers = try reader.readFirst(Self.followersMax) { (reader) throws(DatabaseError) in
                 FollowerLag(node: try reader.readName(), entries: try reader.readAmount())

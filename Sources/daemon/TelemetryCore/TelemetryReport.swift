@@ -41,6 +41,8 @@ public struct TelemetryReport: Hashable, Sendable {
     public var diskTraffic: DiskTraffic?
     /// Nodes that are behind in groups that this node leads, worst first.
     public var followers: [FollowerLag] = []
+    /// The scripts and commands that were recently aborted at a limit. Their counts cover more than the interval.
+    public var abortedCommands: [AbortedCommand] = []
 
     public init(uptime: Nanoseconds = .zero, duration: Nanoseconds = interval) {
         self.uptime = uptime

@@ -15,6 +15,7 @@ struct NodeMetrics: Sendable {
     let lists: Counter
     let expiredRecords: Counter
     let longPrograms: Counter
+    let abortedPrograms: Counter
     let proposalsCommitted: Counter
     let proposalsRefused: Counter
     let proposalsUnknown: Counter
@@ -93,6 +94,9 @@ struct NodeMetrics: Sendable {
         gets = registry.counter("kvnode_gets_total", "Records looked up for clients.")
         lists = registry.counter(
             "kvnode_lists_total", "Result pages returned for clients' range scans.")
+        abortedPrograms = registry.counter(
+            "kvnode_aborted_programs_total",
+            "Scripts, commands and transactions that were aborted at a limit, without effect.")
         expiredRecords = registry.counter(
             "kvnode_expired_records_total",
             "Deletions logged for records whose TTL had expired.")

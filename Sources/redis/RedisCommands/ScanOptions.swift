@@ -45,6 +45,9 @@ public struct ScanOptions {
         if let patternText { pattern = try GlobPattern(validating: patternText) }
     }
 
+    /// The literal beginning of the pattern, which every match has.
+    public var prefix: ArraySlice<UInt8> { pattern?.prefix ?? [] }
+
     public func matches(_ key: Bytes) -> Bool { pattern?.matches(key) ?? true }
 
     public func matchesType(_ kind: ValueKind) -> Bool {

@@ -44,6 +44,9 @@ private final class MovingShard: ProgramHost {
     private var random = SeededRandom(seed: 1)
 
     func holds(_ key: Bytes) -> Bool { true }
+    func keys(in range: KeyRange, limit: Int) throws(DatabaseError) -> KeyPage {
+        throw KeyListing.needsFormatVersion7
+    }
     func isUnchanged(_ watched: Program.WatchedKey) -> Bool { true }
     func nextRandom() -> UInt64 { random.next() }
     func nextSequencer() -> Sequencer { .zero }

@@ -2,6 +2,7 @@
 // change under way.
 
 import KVBase
+import RedisCommands
 import ShardCore
 import Testing
 

@@ -1,6 +1,7 @@
 // Lists over all names, and records at random.
 
 import KVBase
+import RedisCommands
 import ShardCore
 import Testing
 import ValueCore

@@ -2,6 +2,7 @@
 
 import KVBase
 import QuorumCore
+import RedisCommands
 import ShardCore
 import Testing
 

@@ -1,6 +1,7 @@
 // Token buckets, debt, and what a router reports.
 
 import KVBase
+import SecurityCore
 import ShardCore
 import Testing
 

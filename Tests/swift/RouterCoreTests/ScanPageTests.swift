@@ -5,6 +5,7 @@ import KVBase
 import ShardCore
 import Testing
 
+@testable import RedisCommands
 @testable import RouterCore
 
 @Suite struct ScanPageTests {

@@ -103,6 +103,7 @@ public struct Detectors {
             (holder: Subject.controller(views.controller.settings.name), validity: $0)
         }
         var shortages: [Finding] = []
+        var aborted: [AbortedCommand] = []
         if let own = inputs.ownMemory {
             shortages = MemoryCheck.findings(
                 of: .controller(views.controller.settings.name), own.state, uptime: own.uptime)
@@ -113,6 +114,7 @@ public struct Detectors {
             ages.append((subject, sample?.age))
             guard let sample, !sample.isStale else { continue }
             let report = sample.report
+            aborted += report.abortedCommands
             found.append(
                 limits.resources(
                     of: subject, connections: report.connections, descriptors: report.descriptors))
@@ -127,5 +129,6 @@ public struct Detectors {
                 certificates, before: thresholds.certificateBefore,
                 now: Timestamp(milliseconds: views.wallClock)))
         return found.compactMap { $0 } + shortages
+            + AbortCheck.findings(aborted) { views.controller.tables[$0]?.name }
     }
 }

@@ -181,6 +181,8 @@ public struct RequestQueue: Sendable {
     /// The pending writes per slot of key hashes. A read may wait for another key of its slot, but never misses a write of its
     /// own. It is allocated with the first write, since most replicas are followers.
     private var writes: [Writes] = []
+    /// The number of the last batch that writes to any slot.
+    private var lastWrite: UInt32?
     /// Bytes of the writes that are in no log yet.
     public private(set) var unloggedBytes = 0
     /// The sum of `aloneCount` over all batches.
@@ -308,7 +310,7 @@ public struct RequestQueue: Sendable {
         } else if position(of: known.recentFrom) == nil {
             (known.reach, known.recent, known.recentFrom) = (known.recent, Reach(), number)
         }
-        known.last = number
+        (known.last, lastWrite) = (number, number)
         known.reach.add(reach)
         known.recent.add(reach)
         writes[slot] = known
@@ -348,6 +350,9 @@ public struct RequestQueue: Sendable {
 
     /// Whether a write of the key with this hash may be under way.
     public func isWritten(_ keyHash: UInt64) -> Bool { lastWriter(keyHash) != nil }
+
+    /// Whether `isWritten` may be true for any key.
+    public var hasKeyWrites: Bool { lastWrite.flatMap(position) != nil }
 
     public func isWritten(_ key: StorageKey) -> Bool {
         !isEmpty && isWritten(stableHash(key.bytes))
@@ -476,6 +481,7 @@ public struct RequestQueue: Sendable {
     /// reads wait for all of them.
     private mutating func reindexWrites(removed: UInt32) {
         let firstRemoved = firstNumber &+ UInt32(batches.count)
+        if lastWrite != nil { lastWrite = firstRemoved &- 1 }
         for slot in writes.indices where writes[slot].last &- firstRemoved < removed {
             var restored = Writes(last: firstRemoved &- 1)
             (restored.reach, restored.recent) = (writes[slot].reach, writes[slot].reach)

@@ -2,6 +2,7 @@ import KVBase
 import Metrics
 import NodeCore
 import ShardCore
+import TelemetryCore
 import WireProtocol
 
 /// Charges CPU time to requests: each pays its share of a frame and of a log entry, and its own evaluation if that is timed. A
@@ -11,6 +12,7 @@ final class RequestCosts {
     @exclusivity(unchecked) var load: LoadMeter
     @exclusivity(unchecked) var tableLoads = TableLoads()
     var commandCosts = CommandCosts()
+    var aborts = AbortedCommands()
     var transactionalTables = TransactionalTables()
 
     private let context: NodeContext

@@ -37,9 +37,11 @@ struct ProgramJob {
     /// The hashes of the keys with pending writes that blocked the last attempt.
     var keyHashes: [UInt64] = []
     var misses: [Bytes] = []
+    /// Whether the last attempt needed a range of keys from the former owner.
+    var missedKeys = false
     var readAhead = PageReadAheadBudget()
     /// The CPU time of all attempts.
     var cpuTime = Nanoseconds.zero
 
-    var byteCount: Int { program.commands.count + (transaction?.byteCount ?? 0) + 256 }
+    var byteCount: Int { program.byteCount + (transaction?.byteCount ?? 0) + 256 }
 }

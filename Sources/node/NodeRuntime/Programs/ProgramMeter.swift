@@ -1,7 +1,9 @@
 import KVBase
 import LeaderCommands
+import Metrics
 import NodeCore
 import ShardCore
+import TelemetryCore
 
 /// Adds what programs cost to the load of their shard and keys, to the statistics of commands, and to quotas.
 struct ProgramMeter {
@@ -33,7 +35,7 @@ struct ProgramMeter {
             key.withUnsafeBytes(owned.partitioning.routedKey).withUnsafeBytes { routedKey in
                 writes.counter.count(
                     owned, routedKey: routedKey, isWrite: job.code.isWrite,
-                    bytes: job.program.commands.count / share, job.waiter)
+                    bytes: job.program.byteCount / share, job.waiter)
             }
         }
         let written = ProgramCharges.bytes(
@@ -41,6 +43,10 @@ struct ProgramMeter {
         intake.costs.surcharge(bytes: written, to: owned.shard.table, for: job.waiter)
         writes.counter.countResponse(bytes: sent, owned, job.waiter)
         intake.costs.load.add(bytes: sent, to: owned, group: raft.store.group)
+        for name in output.runs.abortedNames(isTransaction: job.program.isTransaction) {
+            raft.context.metrics.abortedPrograms.increment()
+            intake.costs.aborts.record(name, in: owned.shard.table, now: raft.context.now)
+        }
         // The commands share the CPU time in proportion to their durations, which are cheaper to read.
         let duration = max(1, output.runs.reduce(0) { $0 + $1.duration.count })
         for (index, run) in output.runs.enumerated() {

@@ -22,6 +22,7 @@ final class ProgramQueue {
 
     @exclusivity(unchecked) private(set) var former = FormerRecords()
     let log: ProgramLog
+    let listings: KeyListings
 
     private let raft: RaftDriver
     private let context: NodeContext
@@ -46,12 +47,13 @@ final class ProgramQueue {
         (self.raft, context, self.writes) = (raft, raft.context, writes)
         (self.importer, self.intake, self.workers) = (importer, intake, workers)
         long = LongPrograms(raft, writes: writes, workers: workers)
+        listings = KeyListings(raft, writes: writes, importer: importer)
         waits = ProgramWaits(raft, intake: intake)
         meter = ProgramMeter(raft, writes: writes, intake: intake)
         log = ProgramLog(raft, writes: writes, waits: waits, meter: meter)
     }
 
-    var hasWaiting: Bool { !jobs.isEmpty }
+    var hasWaiting: Bool { !jobs.isEmpty || listings.isDraining }
 
     // MARK: Events
 
@@ -110,6 +112,7 @@ final class ProgramQueue {
     func didApply(changedState: Bool) {
         waits.didApply(changedState: changedState)
         log.didApply()
+        listings.didApply()
         writes.reservations.didApply(through: raft.store.state.applied.index)
         if raft.store.imports.isEmpty, !former.isEmpty { former = FormerRecords() }
         long.releaseCommitted()
@@ -119,7 +122,7 @@ final class ProgramQueue {
 
     /// Handles a former owner's response to a program's fetch. Returns false if it is not one.
     func receive(_ response: ShardRecords) -> Bool {
-        guard let asked = former.asked(response.token) else { return false }
+        guard let asked = former.asked(response.token) else { return listings.receive(response) }
         guard importer.isSound(response, asked: asked) else {
             // Usually the replica has yet to apply the fence. The next poll asks again.
             former.fail(response.token)
@@ -141,6 +144,7 @@ final class ProgramQueue {
         (jobs, jobBytes, former, writes.reservations) = ([], 0, FormerRecords(), KeyReservations())
         for waiter in waiters { raft.respondNotLeader(waiter) }
         log.abandon()
+        listings.abandon()
         waits.abandon()
     }
 
@@ -154,6 +158,7 @@ final class ProgramQueue {
         var (isOutOfTime, isPostponed) = (false, false)
         var waiting: [ProgramJob] = []
         writes.reservations.beginRound()
+        listings.beginRound()
         for var job in exchange(&jobs, with: []) {
             // An error of the engine can end the replica at once.
             isOutOfTime = isOutOfTime || context.now > end || raft.isFailed
@@ -193,6 +198,7 @@ final class ProgramQueue {
             let owned = try raft.store.state.owned(job.shard, job.epoch)
             guard !session.isCongested, !(job.waitsForCopy && owned.isImporting),
                 !job.misses.contains(where: { former.isFetching($0, of: owned) }),
+                !(job.missedKeys && listings.isFetching(owned)),
                 !job.keyHashes.contains(where: writes.requests.isWritten)
             else { return wait(&job) }
             let isRead = job.code == .query && raft.core.canServeReads(at: context.now)
@@ -334,7 +340,10 @@ final class ProgramQueue {
             job.misses = former.enqueue(attempt.misses, of: owned, readAheadBytes: bytes)
             sendFetches()
         }
+        job.missedKeys = attempt.missingKeys != nil
+        if let range = attempt.missingKeys { listings.fetch(range, of: owned) }
         guard attempt.output == nil else { return }
+        if attempt.needsDrain { listings.drain(job.shard) }
         job.keyHashes = attempt.hasPendingWrite ? attempt.keyHashes : []
         job.reservation.add(job.keyHashes)
         guard attempt.needsMore else { return }
@@ -358,6 +367,7 @@ final class ProgramQueue {
     {
         guard let output = attempt.output else { return false }
         if let transaction = job.transaction {
+            listings.willLogTransaction()
             return try log.log(
                 output, of: job, keyHashes: attempt.keyHashes, in: owned, within: transaction)
         }

@@ -15,6 +15,10 @@ struct ProgramAttempt: Sendable {
     /// Whether a key that was read has an ordinary write that is not applied yet, so that its value is unknown.
     var hasPendingWrite = false
     var misses = RecordMisses()
+    /// Whether it lists keys while the shard may have unapplied ordinary writes.
+    var needsDrain = false
+    /// The keys that a listing needs from the shard's former owner.
+    var missingKeys: KeyRange?
     /// Whether it lacked nothing but more time or memory than its thread allowed.
     var needsMore = false
     /// The highest sequencer that a worker has issued.
@@ -35,6 +39,7 @@ final class ShardView: ProgramHost {
     private struct Replica {
         let writes: WritePipeline
         let log: ProgramLog
+        let listings: KeyListings
     }
 
     /// How long an evaluation that lacks a record goes on, to find the others that it lacks.
@@ -59,6 +64,9 @@ final class ShardView: ProgramHost {
     /// The wall clock of the proposal that follows the start of the evaluation, in nanoseconds since 1970.
     private let wallClock: UInt64
     private var former: FormerRecords?
+    private let allowsListing: Bool
+    /// A worker gets it at the start. On the loop, the first listing makes it.
+    private var shardKeys: ShardKeys?
     private var clock: SequencerClock
     private var generator: SeededRandom
     @exclusivity(unchecked) private var attempt = ProgramAttempt()
@@ -76,10 +84,15 @@ final class ShardView: ProgramHost {
     ) throws(DatabaseError) {
         let (live, formatVersion) = (raft.store, raft.context.formatVersion)
         (self.owned, self.basis, self.wallClock, self.budget) = (owned, basis, wallClock, budget)
-        replica = isForWorker ? nil : Replica(writes: writes, log: programs.log)
+        replica =
+            isForWorker
+            ? nil : Replica(writes: writes, log: programs.log, listings: programs.listings)
         engine = isForWorker ? try live.engine.snapshot() : live.engine
         (store, key) = (live.id, isForWorker ? StorageKey() : live.key)
         former = owned.isImporting ? programs.former : nil
+        allowsListing = formatVersion >= .keyspacePrograms
+        shardKeys =
+            isForWorker ? programs.listings.keys(of: owned, in: engine, unapplied: nil) : nil
         clock = writes.clock
         now = Timestamp(milliseconds: max(clock.floor.time, wallClock) / 1_000_000)
         loggedTime = basis == .applied ? Timestamp(live.state.floor) : now
@@ -106,7 +119,7 @@ final class ShardView: ProgramHost {
         -> ProgramAttempt
     {
         // While this copy exists, the loop's next change would copy the whole cache.
-        defer { former = nil }
+        defer { (former, shardKeys) = (nil, nil) }
         let output = try ProgramRunner.run(program, on: self, scripts: scripts)
         attempt.needsMore = output == nil && budget.hasYielded && !lacksRecords
         (attempt.output, attempt.lastSequencer) = (output, clock.floor)
@@ -118,7 +131,10 @@ final class ShardView: ProgramHost {
     var isObstructed: Bool { lacksRecords || budget.hasYielded }
     var elapsed: Nanoseconds { .monotonic - began }
 
-    private var lacksRecords: Bool { attempt.hasPendingWrite || !attempt.misses.keys.isEmpty }
+    private var lacksRecords: Bool {
+        attempt.hasPendingWrite || !attempt.misses.keys.isEmpty || attempt.needsDrain
+            || attempt.missingKeys != nil
+    }
 
     func nextRandom() -> UInt64 { generator.next() }
 
@@ -157,6 +173,24 @@ final class ShardView: ProgramHost {
         let value = try stored()?.value
         attempt.misses.didRead(byteCount: value?.content.count ?? 0)
         return value
+    }
+
+    func keys(in range: KeyRange, limit: Int) throws(DatabaseError) -> KeyPage {
+        guard allowsListing else { throw KeyListing.needsFormatVersion7 }
+        if let replica, shardKeys == nil {
+            if basis == .logged, replica.listings.mayHavePendingWrites(owned.shard.id) {
+                attempt.needsDrain = true
+                throw DatabaseError(.unavailable, "the shard has pending writes")
+            }
+            shardKeys = replica.listings.keys(
+                of: owned, in: engine, unapplied: basis == .logged ? replica.log.unapplied : nil)
+        }
+        switch try shardKeys!.page(of: range, limit: limit) {
+        case .page(let page): return page
+        case .missing(let range):
+            attempt.missingKeys = range
+            throw DatabaseError(.unavailable, "the shard is moving")
+        }
     }
 
     func expectPages(from key: HashedBytes) {

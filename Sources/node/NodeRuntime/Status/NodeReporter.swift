@@ -89,6 +89,7 @@ final class NodeReporter {
         report.isStopping = isLast
         report.fileSystems = fileSystems
         report.followers = laggingFollowers
+        report.abortedCommands = services.intake.costs.aborts.report(now: context.now)
         var totals = context.metrics.requestTotals
         totals.copiedBytes = disks.reduce(0) { $0 &+ $1.scheduler.copiedBytes }
         telemetry.add(report, totals: totals, slowest: context.times.takeSlowest())

@@ -16,3 +16,13 @@ public struct CommandRun: Sendable {
     public internal(set) var outcome: Outcome
     public let duration: Nanoseconds
 }
+
+extension [CommandRun] {
+    /// Names what was aborted among the runs of one program, once for each abort. A transaction is aborted as a whole,
+    /// and goes by its last command if that is a script or its only one.
+    public func abortedNames(isTransaction: Bool) -> [String] {
+        guard isTransaction else { return filter { $0.outcome == .aborted }.map(\.name) }
+        guard let last, last.outcome == .aborted else { return [] }
+        return [count == 1 || last.name.hasPrefix("script ") ? last.name : "transaction"]
+    }
+}

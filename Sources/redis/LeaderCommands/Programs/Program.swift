@@ -34,6 +34,7 @@ public struct Program: Sendable {
     private enum Field: UInt8 {
         case convertsHashes = 1
         case user = 2
+        case scripts = 20
         case channelRules = 30
         case reportsShardingObstacles = 31
         case registration = 35
@@ -69,11 +70,15 @@ public struct Program: Sendable {
     public var registration: UInt64?
     /// The commands, encoded in RESP.
     public var commands: Bytes = []
+    public var scripts = ProgramScripts()
 
     public init(version: RESPVersion) { self.version = version }
 
+    /// The size of the commands and their scripts.
+    public var byteCount: Int { commands.count + scripts.byteCount }
+
     public func encode() -> Bytes {
-        var writer = ByteWriter(reserving: commands.count + 32)
+        var writer = ByteWriter(reserving: byteCount + 64)
         writer.write(version.rawValue)
         writer.write(isTransaction)
         writer.write(largeHashes.rawValue)
@@ -95,6 +100,10 @@ public struct Program: Sendable {
         if let registration {
             writer.write(Field.registration.rawValue)
             writer.write(registration)
+        }
+        if !scripts.isEmpty {
+            writer.write(Field.scripts.rawValue)
+            scripts.encode(into: &writer)
         }
         if convertsHashes { writer.write(Field.convertsHashes.rawValue) }
         if !user.isEmpty {
@@ -132,6 +141,7 @@ public struct Program: Sendable {
         while !reader.isAtEnd {
             switch try reader.readEnum(Field.self) {
             case .registration: registration = try reader.readUInt64()
+            case .scripts: scripts = try ProgramScripts(from: &reader)
             case .convertsHashes: convertsHashes = true
             case .user: user = try reader.readString()
             case .channelRules: channelRules = try [AccessRule](from: &reader)

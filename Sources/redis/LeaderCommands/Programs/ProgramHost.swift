@@ -29,6 +29,9 @@ public protocol ProgramHost: AnyObject {
     func holds(_ key: Bytes) -> Bool
     /// Reads a record, even if it has expired.
     func value(of key: HashedBytes) throws(DatabaseError) -> NewValue?
+    /// Lists the first keys of a range that is not empty, about `limit` of them. The work is bounded, whatever the
+    /// range holds. The program then depends on every key of the shard. Precondition: the shard is a whole database.
+    func keys(in range: KeyRange, limit: Int) throws(DatabaseError) -> KeyPage
     /// A hint that the next evaluation may read this page and those that follow it.
     func expectPages(from key: HashedBytes)
     /// Whether the key is still as WATCH found it.

@@ -198,24 +198,19 @@ public struct ProgramRunner {
         let isError = result.reply.first == UInt8(ascii: "-")
         runs.append(
             CommandRun(
-                name: definition?.spec.name ?? scriptName(command),
+                name: definition?.spec.name ?? scripts.name(of: command),
                 outcome: isError ? .failed : .succeeded,
                 duration: host.elapsed - began))
         return result
     }
 
-    /// Marks `runs[first...]` as aborted, or removes them from the statistics if they will be sent again.
+    /// Marks `runs[first...]` as aborted or failed, or removes them from the statistics if they will be sent again.
     private mutating func abortRuns(from first: Int) {
         guard let failure = workspace.failure, failure.table == nil,
             failure != Self.lacksPagedHash, !host.isObstructed
         else { return runs.removeSubrange(first...) }
-        for index in first..<runs.count { runs[index].outcome = .aborted }
-    }
-
-    private func scriptName(_ command: ParsedCommand) -> String {
-        guard command.count >= 3, !command.argument(0, is: "SCRIPT") else { return "script" }
-        let digest = ScriptCommands.text(ofDigest: engine.sha1(command[1]))
-        return "script \(String(decoding: digest, as: UTF8.self))"
+        let isLimit = failure != Workspace.otherShard && failure.code != host.lackOfSpace?.code
+        for index in first..<runs.count { runs[index].outcome = isLimit ? .aborted : .failed }
     }
 }
 

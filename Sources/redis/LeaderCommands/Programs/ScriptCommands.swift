@@ -6,7 +6,7 @@ import RedisCommands
 import SecurityCore
 
 public enum ScriptCommands {
-    /// The specs of EVAL, EVALSHA and their _RO forms. Routers replace digests with sources, so leaders get no EVALSHA.
+    /// The specs of EVAL, EVALSHA and their _RO forms. Routers send the source of each script with the program.
     public static let evaluations: [CommandSpec] = [
         evaluation("eval", "script", [.read, .write], summary: "run a Lua script atomically"),
         evaluation("eval_ro", "script", .read, summary: "run a Lua script that does not write"),

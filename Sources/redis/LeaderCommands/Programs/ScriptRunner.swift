@@ -7,6 +7,19 @@ import SecurityCore
 import ShardCore
 
 final class ScriptRunner {
+    /// Which of the four commands that run a script a command is.
+    private struct Form {
+        let isReadOnly: Bool
+        let hasDigest: Bool
+
+        init?(_ command: ParsedCommand) {
+            guard command.count >= 3 else { return nil }
+            hasDigest = command.argument(0, is: "EVALSHA") || command.argument(0, is: "EVALSHA_RO")
+            isReadOnly = command.argument(0, is: hasDigest ? "EVALSHA_RO" : "EVAL_RO")
+            guard hasDigest || isReadOnly || command.argument(0, is: "EVAL") else { return nil }
+        }
+    }
+
     /// What holds for all calls of one script.
     private struct Scope {
         var isReadOnly: Bool
@@ -26,6 +39,7 @@ final class ScriptRunner {
     private var slots = ScriptSlots()
     private lazy var evaluation = Evaluation(
         store: workspace, version: .two, largeHashes: program.largeHashes)
+    private lazy var listing = KeyListing(host, workspace, permissions: permissions)
     private var messages: [ProgramResult.Message] = []
     /// The size of the published messages that were not taken yet.
     private(set) var messageBytes = 0
@@ -49,12 +63,12 @@ final class ScriptRunner {
 
     func discardMessages() { (messages, messageBytes) = ([], 0) }
 
-    /// Returns the reply to EVAL, EVAL_RO or SCRIPT.
+    /// Returns the reply to a command that is not a `LeaderCommand`: EVAL in any form, SCRIPT, KEYS, SCAN or DBSIZE.
     func evaluate(_ command: ParsedCommand) -> Bytes {
         do throws(DatabaseError) {
-            let isReadOnly = command.argument(0, is: "EVAL_RO")
-            if isReadOnly || command.argument(0, is: "EVAL"), command.count >= 3 {
-                return try run(command, isReadOnly: isReadOnly)
+            if let form = Form(command) { return try run(command, form) }
+            if let definition = KeyListing.find(command) {
+                return list(definition, command, program.version, isForScript: false)
             }
             guard command.argument(0, is: "SCRIPT"), command.count >= 2 else {
                 throw DatabaseError(
@@ -69,14 +83,41 @@ final class ScriptRunner {
         }
     }
 
-    private func run(_ command: ParsedCommand, isReadOnly: Bool) throws(DatabaseError) -> Bytes {
+    /// The name under which statistics count a command of `evaluate`.
+    func name(of command: ParsedCommand) -> String {
+        guard let form = Form(command) else {
+            return KeyListing.find(command)?.spec.name ?? "script"
+        }
+        if !form.hasDigest {
+            let digest = ScriptCommands.text(ofDigest: engine.sha1(command[1]))
+            return "script \(String(decoding: digest, as: UTF8.self))"
+        }
+        return program.scripts.source(of: command[1]) == nil
+            ? "script" : "script \(command.text(1))"
+    }
+
+    private func run(_ command: ParsedCommand, _ form: Form) throws(DatabaseError) -> Bytes {
+        guard form.hasDigest else {
+            return try run(command[1], command, isReadOnly: form.isReadOnly)
+        }
+        guard let source = program.scripts.source(of: command[1]) else {
+            throw DatabaseError(.malformed, "protocol error: a program lacks one of its scripts")
+        }
+        return try source.withRawBytes { (source) throws(DatabaseError) in
+            try run(source, command, isReadOnly: form.isReadOnly)
+        }
+    }
+
+    private func run(_ source: UnsafeRawBufferPointer, _ command: ParsedCommand, isReadOnly: Bool)
+        throws(DatabaseError) -> Bytes
+    {
         let keys = try ScriptCommands.keys(of: command)
         let scope = Scope(
-            isReadOnly: isReadOnly || engine.declaresNoWrites(command[1]),
+            isReadOnly: isReadOnly || engine.declaresNoWrites(source),
             slot: keys.first.map { HashSlot.of(command[$0]) })
         if program.reportsShardingObstacles { slots.begin(command, keys: keys) }
         let outcome = engine.run(
-            command[1], keys: keys.map { command[$0] },
+            source, keys: keys.map { command[$0] },
             arguments: (keys.upperBound..<command.count).map { command[$0] },
             version: program.version, seed: host.nextRandom(), within: host.budget
         ) { encoded, version in
@@ -113,7 +154,8 @@ final class ScriptRunner {
     private func call(_ command: ParsedCommand, _ version: RESPVersion, _ scope: Scope) -> Bytes {
         guard let definition = LeaderCommands.find(command) else {
             slots.observeKeyless(command)
-            return callKeyless(command, version, scope)
+            return KeyListing.find(command).map { list($0, command, version, isForScript: true) }
+                ?? callKeyless(command, version, scope)
         }
         if definition.spec.accepts(command.count),
             let refusal = refusal(of: command, definition.spec, scope)
@@ -127,6 +169,24 @@ final class ScriptRunner {
         // This evaluation will be discarded. An error would end the script, and hide the other pages that it needs.
         return workspace.withoutPagedValues {
             evaluation.run(definition, command, in: workspace).reply
+        }
+    }
+
+    private func list(
+        _ definition: DataCommand, _ command: ParsedCommand, _ version: RESPVersion,
+        isForScript: Bool
+    )
+        -> Bytes
+    {
+        (evaluation.reply.version, evaluation.repliesToScript) = (version, isForScript)
+        evaluation.reservedReplyBytes = 0
+        defer { workspace.budget.endCommand() }
+        do {
+            try listing.run(definition, command, evaluation)
+            return evaluation.reply.take()
+        } catch {
+            _ = evaluation.reply.take()
+            return RESPWriter.encode(error)
         }
     }
 
@@ -200,7 +260,8 @@ final class ScriptRunner {
                 reply.error(
                     "ERR",
                     "Unknown Redis command called from script: '\(command.text(0).prefix(64))';"
-                        + " scripts can call commands on keys, PUBLISH, TIME, PING and ECHO")
+                        + " scripts can call commands on keys, KEYS, SCAN, DBSIZE, PUBLISH, TIME,"
+                        + " PING and ECHO")
             }
         }
     }

@@ -1,6 +1,7 @@
 // The effects that a leader has evaluated and not yet applied. Later programs read them in place of the engine's records.
 
 import KVBase
+import ShardCore
 import ValueCore
 
 public struct UnappliedEffects {
@@ -43,6 +44,20 @@ public struct UnappliedEffects {
     public subscript(key: Key) -> NewValue?? {
         guard !versions.isEmpty, let version = versions[key] else { return .none }
         return .some(version.value)
+    }
+
+    /// The table's keys that have an unapplied effect, in order and without reserved ones. A deletion has no entry.
+    public func changedKeys(of table: TableID) -> [(key: Bytes, entry: KeyPage.Entry?)] {
+        versions.compactMap { key, version -> (key: Bytes, entry: KeyPage.Entry?)? in
+            let name = key.key.bytes
+            guard key.table == table, !name.withUnsafeBytes(ReservedKey.isReserved) else {
+                return nil
+            }
+            return (
+                name,
+                version.value.map { KeyPage.Entry(key: name, kind: $0.kind, deadline: $0.deadline) }
+            )
+        }.sorted { compareBytes($0.key, $1.key) < 0 }
     }
 
     public func hasPages(of table: TableID) -> Bool {

@@ -33,7 +33,7 @@ final class Workspace: RecordStore {
         .tooLarge,
         "too much work for one command, script or transaction: it changes more than"
             + " \(Limits.programWriteBytesMax >> 20) MiB of records and pages; nothing was applied")
-    private static let otherShard = DatabaseError(
+    static let otherShard = DatabaseError(
         .refused,
         "the keys are in different shards, because the table _keys was split: merge it with"
             + " kvctl shard merge, or use another database; nothing was applied")
@@ -161,7 +161,7 @@ final class Workspace: RecordStore {
 
     func setValue(_ value: NewValue?, of key: Bytes) throws(DatabaseError) {
         // Checks for a claim, and tells the host that the program depends on the key.
-        _ = try self.value(of: key)
+        if try self.value(of: key) == nil, value != nil { createdKeys.append(key) }
         try write(value, to: HashedBytes(key))
     }
 
@@ -192,6 +192,25 @@ final class Workspace: RecordStore {
         let key = try name(key)
         guard entries[key]?.unit ?? 0 == 0 else { return nextSequencer() }
         do { return try host.sequencer(of: key) ?? nextSequencer() } catch { throw fail(error) }
+    }
+
+    // MARK: Listing keys
+
+    /// The keys that the program has written although the host may not list them. A rollback removes none.
+    private(set) var createdKeys: [Bytes] = []
+
+    /// The value that the program has written: `.some(nil)` for a deletion, and nil if it has not written the key.
+    func writtenValue(of key: Bytes) -> NewValue?? {
+        guard !undo.isEmpty, let entry = entries[HashedBytes(key)], entry.unit != 0 else {
+            return .none
+        }
+        return .some(entry.value)
+    }
+
+    /// Whether a listed key with this deadline has not expired.
+    func isLive(until deadline: Timestamp) -> Bool {
+        if loggedTime <= deadline, deadline < now { hasUnloggedExpiry = true }
+        return now <= deadline
     }
 
     // MARK: Missing pages

@@ -110,6 +110,7 @@ final class CommandDispatcher {
     private func joins(_ command: ParsedCommand, _ id: CommandID) -> Bool {
         if transaction.isPlanning {
             guard let need = executors.existing.evaluator?.need else { return false }
+            if id.listsKeys { return router.formatVersion >= .keyspacePrograms }
             if need != .required, id.traits.usesRecords, evaluation.isPlanned(command, id) {
                 return false
             }

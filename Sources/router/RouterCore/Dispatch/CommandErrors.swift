@@ -56,9 +56,17 @@ extension DatabaseError {
 
     static let transactionTooLarge = DatabaseError(
         .tooLarge,
-        "transaction too large: a transaction has at most \(Limits.atomicOperationsMax)"
-            + " requests and \(Limits.atomicBytesMax >> 20) MiB: send less at once, or without MULTI"
-            + " (redis-py: pipeline(transaction=False))")
+        "transaction too large: at most \(Limits.atomicOperationsMax) requests and"
+            + " \(Limits.atomicBytesMax >> 20) MiB are allowed for watched keys, with tables, while the"
+            + " table _keys is split, or below cluster format version 7: \(sendLess)")
+
+    static let tooManyQueuedCommands = DatabaseError(
+        .tooLarge,
+        "transaction too large: a transaction has at most \(ClientTransaction.commandsMax) commands and"
+            + " \(Limits.programBytesMax >> 20) MiB: \(sendLess)")
+
+    private static let sendLess =
+        "send less at once, or without MULTI (redis-py: pipeline(transaction=False))"
 
     static let cannotWatchTable = DatabaseError(
         .wrongKind,

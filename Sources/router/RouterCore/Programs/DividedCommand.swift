@@ -2,6 +2,7 @@ import KVBase
 import LeaderCommands
 import RESP
 import RedisCommands
+import SecurityCore
 import ShardCore
 
 /// A hash command in database 0 that is too large for one program, and so runs in parts, as it would on a table. Call

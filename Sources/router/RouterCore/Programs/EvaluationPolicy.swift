@@ -16,6 +16,8 @@ final class EvaluationPolicy {
         /// The transaction has `KV.` commands on names that are not tables. If none of its keys is a paged hash, it
         /// falls back to a `TransactionPlan`, in which those commands can create tables.
         case records
+        /// The transaction has only commands that a plan could carry, but too many or too large ones.
+        case size
     }
 
     private let router: Router
@@ -116,14 +118,21 @@ final class EvaluationPolicy {
     func need(of commands: Bytes) -> Need? {
         var need: Need?
         let allowsHashes = evaluatesHashes && transaction.evaluationFailure == nil
+        var usesKeys = false
         CommandReader.read(commands) { command in
             guard need != .required, let id = CommandTable.find(command) else { return }
-            if isRequired(id) || id.isPublish || id.traits.handler == .exchange {
+            if isRequired(id) || id.isPublish || id.traits.handler == .exchange
+                || id.listsKeys && router.formatVersion >= .keyspacePrograms
+            {
                 need = .required
             } else if allowsHashes, id.traits.usesRecords, !isPlanned(command, id) {
                 if id.traits.target == .records { need = .records }
                 if id.traits.target == .fields { need = need ?? .hashes }
+                usesKeys = true
             }
+        }
+        if need == nil, usesKeys, transaction.exceedsPlan, router.formatVersion >= .longPrograms {
+            return .size
         }
         return need == .records && !hasPages ? nil : need
     }

@@ -43,6 +43,9 @@ extension CommandID {
         return traits.target == .fields || traits.target == .keys && traits.handler != .scan
     }
 
+    /// Whether this is KEYS, SCAN or DBSIZE, which a leader evaluates within a transaction.
+    var listsKeys: Bool { traits.handler == .scan && KeyListing.handles(definition.spec) }
+
     /// Whether the command names exactly one key, in argument 1.
     func hasOneKey(_ command: ParsedCommand) -> Bool {
         definition.spec.keyPosition == 1

@@ -64,9 +64,9 @@ final class ProgramSender {
 
     func program(of batch: ProgramBatch) -> Program {
         var program = Program(version: pipeline.version)
-        program.commands = batch.commands
+        (program.commands, program.scripts) = (batch.commands, batch.scripts)
         program.convertsHashes = convertsHashes
-        if batch.hasScript { connection.prepareScripts(of: &program) }
+        if batch.needsRules { connection.prepareScripts(of: &program) }
         return program
     }
 

@@ -13,7 +13,8 @@ struct QueuedCommand {
     /// The keys after the first, each of which counts as a request. A script counts once.
     let additionalKeyCount: Int
     let isWrite: Bool
-    let isScript: Bool
+    /// The leader checks permissions for it, because it is a script or lists keys.
+    let needsRules: Bool
     /// The command names only `key`, and also works on a table of that name.
     private(set) var acceptsTable = false
     /// The command must pass through the log, even if it only reads.
@@ -26,14 +27,18 @@ struct QueuedCommand {
     /// Set if its user has lost a permission for it since it was queued.
     var denial: Denial?
     private(set) var encoded: Bytes = []
-    /// For EVALSHA, which is sent as EVAL: the encoded array header and command name, and the script's source.
-    private var script: (head: Bytes, source: Bytes)?
+    /// The script that the program must carry, because `encoded` calls it by its digest.
+    private(set) var script: ProgramScripts.Script?
+    /// Below `FormatVersion.sharedScripts`, for EVALSHA, which is sent as EVAL: the encoded array header and command
+    /// name, and the script's source.
+    private var inlined: (head: Bytes, source: Bytes)?
 
     init(_ command: ParsedCommand, _ id: CommandID) {
         let spec = id.definition.spec
         key = spec.firstKey(of: command)
         isWrite = id.traits.operationClass != .get && id.traits.operationClass != .list
-        isScript = spec.group == .scripting
+        let isScript = spec.group == .scripting
+        needsRules = isScript || spec.access == .allNames
         let hasOneKey = isScript || spec.findKeys == nil && spec.lastKeyPosition == nil
         additionalKeyCount = hasOneKey ? 0 : max(0, spec.keyPositions(of: command).count - 1)
         lookup = nil
@@ -55,14 +60,15 @@ struct QueuedCommand {
     }
 
     init(lookingUp digest: Bytes) {
-        (key, additionalKeyCount, isWrite, isScript, lookup) = (nil, 0, false, false, digest)
+        (key, additionalKeyCount, isWrite, needsRules, lookup) = (nil, 0, false, false, digest)
         replace(with: ScriptCommands.lookup(digest))
     }
 
     var subject: SlowLog.Subject { SlowLog.Subject(key: key, scriptDigest: scriptDigest) }
 
+    /// The size in a program, without `script`.
     var byteCount: Int {
-        encoded.count + (script.map { $0.head.count + $0.source.count + 16 } ?? 0)
+        encoded.count + (inlined.map { $0.head.count + $0.source.count + 16 } ?? 0)
     }
 
     mutating func replace(with arguments: [Bytes]) {
@@ -70,12 +76,26 @@ struct QueuedCommand {
         CommandEncoder.append(arguments, to: &encoded)
     }
 
+    /// Turns any form of EVAL into a call of `script` by its digest.
+    mutating func share(_ script: ProgramScripts.Script, in command: ParsedCommand) {
+        self.script = script
+        // The capacity is not kept if it held a source.
+        encoded.removeAll(keepingCapacity: command[1].count <= script.digest.count)
+        CommandEncoder.appendHeader(command.count, to: &encoded)
+        CommandEncoder.append(
+            argument: Bytes((isWrite ? "EVALSHA" : "EVALSHA_RO").utf8), to: &encoded)
+        CommandEncoder.append(argument: script.digest, to: &encoded)
+        for position in 2..<command.count {
+            CommandEncoder.append(argument: command[position], to: &encoded)
+        }
+    }
+
     /// Turns EVALSHA into EVAL.
     mutating func inlineScript(_ source: Bytes, in command: ParsedCommand) {
         var head: Bytes = []
         CommandEncoder.appendHeader(command.count, to: &head)
         CommandEncoder.append(argument: Bytes((isWrite ? "EVAL" : "EVAL_RO").utf8), to: &head)
-        script = (head, source)
+        inlined = (head, source)
         encoded.removeAll(keepingCapacity: true)
         for position in 2..<command.count {
             CommandEncoder.append(argument: command[position], to: &encoded)
@@ -83,9 +103,9 @@ struct QueuedCommand {
     }
 
     func encode(into bytes: inout Bytes) {
-        if let script {
-            bytes += script.head
-            CommandEncoder.append(argument: script.source, to: &bytes)
+        if let inlined {
+            bytes += inlined.head
+            CommandEncoder.append(argument: inlined.source, to: &bytes)
         }
         bytes += encoded
     }

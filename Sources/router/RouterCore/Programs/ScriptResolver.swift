@@ -61,16 +61,23 @@ final class ScriptResolver {
         case nil, .command: return true
         case .script:
             _ = try ScriptCommands.keys(of: command)
-            queued.scriptDigest = remember(command[1])
+            let script = remember(command[1])
+            if sharesScripts { queued.share(script, in: command) }
+            queued.scriptDigest = script.digest
             return true
         case .scriptByDigest:
             _ = try ScriptCommands.keys(of: command)
             guard let source = source(for: command, enqueue) else { return false }
-            queued.inlineScript(source, in: command)
-            queued.scriptDigest = ScriptCommands.digest(command[1])
+            let digest = ScriptCommands.digest(command[1])!
+            if sharesScripts {
+                queued.share(ProgramScripts.Script(digest: digest, source: source), in: command)
+            } else {
+                queued.inlineScript(source, in: command)
+            }
+            queued.scriptDigest = digest
             return true
         case .scriptLoad:
-            let digest = remember(command[2])
+            let digest = remember(command[2]).digest
             // A user who cannot write gets no storage, and so must load the script at each router.
             guard
                 connection.isFree
@@ -89,12 +96,21 @@ final class ScriptResolver {
         return true
     }
 
-    private func remember(_ source: UnsafeRawBufferPointer) -> Bytes {
+    private var sharesScripts: Bool { router.formatVersion >= .sharedScripts }
+
+    private func remember(_ source: UnsafeRawBufferPointer) -> ProgramScripts.Script {
         let digest = ScriptCommands.text(ofDigest: router.host.sha1(source))
-        if router.scriptCache.source(of: digest) == nil {
-            router.scriptCache.insert(Bytes(source), for: digest)
+        // The bytes are compared, so that a source with a colliding digest cannot run in place of this one.
+        if let cached = router.scriptCache.source(of: digest),
+            cached.withUnsafeBytes({ compareBytes($0, source) }) == 0
+        {
+            return ProgramScripts.Script(digest: digest, source: cached)
         }
-        return digest
+        let script = ProgramScripts.Script(digest: digest, source: Bytes(source))
+        if router.scriptCache.source(of: digest) == nil {
+            router.scriptCache.insert(script.source, for: digest)
+        }
+        return script
     }
 
     private func source(for command: ParsedCommand, _ enqueue: (QueuedCommand) -> Void) -> Bytes? {

@@ -1,6 +1,7 @@
 // Enforces one router's shares of the quotas, and measures its demand.
 
 import KVBase
+import SecurityCore
 import ShardCore
 
 enum QuotaCharge: Hashable, Sendable {

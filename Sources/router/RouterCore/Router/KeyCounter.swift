@@ -3,6 +3,7 @@
 // Leaders count as they do for DBSIZE, but on behalf of the router, so all clients share one count and none depends on it.
 
 import KVBase
+import RedisCommands
 import ShardCore
 
 final class KeyCounter {

@@ -1,4 +1,5 @@
 import KVBase
+import RedisCommands
 import SecurityCore
 import ShardCore
 import WireProtocol

@@ -5,6 +5,7 @@
 
 import KVBase
 import QuorumCore
+import RedisCommands
 import ShardCore
 
 /// Lists a key range of a table, by merging pages from its shards.
@@ -12,26 +13,7 @@ import ShardCore
 /// Invariant: `records` are in order of key, and include every matching record up to the last of them. So after a
 /// change of the shards, the walk continues after that record.
 struct ListWalk: Sendable {
-    struct Query: Sendable {
-        var table: Bytes
-        var from: Bytes = []
-        var isFromExclusive = false
-        /// Exclusive; nil for no end.
-        var to: Bytes?
-        /// Most records, and most bytes of keys and values, before the walk stops.
-        var limit = Limits.listPageDefault
-        var bytesMax = Limits.listPageBytesMax
-        var isCountOnly = false
-        /// Lets leaders count in routed-key order (`ListRequest.isRoutedCount`). It needs `isCountOnly` and no bounds.
-        var isRoutedCount = false
-        /// Omits values and sequencers. It is meant for a list of one record.
-        var isKeyOnly = false
-        /// If false, nodes that support it omit the values.
-        var hasValues = true
-        var isQuorum = false
-
-        init(table: Bytes) { self.table = table }
-    }
+    typealias Query = ListQuery
 
     /// One page to ask for.
     struct Request: Sendable {

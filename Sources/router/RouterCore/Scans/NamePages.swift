@@ -1,6 +1,7 @@
 // Listings of all Redis keys: plain keys, and tables through the claims on their names.
 
 import KVBase
+import RedisCommands
 import ShardCore
 import ValueCore
 

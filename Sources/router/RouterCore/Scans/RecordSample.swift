@@ -4,6 +4,7 @@
 // of a small one.
 
 import KVBase
+import RedisCommands
 import ShardCore
 
 struct RecordSample: Sendable {

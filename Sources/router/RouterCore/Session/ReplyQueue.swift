@@ -110,6 +110,7 @@ final class ReplyQueue {
 
     /// Removes the replies that are in order, and returns them unless they are suppressed.
     func takeReady() -> Bytes {
+        ring.shrinkIfEmpty()
         let bytes = output.take()
         return delivery == .on ? bytes : []
     }

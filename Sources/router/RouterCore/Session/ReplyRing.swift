@@ -36,6 +36,8 @@ struct ReplyRing: Sendable {
         }
     }
 
+    private static let keptSlotsMax = 8_192
+
     var slots: [Slot] = []
     /// The serial of the oldest slot. A slot's index is its serial modulo the capacity, which is a power of two.
     private(set) var head: UInt32 = 0
@@ -134,6 +136,9 @@ struct ReplyRing: Sendable {
         precondition(Int(serial &- head) <= count)
         return Int(serial) & (slots.count - 1)
     }
+
+    /// Frees the slots that a large transaction has needed, once none is in use.
+    mutating func shrinkIfEmpty() { if slots.count > Self.keptSlotsMax, isEmpty { slots = [] } }
 
     private mutating func grow() {
         let old = slots

@@ -6,6 +6,10 @@ import ShardCore
 ///
 /// Commands are queued, then planned, then sent as one request. EXEC may plan and send several times.
 final class ClientTransaction {
+    /// The most commands in a transaction that runs as a program. It bounds the time for which EXEC holds the router's
+    /// event loop.
+    static let commandsMax = 1 << 18
+
     /// True from MULTI until EXEC has its result.
     @exclusivity(unchecked) private(set) var isOpen = false
     /// The queued commands, encoded.
@@ -13,6 +17,8 @@ final class ClientTransaction {
     @exclusivity(unchecked) private(set) var count = 0
     /// A command was refused, so EXEC is too.
     @exclusivity(unchecked) private(set) var isRefused = false
+    /// The transaction is too large for a `TransactionPlan`, so EXEC tries to run it as a program.
+    @exclusivity(unchecked) var exceedsPlan = false
     /// Why the transaction failed as a program on the leader, so that EXEC now tries it as a plan of plain operations.
     @exclusivity(unchecked) private(set) var evaluationFailure: EvaluationFailure?
     /// Collects the operations while EXEC runs the queued commands.
@@ -34,7 +40,7 @@ final class ClientTransaction {
         invariant(!isPlanning)
         (isOpen, commands, count, isRefused, evaluationFailure) = (false, [], 0, false, nil)
         (steps, tables, charges) = ([], TableRequests(), TransactionCharges())
-        (watched, failedWatches) = ([], FailedWatches())
+        (watched, failedWatches, exceedsPlan) = ([], FailedWatches(), false)
     }
 
     // MARK: Queueing
@@ -46,16 +52,21 @@ final class ClientTransaction {
         isOpen = true
     }
 
-    /// Queues a command. Returns false if the transaction would be too large. A refused transaction discards the command.
-    func append(_ command: ParsedCommand) -> Bool {
+    /// Queues a command, or throws if the transaction would be too large. A refused transaction discards the command.
+    /// `mayExceedPlan` means that the cluster runs large transactions as programs.
+    func append(_ command: ParsedCommand, mayExceedPlan: Bool) throws(DatabaseError) {
         invariant(isOpen && !isPlanning)
-        if isRefused { return true }
-        guard count < Limits.atomicOperationsMax,
-            commands.count + command.byteCount <= Limits.atomicBytesMax
-        else { return false }
+        if isRefused { return }
+        let byteCount = commands.count + command.byteCount
+        if count >= Limits.atomicOperationsMax || byteCount > Limits.atomicBytesMax {
+            guard mayExceedPlan else { throw .transactionTooLarge }
+            guard count < Self.commandsMax, byteCount <= Limits.programBytesMax else {
+                throw .tooManyQueuedCommands
+            }
+            exceedsPlan = true
+        }
         count += 1
         command.encode(into: &commands)
-        return true
     }
 
     /// Makes EXEC fail, because a command was refused. It has no effect outside a transaction.

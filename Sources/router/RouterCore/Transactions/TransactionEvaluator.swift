@@ -208,9 +208,11 @@ final class TransactionEvaluator {
     }
 
     /// Handles a program that failed without effect. EXEC runs again as a plan of plain operations, or fails if it
-    /// requires a program. `isFinal` means that running the program again would not help.
+    /// requires a program or is too large for a plan. `isFinal` means that running the program again would not help.
     private func didFail(_ error: DatabaseError, isFinal: Bool = true) {
-        guard need != .required else { return pipeline.abortTransaction(error) }
+        guard need != .required, need == .records || !transaction.exceedsPlan else {
+            return pipeline.abortTransaction(error)
+        }
         transaction.setEvaluationFailure(EvaluationFailure(error: error, isFinal: isFinal))
         pipeline.dropSlots()
         pipeline.proceed()

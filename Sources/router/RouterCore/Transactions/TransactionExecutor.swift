@@ -1,4 +1,5 @@
 import KVBase
+import LeaderCommands
 import RESP
 import RedisCommands
 import SecurityCore
@@ -100,9 +101,14 @@ final class TransactionExecutor {
         switch id.definition.afterMulti {
         case .run: return false
         case .reject(let message): pipeline.reply(DatabaseError(.invalidRequest, message))
+        case .queue
+        where id.listsKeys
+            && (keyspace.isSharded || !router.core.map.isUndivided(keyspace.database)):
+            refuse(KeyListing.needsOneShard(id.spec, isSharded: keyspace.isSharded))
         // Until the format version is known, commands that depend on it are queued, and EXEC waits for it.
         case .queue
         where keyspace.isBarrier(command, id) && (router.knowsFormatVersion || !id.traits.scansHash)
+            && !(id.listsKeys && mayHave(.keyspacePrograms))
             && (id.traits.handler != .exchange || router.formatVersion < .tableSwaps):
             refuse(.refusedInTransaction(id.spec))
         case .queue where databases.selectsAnother(command, id):
@@ -114,13 +120,19 @@ final class TransactionExecutor {
         case .queue where router.knowsFormatVersion && !router.hasPlainKeys:
             refuse(.needsFormatVersion2)
         case .queue:
-            guard transaction.append(command) else {
-                refuse(.transactionTooLarge)
-                break
+            do {
+                try transaction.append(command, mayExceedPlan: mayHave(.longPrograms))
+                pipeline.reply { $0.simple("QUEUED") }
+            } catch {
+                refuse(error)
             }
-            pipeline.reply { $0.simple("QUEUED") }
         }
         return true
+    }
+
+    /// Whether the cluster has this format version, or its version is not known yet.
+    private func mayHave(_ version: FormatVersion) -> Bool {
+        router.formatVersion >= version || !router.knowsFormatVersion
     }
 
     fileprivate func watch(_ command: ParsedCommand) {
@@ -200,6 +212,10 @@ final class TransactionExecutor {
         if need == .required, plan.route != nil {
             return pipeline.abortTransaction(ProgramSender.usesTable)
         }
+        if !isEvaluated, plan.obstacle == .tooLarge, switchesToProgram() {
+            pipeline.dropSlots()
+            return run(command)
+        }
         let isDivisible = !isEvaluated && plan.isDivisible(in: router.core.map)
         if isDivisible, !plan.isComplete { return pipeline.abortTransaction(.transactionTooLarge) }
         if plan.route != nil, plan.obstacle == nil || isDivisible {
@@ -212,6 +228,13 @@ final class TransactionExecutor {
         // Within one group nothing is applied in part, so EXEC can start over as usual, and is divided then.
         if isDivisible, plan.obstacle != nil { return dividedBlock.execute(plan, slot: slot) }
         plans.submit(plan, pipeline.destination(slot, 0), needsOneGroup: !isDivisible)
+    }
+
+    /// Handles a plan with too many operations or bytes. Returns true if EXEC must run again, as a program.
+    private func switchesToProgram() -> Bool {
+        guard !transaction.exceedsPlan, router.formatVersion >= .longPrograms else { return false }
+        transaction.exceedsPlan = true
+        return evaluation.need(of: transaction.commands) != nil
     }
 
     /// Handles the response to a plan that was sent to one group.

@@ -98,7 +98,7 @@ private func parse(_ text: String, _ body: (ParsedCommand, CommandID) -> Void) {
         transaction.begin()
         parse("SET k v") { command, _ in
             transaction.observe(command)
-            _ = transaction.append(command)
+            try? transaction.append(command, mayExceedPlan: false)
         }
         transaction.refuse()
         #expect(transaction.isQueueing && transaction.count == 1 && transaction.hasFailedWatch)

@@ -6,6 +6,7 @@ import SecurityCore
 import ShardCore
 import Testing
 
+@testable import RedisCommands
 @testable import RouterCore
 
 extension TestHost {

@@ -1,16 +1,17 @@
 import KVBase
+import SecurityCore
 import ShardCore
 
 /// Produces one page of SCAN or HSCAN: resolves the cursor, reads from there, and encodes where the page ends. Any
-/// router can continue from that cursor, unless the position could not be encoded and is stored in `CursorTable`.
+/// router or leader can continue from that cursor, unless the position could not be encoded and is stored in `CursorTable`.
 ///
 /// Every key that exists throughout a scan is returned. The bytes that a cursor omits are looked up in the first key
 /// with its prefix. If that key changes meanwhile, only keys newer than the scan can be skipped, and at worst some are
 /// returned twice.
-struct ScanPage: Sendable {
-    enum Step: Sendable {
+public struct ScanPage: Sendable {
+    public enum Step: Sendable {
         /// The caller must run this query, and pass its records to `receive`.
-        case ask(ListWalk.Query)
+        case ask(ListQuery)
         /// The page, and the cursor of the next one; 0 at the end.
         case answer([ListedRecord], cursor: UInt64)
     }
@@ -42,11 +43,11 @@ struct ScanPage: Sendable {
     private var narrowest = (end: 0, common: Int.max)
 
     /// Prepares a page of about `count` records; nil for an invalid cursor. Cursor 0 begins at `start`, if that is set.
-    init?(
-        table: Bytes, cursor: UInt64, count: Int, from start: Bytes? = nil, cursors: CursorTable,
+    public init?(
+        table: Bytes, cursor: UInt64, count: Int, from start: Bytes? = nil, cursors: CursorTable?,
         user: UserKey = .default
     ) {
-        let position = cursors.position(of: cursor, table: table)
+        let position = cursors?.position(of: cursor, table: table)
         let isWithoutSteps = cursor == 0 || position != nil
         guard let steps = isWithoutSteps ? [] : ScanCursor.steps(of: cursor) else { return nil }
         self.position = cursor == 0 ? start : position
@@ -57,12 +58,20 @@ struct ScanPage: Sendable {
     }
 
     /// Returns the next step. The end of the page is stored in `cursors` if it cannot be encoded.
-    mutating func next(_ cursors: inout CursorTable) -> Step {
+    public mutating func next(_ cursors: inout CursorTable) -> Step {
+        next { [table, user] in cursors.remember($0, of: table, for: user) }
+    }
+
+    /// Returns the next step for a caller that keeps no state between pages. The page grows until its end can be
+    /// encoded, if necessary to the last key.
+    public mutating func next() -> Step { next { _ in nil } }
+
+    private mutating func next(remember: (Bytes) -> UInt64?) -> Step {
         do throws(Unknown) {
-            return try advance(&cursors)
+            return try advance(remember)
         } catch {
             asked = error.position
-            var query = ListWalk.Query(table: table)
+            var query = ListQuery(table: table)
             query.from = error.position
             query.limit = 1
             query.isKeyOnly = true
@@ -71,7 +80,7 @@ struct ScanPage: Sendable {
     }
 
     /// Handles the records of the last query.
-    mutating func receive(_ found: [ListedRecord], hasMore: Bool) {
+    public mutating func receive(_ found: [ListedRecord], hasMore: Bool) {
         if let asked {
             firstKeys[asked] = .some(found.first?.key)
             self.asked = nil
@@ -91,7 +100,7 @@ struct ScanPage: Sendable {
 
     /// Handles the records of the last query for a client that may see only some keys, each of which starts with one of
     /// `prefixes`. A cursor reveals the start of the next page's first key, so a page must end before a visible key.
-    mutating func receive(
+    public mutating func receive(
         _ found: [ListedRecord], hasMore: Bool, prefixes: [Bytes], isVisible: (Bytes) -> Bool
     ) {
         guard asked == nil, let last = found.last?.key else {
@@ -110,7 +119,7 @@ struct ScanPage: Sendable {
         }
     }
 
-    private mutating func advance(_ cursors: inout CursorTable) throws(Unknown) -> Step {
+    private mutating func advance(_ remember: (Bytes) -> UInt64?) throws(Unknown) -> Step {
         if position == nil { position = try findPosition() }
         // The record behind the page tells where the next one begins.
         if records.isEmpty, hasMore { return read(count + 1) }
@@ -125,15 +134,14 @@ struct ScanPage: Sendable {
         guard records.count < recordsMax, byteCount < Self.bytesMax else {
             // There are at least two records, since one alone is below `bytesMax`.
             let end = records.count - 1
-            return .answer(
-                Array(records[..<end]),
-                cursor: cursors.remember(boundary(before: end), of: table, for: user))
+            guard let cursor = remember(boundary(before: end)) else { return read(records.count) }
+            return .answer(Array(records[..<end]), cursor: cursor)
         }
         return read(min(records.count, recordsMax - records.count))
     }
 
     private func read(_ limit: Int) -> Step {
-        var query = ListWalk.Query(table: table)
+        var query = ListQuery(table: table)
         query.from = continuation?.key ?? records.last?.key ?? position!
         query.isFromExclusive = continuation?.isExclusive ?? !records.isEmpty
         // Reads double in size along a run of hidden keys.
@@ -259,7 +267,7 @@ struct ScanPage: Sendable {
     }
 
     /// Returns the first position after all keys that begin with `prefix`; nil if there is none.
-    static func successor(_ prefix: ArraySlice<UInt8>) -> Bytes? {
+    public static func successor(_ prefix: ArraySlice<UInt8>) -> Bytes? {
         guard let last = prefix.lastIndex(where: { $0 < 0xFF }) else { return nil }
         return prefix[..<last] + [prefix[last] + 1]
     }

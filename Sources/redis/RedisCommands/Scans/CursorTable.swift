@@ -3,7 +3,7 @@ import SecurityCore
 
 /// Assigns numeric cursors to the scan positions that `ScanCursor` cannot encode. It is bounded, and evicts the oldest
 /// cursor of the user that holds the most.
-struct CursorTable: Sendable {
+public struct CursorTable: Sendable {
     private struct Entry: Sendable {
         var table: Bytes
         var position: Bytes
@@ -23,7 +23,7 @@ struct CursorTable: Sendable {
 
     /// `first` is the first cursor to assign, from 1 to 2^51 and so below the numbers of `ScanCursor`. It must be
     /// random, so that a cursor of one router is unknown to the others instead of naming a wrong position.
-    init(first: UInt64) {
+    public init(first: UInt64) {
         precondition((1...1 << 51).contains(first))
         next = first
     }

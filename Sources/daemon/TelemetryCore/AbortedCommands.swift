@@ -1,0 +1,64 @@
+import KVBase
+
+/// A series of calls of one script or command that a leader has aborted at a limit.
+public struct AbortedCommand: Hashable, Sendable {
+    /// The table of the database.
+    public var table: TableID
+    /// `script` and its digest, the name of a command, or `transaction`.
+    public var name: String
+    public var count: UInt64
+    /// The time since the first abort of the series.
+    public var age: Nanoseconds
+
+    public init(table: TableID, name: String, count: UInt64, age: Nanoseconds) {
+        self.table = table
+        self.name = name
+        self.count = count
+        self.age = age
+    }
+}
+
+/// Counts a node's recent aborts by database and command, for its telemetry.
+public struct AbortedCommands: Sendable {
+    /// A series ends after this long without an abort.
+    public static let quietTime = Nanoseconds.seconds(300)
+    /// The most series that are kept and reported.
+    public static let seriesMax = 32
+
+    private struct Series {
+        let table: TableID
+        let name: String
+        let first: Instant
+        var last: Instant
+        var count: UInt64 = 1
+    }
+
+    private var series: [Series] = []
+
+    public init() {}
+
+    public mutating func record(_ name: String, in table: TableID, now: Instant) {
+        series.removeAll { now - $0.last >= Self.quietTime }
+        if let index = series.firstIndex(where: { $0.table == table && $0.name == name }) {
+            series[index].count += 1
+            series[index].last = now
+            return
+        }
+        // An application that builds its scripts from data has a new name for each call, and must not displace a
+        // script that keeps failing.
+        if series.count == Self.seriesMax {
+            let least = series.indices.min {
+                (series[$0].count, series[$0].last) < (series[$1].count, series[$1].last)
+            }
+            series.remove(at: least!)
+        }
+        series.append(Series(table: table, name: name, first: now, last: now))
+    }
+
+    /// The series that have not ended.
+    public func report(now: Instant) -> [AbortedCommand] {
+        series.filter { now - $0.last < Self.quietTime }.map {
+            AbortedCommand(table: $0.table, name: $0.name, count: $0.count, age: now - $0.first)
+        }
+    }
+}

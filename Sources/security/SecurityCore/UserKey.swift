@@ -1,0 +1,14 @@
+import KVBase
+
+/// Identifies a user in quotas and shared budgets. It is a hash of the name, so that a request can carry it without
+/// reference counting.
+public struct UserKey: Hashable, Comparable, Sendable {
+    /// The user of anonymous clients, and of the router's own requests.
+    public static let `default` = UserKey(User.defaultName)
+
+    private let hash: UInt64
+
+    public init(_ name: String) { hash = Bytes(name.utf8).withUnsafeBytes { stableHash($0) } }
+
+    public static func < (left: UserKey, right: UserKey) -> Bool { left.hash < right.hash }
+}

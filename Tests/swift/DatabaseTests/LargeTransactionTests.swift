@@ -1,0 +1,72 @@
+// Transactions and pipelines beyond the limits of planned transactions.
+
+import ClusterSimulator
+import KVBase
+import RESP
+import SimulatedHosts
+import Testing
+
+@Suite struct LargeTransactionTests {
+    private func exec(_ commands: [[String]], database: Int, on cluster: SimulatedCluster) throws
+        -> RESPReply
+    {
+        let all = [["SELECT", "\(database)"], ["MULTI"]] + commands + [["EXEC"]]
+        return try #require(try cluster.pipeline(all, on: cluster.connect()).last)
+    }
+
+    /// The first has too many commands for a plan. The second has few enough, but too many keys.
+    @Test(arguments: [(0, 4_200), (2, 2_100)])
+    func manyKeysAreSetWithATimeToLive(database: Int, count: Int) throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        try cluster.declareSharded(2)
+        let keys = (0..<count).map { "{k}\($0)" }
+        let commands =
+            [["MSET"] + keys.flatMap { [$0, "v"] }] + keys.map { ["EXPIRE", $0, "900"] }
+        #expect(
+            try exec(commands, database: database, on: cluster).brief
+                == "[OK\(String(repeating: " 1", count: count))]")
+        try cluster.expect("SELECT \(database), DBSIZE, PERSIST {k}\(count - 1)", "OK \(count) 1")
+    }
+
+    @Test func aChangedWatchedKeyAbortsIt() throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        let client = cluster.connect()
+        try cluster.expect("SET w 1, WATCH w", "OK OK", on: client)
+        try cluster.say("SET w 2")
+        let pairs = (0..<4_100).map { "k\($0) v" }.joined(separator: " ")
+        try cluster.expect("MULTI, MSET \(pairs), EXEC, DBSIZE", "OK QUEUED nil 1", on: client)
+    }
+
+    @Test func tablesAndProgramsKeepTheirLimits() throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        try cluster.say("HSET t f v")
+        let fields = ["HSET", "t"] + (0..<4_100).flatMap { ["f\($0)", "v"] }
+        #expect(try exec([fields], database: 0, on: cluster).brief == "TOOLARGE")
+        #expect(try exec([["SET", "a", "1"], fields], database: 0, on: cluster).isError)
+        let values = (0..<9).map { ["SET", "k\($0)", String(repeating: "x", count: 1_000_000)] }
+        #expect(try exec(values, database: 0, on: cluster).brief == "EXECABORT")
+        try cluster.expect("KEYS *, HLEN t", "[t] 1")
+        #expect(try exec(Array(values[..<5]), database: 0, on: cluster).brief == "[OK OK OK OK OK]")
+    }
+
+    /// With a source for each call, the transaction would have 20 MB.
+    @Test func aScriptIsCarriedOnce() throws {
+        let cluster = try SimulatedCluster.start(ClusterConfiguration(routers: 2))
+        defer { cluster.shutDown() }
+        let comment = "--" + String(repeating: "x", count: 100_000) + "\n"
+        let loads = ["INCR", "DECR"].map {
+            ["SCRIPT", "LOAD", comment + "return redis.call('\($0)', KEYS[1])"]
+        }
+        let digests = try cluster.pipeline(loads, on: cluster.connect(router: 1)).map(\.brief)
+        let calls = (0..<200).map { ["EVALSHA", digests[$0 % 2].uppercased(), "1", "n"] }
+        let replies = (0..<200).map { "\(1 - $0 % 2)" }
+        #expect(
+            try exec(calls, database: 0, on: cluster).brief == "[\(replies.joined(separator: " "))]"
+        )
+        #expect(try cluster.pipeline(calls, on: cluster.connect()).map(\.brief) == replies)
+        try cluster.expect("EVALSHA_RO \(digests[0]) 1 n, GET n", "ERR 0")
+    }
+}
