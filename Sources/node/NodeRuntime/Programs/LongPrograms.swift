@@ -25,11 +25,19 @@ final class LongPrograms {
         var outcome: WorkerEvaluation.Outcome? { ticket.outcome }
     }
 
+    /// A program whose effects are on their way through the log. It keeps its claim to memory until its shard is free.
+    private struct Commit {
+        let ticket: ProgramWorkers.Ticket
+        let shard: ShardID
+        let waiter: Waiter
+        /// The entry after which its hold ends; nil once it has. A large commit then still has a hold of its own.
+        var heldThrough: LogIndex?
+    }
+
     private let raft: RaftDriver
     private let writes: WritePipeline
     private let workers: ProgramWorkers
-    /// The programs whose effects are being committed under a hold. They keep their claim to memory until it ends.
-    private var committing: [(ticket: ProgramWorkers.Ticket, shard: ShardID, waiter: Waiter)] = []
+    private var committing: [Commit] = []
 
     init(_ raft: RaftDriver, writes: WritePipeline, workers: ProgramWorkers) {
         (self.raft, self.writes, self.workers) = (raft, writes, workers)
@@ -75,29 +83,45 @@ final class LongPrograms {
     }
 
     /// Ends the job's run, if it has one: cancels the evaluation, and gives up the worker and the hold.
+    ///
+    /// After an evaluation, the hold lasts until the queued entries are applied. Reads do not wait for the effects of
+    /// programs, and could find a record expired that these renew. Precondition: the job's effects are not only staged.
     func endRun(of job: inout ProgramJob) {
         guard let run = job.run.take() else { return }
-        if run.holdsShard {
-            writes.holds.end(job.shard)
-            raft.markDirty()
-        }
-        guard run.holdsShard, run.outcome != nil, writes.holds.contains(job.shard) else {
+        guard run.holdsShard, run.outcome != nil else {
+            if run.holdsShard { endHold(of: job.shard) }
             return workers.release(run.ticket)
         }
         workers.discardOutcome(of: run.ticket)
-        committing.append((run.ticket, job.shard, job.waiter))
+        committing.append(
+            Commit(
+                ticket: run.ticket, shard: job.shard, waiter: job.waiter,
+                heldThrough: writes.lastQueuedEntry))
+        releaseCommitted()
     }
 
-    /// Releases the workers of the programs whose commits have ended, or with `all` of every one.
-    func releaseCommitted(all: Bool = false) {
+    /// Ends the holds of the programs whose effects are applied, and releases their workers.
+    func releaseCommitted() {
         guard !committing.isEmpty else { return }
-        for entry in exchange(&committing, with: []) {
-            if all || !writes.holds.contains(entry.shard) {
-                workers.release(entry.ticket)
+        let leads = raft.isLeader && !raft.isFailed
+        for var commit in exchange(&committing, with: []) {
+            // Queued entries may have been refused.
+            commit.heldThrough = commit.heldThrough.map { min($0, writes.lastQueuedEntry) }
+            if let last = commit.heldThrough, last <= raft.store.state.applied.index || !leads {
+                commit.heldThrough = nil
+                endHold(of: commit.shard)
+            }
+            if leads, writes.holds.contains(commit.shard) {
+                committing.append(commit)
             } else {
-                committing.append(entry)
+                workers.release(commit.ticket)
             }
         }
+    }
+
+    private func endHold(of shard: ShardID) {
+        writes.holds.end(shard)
+        raft.markDirty()
     }
 }
 

@@ -139,7 +139,7 @@ final class ProgramQueue {
     func abandon() {
         // The last first, so that no worker is granted to a job that is about to end.
         for index in jobs.indices.reversed() { long.endRun(of: &jobs[index]) }
-        long.releaseCommitted(all: true)
+        long.releaseCommitted()
         let waiters = jobs.map(\.waiter)
         (jobs, jobBytes, former, writes.reservations) = ([], 0, FormerRecords(), KeyReservations())
         for waiter in waiters { raft.respondNotLeader(waiter) }
@@ -312,6 +312,7 @@ final class ProgramQueue {
             // Only a transaction on tables waits here, possibly for another shard's hold.
             guard job.transaction == nil || context.now < job.deadline else { throw Self.late }
             writes.clock.observe(attempt.lastSequencer)
+            defer { log.logStaged() }
             return try long.withoutHold(of: job) { () throws(DatabaseError) in
                 try commit(attempt, of: job, in: owned)
             }
