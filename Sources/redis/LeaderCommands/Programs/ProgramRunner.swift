@@ -130,6 +130,8 @@ public struct ProgramRunner {
                 }
                 append(reply, to: command)
                 if replyBytes > Limits.programBytesMax { workspace.fail(Self.repliesTooLarge) }
+                // A command with invalid arguments reaches no record, and would never look at the clock.
+                try? workspace.budget.reserve(0)
                 return workspace.failure == nil
             }
         }

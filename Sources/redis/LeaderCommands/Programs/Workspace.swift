@@ -26,6 +26,8 @@ final class Workspace: RecordStore {
 
     /// The memory for a version of a record in `entries` or `undo`, besides its key and content.
     private static let entryBytes = 192
+    /// The memory for an element of `createdKeys`, besides the key. A key is added each time that it is created.
+    private static let createdKeyBytes = 48
     /// The size of a record in the log, besides its key and content.
     private static let overheadBytes = 48
 
@@ -161,7 +163,10 @@ final class Workspace: RecordStore {
 
     func setValue(_ value: NewValue?, of key: Bytes) throws(DatabaseError) {
         // Checks for a claim, and tells the host that the program depends on the key.
-        if try self.value(of: key) == nil, value != nil { createdKeys.append(key) }
+        if try self.value(of: key) == nil, value != nil {
+            createdKeys.append(key)
+            budget.recordBytes += Self.createdKeyBytes + key.count
+        }
         try write(value, to: HashedBytes(key))
     }
 
