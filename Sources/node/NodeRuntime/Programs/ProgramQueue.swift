@@ -333,7 +333,9 @@ final class ProgramQueue {
     ) {
         job.cpuTime = job.cpuTime + time
         intake.costs.charge(time, to: [owned], group: raft.store.group, for: job.waiter)
-        if attempt.misses.keys.isEmpty { meter.charge(time, of: attempt.output, job, in: owned) }
+        if attempt.misses.keys.isEmpty, attempt.missingKeys == nil {
+            meter.charge(time, of: attempt.output, job, in: owned)
+        }
         job.misses = []
         if !attempt.misses.keys.isEmpty {
             job.waitsForCopy = attempt.misses.readBytes > FormerRecords.programBytesMax
