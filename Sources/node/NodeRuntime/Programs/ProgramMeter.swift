@@ -38,8 +38,7 @@ struct ProgramMeter {
                     bytes: job.program.byteCount / share, job.waiter)
             }
         }
-        let written = ProgramCharges.bytes(
-            for: output.effects, sentBytes: job.program.commands.count)
+        let written = ProgramCharges.bytes(for: output.effects, sentBytes: job.program.byteCount)
         intake.costs.surcharge(bytes: written, to: owned.shard.table, for: job.waiter)
         writes.counter.countResponse(bytes: sent, owned, job.waiter)
         intake.costs.load.add(bytes: sent, to: owned, group: raft.store.group)
