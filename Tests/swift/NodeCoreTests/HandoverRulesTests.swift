@@ -56,6 +56,14 @@ import Testing
         #expect(partial.completeHolders(of: wanted) == nil)
     }
 
+    @Test func aShardWithinALargeCommitIsNotSalvaged() throws {
+        var locked = try state(after: create)
+        _ = locked.apply(CommitStep(.begin(nil), of: 7, in: id, Epoch(1)), sequencer: floor)
+        #expect(locked.completeHolders(of: shard(at: 1, in: source)) == nil)
+        _ = locked.apply(CommitStep(.abort, of: 7, in: id, Epoch(1)), sequencer: floor)
+        #expect(locked.completeHolders(of: shard(at: 1, in: source))?.count == 1)
+    }
+
     @Test func onlyAnAcceptedReactivationUnfencesAShard() throws {
         func reactivate(at epoch: UInt32) -> LogCommand {
             .shard(.activate(shard(at: epoch, in: source), .range, from: .none, floor: .zero))

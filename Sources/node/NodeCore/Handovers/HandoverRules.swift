@@ -57,14 +57,15 @@ extension GroupState {
         return isAdvancing && !hasPassed ? .pending : .impossible
     }
 
-    /// Returns this group's shards that together have all keys of `shard`, or nil if some are missing, incomplete or of
-    /// a later epoch. It is called on the source after an unsafe quorum recovery has lost the fence of `shard`.
+    /// Returns this group's shards that together have all keys of `shard`, or nil if some are missing, incomplete, locked
+    /// by a large commit or of a later epoch. It is called on the source after an unsafe quorum recovery has lost the
+    /// fence of `shard`.
     public func completeHolders(of shard: Shard) -> [OwnedShard]? {
         let holders = shards.elements.filter {
             $0.shard.table == shard.table && $0.shard.range.overlaps(shard.range)
         }
         let isComplete =
-            holders.allSatisfy { $0.isWhole && $0.shard.epoch <= shard.epoch }
+            holders.allSatisfy { $0.isWhole && !$0.isLocked && $0.shard.epoch <= shard.epoch }
             && shard.range.without(holders.map(\.shard.range)).isEmpty
         return isComplete ? holders : nil
     }
