@@ -24,22 +24,25 @@ extension GroupState {
         return commit
     }
 
-    /// Throws if the command would change, copy, compare or delete a locked shard. The error makes the controller send
-    /// it again. A copy into the shard continues, because it yields to newer records.
+    /// Throws if the command must wait for a locked shard. The error makes the controller send it again.
     func checkUnlocked(for command: LogCommand) throws(DatabaseError) {
-        for held in shards.elements where held.isLocked {
-            let shard = held.shard
-            let isAffected =
-                switch command {
-                case .shard(.advance), .ingested, .sourceRevived, .resync: false
-                case .shard(.raiseEpoch(let table, _)): shard.table == table
-                case .shard(.merge(let id, _, let neighbour, _)):
-                    shard.id == id || shard.id == neighbour
-                case .shard(.adopt(let new, _, _)):
-                    shard.table == new.table && shard.range.overlaps(new.range)
-                case .shard, .createShard, .dropShard: shard.id == command.shardID
-                }
-            if isAffected { throw .locked(shard.id) }
+        for held in shards.elements where held.isLocked && command.needsUnlocked(held.shard) {
+            throw .locked(held.shard.id)
+        }
+    }
+}
+
+extension LogCommand {
+    /// Whether it would change, copy, compare or delete the shard. A copy into a locked shard continues, because it
+    /// yields to newer records.
+    public func needsUnlocked(_ shard: Shard) -> Bool {
+        switch self {
+        case .shard(.advance), .ingested, .sourceRevived, .resync: false
+        case .shard(.raiseEpoch(let table, _)): shard.table == table
+        case .shard(.merge(let id, _, let neighbour, _)): shard.id == id || shard.id == neighbour
+        case .shard(.adopt(let new, _, _)):
+            shard.table == new.table && shard.range.overlaps(new.range)
+        case .shard, .createShard, .dropShard: shard.id == shardID
         }
     }
 }

@@ -67,18 +67,20 @@ public struct LoadMeter: Sendable {
 
     /// Counts one operation on a shard of `group`. `routedKey` is its key, and `bytes` the size of its request.
     public mutating func count(
-        _ owned: OwnedShard, group: GroupID, isWrite: Bool, bytes: Int = 0,
+        _ owned: OwnedShard, group: GroupID, isWrite: Bool, bytes: Int = 0, times: UInt64 = 1,
         routedKey: UnsafeRawBufferPointer
     ) {
         guard let index = position(of: owned.shard.id, group) else { return }
         if isWrite {
-            slots[index].writes.add(1)
-            slots[index].bytesWritten.add(UInt64(bytes))
+            slots[index].writes.add(times)
+            slots[index].bytesWritten.add(UInt64(bytes) &* times)
         } else {
-            slots[index].reads.add(1)
-            slots[index].bytesRead.add(UInt64(bytes))
+            slots[index].reads.add(times)
+            slots[index].bytesRead.add(UInt64(bytes) &* times)
         }
-        let weight = 1 + Self.weight(ofBytes: bytes, isWrite: isWrite)
+        let weight =
+            (1 + Self.weight(ofBytes: bytes, isWrite: isWrite))
+            &* min(times, Self.samplesPerPageMax * KeySampler.interval)
         for _ in 0..<keys.samplesDue(after: weight) { sample(index, routedKey) }
     }
 

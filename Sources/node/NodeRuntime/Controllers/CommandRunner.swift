@@ -98,8 +98,10 @@ final class CommandRunner {
             let replica = try leader(of: group)
             // The watermark would not advance.
             guard replica.store.firstIncompleteCommit == nil else {
+                replica.programs.log.commits.commandTurns.keepForMark(at: context.now)
                 throw DatabaseError.locked(replica.store.lockedShards[0])
             }
+            replica.programs.log.commits.commandTurns.didLogMark()
             replica.logMark(waiter)
         case .renewPages(let group, let table, let range):
             services.backup.pages?.renew(range, of: table, in: group)
@@ -201,6 +203,7 @@ final class CommandRunner {
         }
         try replica.handovers.checkProposal(command)
         try replica.writes.enqueue(command, waiter: waiter)
+        replica.programs.log.commits.keepTurns(where: command.needsUnlocked)
     }
 
     /// Responds as soon as `target` can take the shard's records from `source`, or cannot by `deadline`.

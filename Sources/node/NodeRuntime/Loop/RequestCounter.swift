@@ -44,6 +44,25 @@ final class RequestCounter {
         costs.load.count(owned, group: group, isWrite: isWrite, bytes: bytes, routedKey: routedKey)
     }
 
+    /// Counts `times` commands of a program, of `bytes` each, as if they all used one key.
+    func count(
+        _ owned: OwnedShard, routedKey: UnsafeRawBufferPointer, isWrite: Bool, bytes: Int,
+        times: Int, _ waiter: Waiter
+    ) {
+        let (request, count, total) = (costRequest(owned, waiter), UInt64(times), bytes * times)
+        if isWrite { admittedWrites += count } else { admittedReads += count }
+        let weight = NodeTime(weight: NodeTime(isWrite: isWrite, bytes: bytes).weight * count)
+        costs.tableLoads.add(
+            to: owned.shard.table, operations: count, records: times, received: total,
+            nodeTime: costs.count(weight))
+        costs.addToBatch(request, operations: times, bytes: total)
+        if isWrite, costs.isMeasuring {
+            unchargedWrites.add(request, operations: times, bytes: total)
+        }
+        costs.load.count(
+            owned, group: group, isWrite: isWrite, bytes: bytes, times: count, routedKey: routedKey)
+    }
+
     /// Makes a request that was counted before pay for more bytes in this turn's log entries.
     func countLogged(bytes: Int, _ owned: OwnedShard, _ waiter: Waiter) {
         if costs.isMeasuring { unchargedWrites.add(costRequest(owned, waiter), bytes: bytes) }

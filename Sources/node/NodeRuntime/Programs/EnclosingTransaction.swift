@@ -12,10 +12,18 @@ struct EnclosingTransaction {
         "transaction too large: with a table, its commands, replies and changed pages can have at most"
             + " \(Limits.atomicBytesMax >> 20) MiB; nothing was applied")
 
+    /// The shards that it uses besides the program's.
+    let otherShards: Set<ShardID>
     private let request: Bytes
 
     /// Copies the operation, which must be a valid `transact` with a program.
-    init(_ operation: ClientOperation) { request = Bytes(operation.bytes) }
+    init(_ operation: ClientOperation, _ transaction: Transaction) {
+        request = Bytes(operation.bytes)
+        otherShards = Set(transaction.shards.filter { $0 != transaction.program?.shard })
+    }
+
+    /// Whether it cannot be logged, because another program holds one of `otherShards`.
+    func waits(for holds: ShardHolds) -> Bool { otherShards.contains(where: holds.contains) }
 
     var byteCount: Int { request.count }
 
@@ -25,6 +33,8 @@ struct EnclosingTransaction {
         _ output: ProgramRunner.Output, keyHashes: [UInt64], for waiter: Waiter,
         to writes: WritePipeline, at now: Instant
     ) throws(DatabaseError) -> Bool {
+        // This comes first, because it bounds the number of effects.
+        let replaced = try replacingProgram(with: output)
         // The program has checked the room for its effects. Their size only limits the reads that wait for them.
         var demand = WriteDemand()
         demand.updateCount = 0
@@ -32,7 +42,7 @@ struct EnclosingTransaction {
         let keys = keyHashes.map {
             RequestQueue.Subject(keyHash: $0, presentBytes: 0, demand: demand)
         }
-        return try Self.decode(replacingProgram(with: output)) {
+        return try Self.decode(replaced) {
             (operation, transaction) throws(DatabaseError) in
             try writes.log(
                 operation, transaction, waiter,
@@ -55,6 +65,7 @@ struct EnclosingTransaction {
             value.writeResult(
                 output.result.encode(), group: program.group, program.shard, program.epoch)
             for effect in output.effects {
+                guard value.count <= Limits.atomicBytesMax else { break }
                 value.writeEffect(
                     effect.value, of: effect.key.bytes, group: program.group, program.shard,
                     program.epoch)

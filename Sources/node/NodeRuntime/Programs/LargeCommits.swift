@@ -41,6 +41,7 @@ final class LargeCommits {
     /// The shards that a commit has locked or is about to lock, while this replica leads. Their programs and requests
     /// wait in `ShardHolds`.
     private(set) var heldShards: Set<ShardID> = []
+    var commandTurns = CommandTurns()
     /// Lets the commits take turns.
     private var turn = 0
     private var discarded: [CommitParts] = []
@@ -73,6 +74,14 @@ final class LargeCommits {
             parts: CommitParts(effects, result: result, group: store.group, job.shard, job.epoch))
         log(CommitStep(.begin(job.number), of: id, in: job.shard, job.epoch))
         updateHolds()
+    }
+
+    /// Keeps a turn for a controller's command on each held shard that it needs.
+    func keepTurns(where isNeeded: (Shard) -> Bool) {
+        for id in heldShards {
+            guard let shard = store.state.shards[id]?.shard, isNeeded(shard) else { continue }
+            commandTurns.keep(on: shard, at: context.now)
+        }
     }
 
     /// Call after each applied batch, with the commits that it has ended.

@@ -23,6 +23,9 @@ final class LongPrograms {
         var holdsShard: Bool { heldAfter != nil }
         var hasStarted: Bool { ticket.hasStarted }
         var outcome: WorkerEvaluation.Outcome? { ticket.outcome }
+
+        /// Leaves the effects to the large commit that has them, which would otherwise copy them at its first change.
+        func dropEffects() { ticket.dropEffects() }
     }
 
     /// A program whose effects are on their way through the log. It keeps its claim to memory until its shard is free.

@@ -40,6 +40,8 @@ struct ProgramJob {
     /// Whether the last attempt needed a range of keys from the former owner.
     var missedKeys = false
     var readAhead = PageReadAheadBudget()
+    /// The summary of the last attempt's output, if that is large.
+    var summary: ProgramSummary?
     /// The CPU time of all attempts.
     var cpuTime = Nanoseconds.zero
 

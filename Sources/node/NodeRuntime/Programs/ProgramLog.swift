@@ -49,7 +49,10 @@ final class ProgramLog {
 
     /// Throws if the shard must not be split, because it has pages of collections or may get some.
     func checkSplit(of shard: ShardID) throws(DatabaseError) {
-        if commits.heldShards.contains(shard) { throw .locked(shard) }
+        if commits.heldShards.contains(shard) {
+            commits.keepTurns { $0.id == shard }
+            throw .locked(shard)
+        }
         try splitCheck.check(shard, of: raft, unapplied: knowsUnapplied ? unapplied : nil)
     }
 
@@ -73,7 +76,7 @@ final class ProgramLog {
         guard job.code.isWrite || output.effects.isEmpty else {
             throw DatabaseError(.invalidRequest, "protocol error: a query must not write")
         }
-        let result = output.result.encode()
+        let result = job.summary?.result ?? output.result.encode()
         // No replica could apply it.
         guard result.count <= Limits.programBytesMax + (512 << 10) else {
             throw DatabaseError(.tooLarge, "the replies are too large; nothing was applied")

@@ -29,22 +29,54 @@ struct ProgramMeter {
 
     /// Counts a program once, when it has its final output.
     func count(_ output: ProgramRunner.Output, of job: ProgramJob, in owned: OwnedShard) {
-        let (result, share) = (output.result, max(1, output.result.replies.count))
-        let sent = result.replies.reduce(0) { $0 + $1.count }
-        for key in output.keys {
-            key.withUnsafeBytes(owned.partitioning.routedKey).withUnsafeBytes { routedKey in
-                writes.counter.count(
-                    owned, routedKey: routedKey, isWrite: job.code.isWrite,
-                    bytes: job.program.byteCount / share, job.waiter)
-            }
+        let commandBytes = job.program.byteCount / max(1, output.result.replies.count)
+        if let summary = job.summary {
+            countCommands(summary, bytes: commandBytes, of: job, in: owned)
+        } else {
+            countCommands(output, bytes: commandBytes, of: job, in: owned)
         }
-        let written = ProgramCharges.bytes(for: output.effects, sentBytes: job.program.byteCount)
+        let sent = job.summary?.replyBytes ?? output.result.replies.reduce(0) { $0 + $1.count }
+        let written =
+            job.summary?.writtenBytes
+            ?? ProgramCharges.bytes(for: output.effects, sentBytes: job.program.byteCount)
         intake.costs.surcharge(bytes: written, to: owned.shard.table, for: job.waiter)
         writes.counter.countResponse(bytes: sent, owned, job.waiter)
         intake.costs.load.add(bytes: sent, to: owned, group: raft.store.group)
         for name in output.runs.abortedNames(isTransaction: job.program.isTransaction) {
             raft.context.metrics.abortedPrograms.increment()
             intake.costs.aborts.record(name, in: owned.shard.table, now: raft.context.now)
+        }
+    }
+
+    private func countCommands(
+        _ summary: ProgramSummary, bytes: Int, of job: ProgramJob, in owned: OwnedShard
+    ) {
+        func cpuTime(for duration: Nanoseconds) -> Nanoseconds {
+            Nanoseconds(job.cpuTime.count.share(duration.count, of: max(1, summary.duration.count)))
+        }
+        for sample in summary.keys {
+            sample.key.withUnsafeBytes(owned.partitioning.routedKey).withUnsafeBytes {
+                writes.counter.count(
+                    owned, routedKey: $0, isWrite: job.code.isWrite, bytes: bytes,
+                    times: sample.commandCount, job.waiter)
+                intake.costs.load.sample(
+                    $0, of: owned, group: raft.store.group, time: cpuTime(for: sample.duration))
+            }
+        }
+        for var line in summary.lines {
+            line.cpuTime = cpuTime(for: line.cpuTime)
+            intake.costs.commandCosts.add(line)
+        }
+    }
+
+    private func countCommands(
+        _ output: ProgramRunner.Output, bytes: Int, of job: ProgramJob, in owned: OwnedShard
+    ) {
+        for key in output.keys {
+            key.withUnsafeBytes(owned.partitioning.routedKey).withUnsafeBytes {
+                writes.counter.count(
+                    owned, routedKey: $0, isWrite: job.code.isWrite, bytes: bytes, job.waiter)
+            }
         }
         // The commands share the CPU time in proportion to their durations, which are cheaper to read.
         let duration = max(1, output.runs.reduce(0) { $0 + $1.duration.count })

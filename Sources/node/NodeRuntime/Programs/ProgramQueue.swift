@@ -100,6 +100,7 @@ final class ProgramQueue {
 
     /// Cancels the evaluations under a hold that an applied command has made void.
     func didApply(_ command: LogCommand) {
+        log.commits.commandTurns.didApply(command)
         guard case .shard(let command) = command else { return }
         for index in jobs.indices
         where jobs[index].run?.holdsShard == true && command.disturbs(jobs[index].shard) {
@@ -176,7 +177,11 @@ final class ProgramQueue {
         jobs = waiting
         guard !raft.isFailed else { return abandon() }
         jobBytes = waiting.reduce(0) { $0 + $1.byteCount }
-        let behind = Set(waiting.lazy.filter { $0.isDelayed && $0.size == .short }.map(\.shard))
+        var behind: Set<ShardID> = []
+        for job in waiting where job.isDelayed && job.size == .short {
+            behind.insert(job.shard)
+            behind.formUnion(job.transaction?.otherShards ?? [])
+        }
         if !behindHolds.isSubset(of: behind) { raft.markDirty() }
         behindHolds = behind
         if isPostponed { raft.postpone() }
@@ -191,7 +196,9 @@ final class ProgramQueue {
             if job.run?.hasStarted == true {
                 return try finishRun(&job, isStateKnown: isStateKnown)
             }
-            let isHeld = writes.holds.contains(job.shard) && job.run?.holdsShard != true
+            let isHeld =
+                writes.holds.contains(job.shard) && job.run?.holdsShard != true
+                || job.transaction?.waits(for: writes.holds) == true
             if isHeld || job.size != .short { extendDeadline(of: &job) }
             guard context.now < job.deadline else { throw job.isDelayed ? Self.busy : Self.late }
             guard !isHeld else { return wait(&job) }
@@ -217,6 +224,9 @@ final class ProgramQueue {
                 return true
             }
             guard job.size == .short else {
+                guard job.run?.holdsShard == true || !yieldsToCommand(job) else {
+                    return wait(&job)
+                }
                 guard long.hasWorker(for: &job),
                     job.run!.holdsShard || !behindHolds.contains(job.shard)
                 else { return false }
@@ -228,6 +238,10 @@ final class ProgramQueue {
             }
             guard isStateKnown, !log.isFull else { return false }
             let attempt = try evaluateOnLoop(&job, in: owned, .logged, wallClock: wallClock)
+            if yieldsToCommand(job), log.commits.isNeeded(for: attempt.output?.effects ?? []) {
+                job.size = .long
+                return false
+            }
             return try commit(attempt, of: job, in: owned)
         } catch {
             raft.refuse(job.waiter, error)
@@ -241,6 +255,10 @@ final class ProgramQueue {
         .overloaded,
         "the command waited too long for long scripts, transactions or a moving shard; nothing was"
             + " applied")
+
+    private func yieldsToCommand(_ job: ProgramJob) -> Bool {
+        log.commits.commandTurns.isKept(on: job.shard, at: context.now)
+    }
 
     /// Lets a job that cannot start give back its worker. Returns false, for `attempt`.
     private func wait(_ job: inout ProgramJob) -> Bool {
@@ -308,14 +326,18 @@ final class ProgramQueue {
         if !exchange(&run.isCounted, with: true) {
             learn(from: attempt, cpuTime: cpuTime, of: &job, in: owned)
         }
-        if attempt.output != nil, run.holdsShard {
-            // Only a transaction on tables waits here, possibly for another shard's hold.
+        if let output = attempt.output, run.holdsShard {
+            // It gives up its own hold, or two transactions could wait for each other.
+            guard job.transaction?.waits(for: writes.holds) != true else { return wait(&job) }
+            // Only a transaction on tables waits here.
             guard job.transaction == nil || context.now < job.deadline else { throw Self.late }
             writes.clock.observe(attempt.lastSequencer)
             defer { log.logStaged() }
-            return try long.withoutHold(of: job) { () throws(DatabaseError) in
+            let isDone = try long.withoutHold(of: job) { () throws(DatabaseError) in
                 try commit(attempt, of: job, in: owned)
             }
+            if isDone, log.commits.isNeeded(for: output.effects) { run.dropEffects() }
+            return isDone
         }
         if let output = attempt.output {
             if respondUnlogged(output, to: job, in: owned) { return true }
@@ -332,6 +354,7 @@ final class ProgramQueue {
         in owned: OwnedShard
     ) {
         job.cpuTime = job.cpuTime + time
+        job.summary = attempt.summary
         intake.costs.charge(time, to: [owned], group: raft.store.group, for: job.waiter)
         if attempt.misses.keys.isEmpty, attempt.missingKeys == nil {
             meter.charge(time, of: attempt.output, job, in: owned)
@@ -360,7 +383,7 @@ final class ProgramQueue {
     ) -> Bool {
         guard !output.hasUnloggedExpiry, output.effects.isEmpty else { return false }
         meter.count(output, of: job, in: owned)
-        intake.respond(to: job.waiter, with: output.result)
+        intake.respond(to: job.waiter, withEncoded: job.summary?.result ?? output.result.encode())
         return true
     }
 

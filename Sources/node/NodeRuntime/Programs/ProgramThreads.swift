@@ -72,7 +72,11 @@ final class WorkerEvaluation: ProgramThread, @unchecked Sendable {
         guard let view = view.take() else { return }
         let start = threadClock()
         let attempt = Result { () throws(DatabaseError) in
-            try view.evaluate(program, scripts: engine)
+            var attempt = try view.evaluate(program, scripts: engine)
+            attempt.summary = attempt.output.flatMap {
+                ProgramSummary($0, sentBytes: program.byteCount)
+            }
+            return attempt
         }
         engine.freeMemory()
         outcome = (attempt, threadClock() - start)

@@ -247,7 +247,11 @@ final class ProgramWaits {
 extension RequestIntake {
     /// Sends the result of a program that is not logged.
     func respond(to waiter: Waiter, with result: ProgramResult) {
-        result.encode().withUnsafeBytes {
+        respond(to: waiter, withEncoded: result.encode())
+    }
+
+    func respond(to waiter: Waiter, withEncoded result: Bytes) {
+        result.withUnsafeBytes {
             responder.reply(waiter, flags: [], sequencer: .zero, payload: $0)
         }
     }

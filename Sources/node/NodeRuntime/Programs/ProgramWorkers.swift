@@ -23,6 +23,12 @@ final class ProgramWorkers {
         }
 
         var hasStarted: Bool { evaluation != nil || outcome != nil }
+
+        func dropEffects() {
+            guard var attempt = try? outcome?.attempt.get() else { return }
+            attempt.output?.effects = []
+            outcome?.attempt = .success(attempt)
+        }
     }
 
     /// A value that other threads use too.
@@ -131,11 +137,14 @@ final class ProgramWorkers {
         if ticket.isGranted { dispatch() }
     }
 
-    /// Drops the ticket's outcome. Freeing many effects takes long, so another thread does it.
+    /// Drops the ticket's outcome. Freeing many effects, replies or keys takes long, so another thread does it.
     func discardOutcome(of ticket: Ticket) {
         let shared = Shared(ticket.outcome.take())
-        let count = shared.value.withLock { (try? $0?.attempt.get())?.output?.effects.count ?? 0 }
-        guard count > 1_024 else { return }
+        let isLarge = shared.value.withLock { outcome in
+            guard let attempt = try? outcome?.attempt.get() else { return false }
+            return attempt.summary != nil || attempt.misses.keys.count > ProgramSummary.threshold
+        }
+        guard isLarge else { return }
         cleaner = cleaner ?? (try? WorkerThread(name: "program-free", isBackground: true))
         cleaner?.submit { shared.value.withLock { $0 = nil } }
     }

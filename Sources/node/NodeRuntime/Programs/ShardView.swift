@@ -10,6 +10,7 @@ import ValueCore
 struct ProgramAttempt: Sendable {
     /// Nil if the program must be evaluated again.
     var output: ProgramRunner.Output?
+    var summary: ProgramSummary?
     /// The hashes of the storage keys that were read. Pages are left out: only programs write them.
     var keyHashes: [UInt64] = []
     /// Whether a key that was read has an ordinary write that is not applied yet, so that its value is unknown.

@@ -156,7 +156,7 @@ extension GroupReplica {
         guard let program = transaction.program else {
             return try writes.log(operation, transaction, waiter, lookingUntil: end)
         }
-        try programs.admit(program, waiter, within: EnclosingTransaction(operation))
+        try programs.admit(program, waiter, within: EnclosingTransaction(operation, transaction))
         return true
     }
 

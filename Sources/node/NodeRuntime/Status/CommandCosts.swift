@@ -33,7 +33,7 @@ struct CommandCosts {
                 + ",\"cpu_ns\":\(cpuTime.count),\"p99_us\":\(durations.percentile(perMille: 990) ?? 0)}"
         }
 
-        fileprivate mutating func add(_ call: Call) {
+        mutating func add(_ call: Call) {
             calls += 1
             errors += call.outcome == .failed ? 1 : 0
             aborts += call.outcome == .aborted ? 1 : 0
@@ -76,13 +76,24 @@ struct CommandCosts {
     }
 
     mutating func add(_ call: Call) {
-        cpuTimes.add(call.cpuTime, to: String(call.name.prefix { $0 != " " }))
-        if current.count >= Self.namesMax, current[call.name] == nil {
+        prepareLine(call.name, adding: call.cpuTime)
+        current[call.name, default: Line(name: call.name)].add(call)
+    }
+
+    /// Adds many calls of one command.
+    mutating func add(_ line: Line) {
+        prepareLine(line.name, adding: line.cpuTime)
+        current[line.name] = current[line.name]?.merged(with: line) ?? line
+    }
+
+    /// Adds to the command's cumulative time, and makes room for its line.
+    private mutating func prepareLine(_ name: String, adding time: Nanoseconds) {
+        cpuTimes.add(time, to: String(name.prefix { $0 != " " }))
+        if current.count >= Self.namesMax, current[name] == nil {
             for line in Self.sorted(current).dropFirst(Self.namesMax / 2) {
                 current[line.name] = nil
             }
         }
-        current[call.name, default: Line(name: call.name)].add(call)
     }
 
     /// Starts a new period.

@@ -1,0 +1,71 @@
+import KVBase
+import LeaderCommands
+
+/// What the event loop needs to know about a large output. The worker prepares it, so that the loop does no work for
+/// each command or record.
+struct ProgramSummary: Sendable {
+    /// One key that stands for consecutive commands.
+    struct KeySample: Sendable {
+        let key: Bytes
+        let commandCount: Int
+        let duration: Nanoseconds
+    }
+
+    /// An output is large if it has more commands, effects or messages than this.
+    static let threshold = 1_024
+    /// The most key samples, and the most scripts that have a line of their own.
+    static let detailsMax = 256
+
+    /// The encoded result.
+    let result: Bytes
+    let replyBytes: Int
+    /// What the effects count as for quotas.
+    let writtenBytes: Int
+    /// The duration of all commands.
+    let duration: Nanoseconds
+    private(set) var keys: [KeySample] = []
+    /// The calls of each command, with their duration in place of the CPU time.
+    private(set) var lines: [CommandCosts.Line] = []
+
+    /// Returns nil unless the output is large. `sentBytes` is the size of the program.
+    init?(_ output: ProgramRunner.Output, sentBytes: Int) {
+        let runs = output.runs
+        guard max(runs.count, output.effects.count, output.result.messages.count) > Self.threshold
+        else { return nil }
+        result = output.result.encode()
+        replyBytes = output.result.replies.reduce(0) { $0 + $1.count }
+        writtenBytes = ProgramCharges.bytes(for: output.effects, sentBytes: sentBytes)
+        duration = runs.reduce(.zero) { $0 + $1.duration }
+        sampleKeys(of: output)
+        var indexes: [String: Int] = [:]
+        for run in runs {
+            var name = run.name
+            if lines.count >= Self.detailsMax, indexes[name] == nil, name.hasPrefix("script ") {
+                name = "script (other)"
+            }
+            if indexes[name] == nil {
+                indexes[name] = lines.count
+                lines.append(CommandCosts.Line(name: name))
+            }
+            lines[indexes[name]!].add(
+                CommandCosts.Call(
+                    name: name, outcome: run.outcome, cpuTime: run.duration, duration: run.duration)
+            )
+        }
+    }
+
+    private mutating func sampleKeys(of output: ProgramRunner.Output) {
+        let count = output.keys.count
+        let step = max(1, (count + Self.detailsMax - 1) / Self.detailsMax)
+        // A fixed position would always find the same command of a repeating pattern.
+        var random = SeededRandom(seed: UInt64(count))
+        for start in stride(from: 0, to: count, by: step) {
+            let range = start..<min(start + step, count)
+            let runs = output.runs[range.clamped(to: output.runs.indices)]
+            keys.append(
+                KeySample(
+                    key: output.keys[start + Int(random.below(UInt64(range.count)))],
+                    commandCount: range.count, duration: runs.reduce(.zero) { $0 + $1.duration }))
+        }
+    }
+}
