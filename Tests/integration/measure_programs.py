@@ -9,10 +9,13 @@ import argparse
 import contextlib
 import multiprocessing
 import pathlib
+import queue
 import random
+import socket
 import statistics
 import subprocess
 import tempfile
+import threading
 import time
 from collections.abc import Callable, Iterator
 from multiprocessing.synchronize import Event
@@ -55,13 +58,25 @@ def terms(cluster: Cluster) -> int:
 
 
 def write_until(stop: Event, port: int, results: "multiprocessing.Queue[list[float]]") -> None:
-    """Sends 500 commands per second, and counts each latency from when the command was due."""
-    client, latencies, due = redis.Redis(port=port, db=2, socket_timeout=60), [], time.monotonic()
-    while not stop.is_set():
-        time.sleep(max(0, due - time.monotonic()))
-        client.lpush("other", "x") if len(latencies) % 2 else client.rpop("other")
-        latencies.append(time.monotonic() - due)
-        due += 0.002
+    """Sends 500 writes per second to database 2, without waiting for the replies."""
+    sent: queue.SimpleQueue[float | None] = queue.SimpleQueue()
+    with socket.create_connection(("127.0.0.1", port), timeout=60) as connection, connection.makefile("rb") as replies:
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        connection.sendall(b"SELECT 2\r\n")
+        replies.readline()
+
+        def send() -> None:
+            while not stop.wait(0.002):
+                sent.put(time.monotonic())
+                connection.sendall(b"LPUSH other x\r\n")
+            sent.put(None)
+
+        threading.Thread(target=send).start()
+        latencies = []
+        while (began := sent.get()) is not None:
+            reply = replies.readline()
+            assert reply.startswith(b":"), reply
+            latencies.append(time.monotonic() - began)
     results.put(latencies)
 
 
@@ -107,7 +122,8 @@ def long_programs(options: argparse.Namespace) -> None:
                 client.eval(ENDLESS, 1, "counter")
             assert not client.exists("counter")
 
-        measure("script that runs into the CPU limit", run_endless)
+        if not options.skip_endless:
+            measure("script that runs into the CPU limit", run_endless)
         for count in options.jobs:
             delay_jobs(client, count)
             time.sleep(10)
@@ -178,6 +194,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("measurements", nargs="+", choices=measurements)
     parser.add_argument("--jobs", type=int, nargs="*", default=[100_000], help="the sizes of backlogs of 1 KB jobs")
+    parser.add_argument("--skip-endless", action="store_true", help="leave out the script that runs for `program.time`")
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--baseline", type=pathlib.Path, metavar="DIR")
     options = parser.parse_args()

@@ -21,7 +21,16 @@ extension StoreMap {
         _ body: (UnsafeRawBufferPointer?) -> R
     ) throws(DatabaseError) -> R {
         guard !isEmpty, let store = physicalStore(of: key) else { return try reader.get(key, body) }
-        return try Self.withKey(key, in: store) { physical -> Result<R, DatabaseError> in
+        return try Self.get(key, in: store, from: reader, body)
+    }
+
+    /// Not inlined, because every read would then look up the type metadata of this `Result`.
+    @inline(never)
+    private static func get<R>(
+        _ key: UnsafeRawBufferPointer, in store: StoreID, from reader: any EngineReader,
+        _ body: (UnsafeRawBufferPointer?) -> R
+    ) throws(DatabaseError) -> R {
+        try withKey(key, in: store) { physical -> Result<R, DatabaseError> in
             do throws(DatabaseError) {
                 return .success(try reader.get(physical, body))
             } catch {

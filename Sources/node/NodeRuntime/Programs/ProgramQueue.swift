@@ -33,6 +33,7 @@ final class ProgramQueue {
     private let long: LongPrograms
     let waits: ProgramWaits
     private let meter: ProgramMeter
+    @exclusivity(unchecked) private var timer: EvaluationTimer
     private var jobs: [ProgramJob] = []
     private var jobBytes = 0
     /// The shards with short programs that have waited for a hold. These run before the next hold begins.
@@ -46,6 +47,7 @@ final class ProgramQueue {
     ) {
         (self.raft, context, self.writes) = (raft, raft.context, writes)
         (self.importer, self.intake, self.workers) = (importer, intake, workers)
+        timer = EvaluationTimer(cpuClock: intake.vitals.threadClock)
         long = LongPrograms(raft, writes: writes, workers: workers)
         listings = KeyListings(raft, writes: writes, importer: importer)
         waits = ProgramWaits(raft, intake: intake)
@@ -279,15 +281,17 @@ final class ProgramQueue {
     private func evaluateOnLoop(
         _ job: inout ProgramJob, in owned: OwnedShard, _ basis: ShardView.Basis, wallClock: UInt64
     ) throws(DatabaseError) -> ProgramAttempt {
-        let (clock, thread) = (intake.vitals.threadClock, workers.loopThread)
+        let thread = workers.loopThread
         let view = try ShardView(
             for: job, in: owned, basis, isForWorker: false, of: raft, writes, self,
             wallClock: wallClock,
             budget: ProgramBudget(workers.limits, share: context.limits.programSlice, on: thread))
-        let (start, began) = (clock(), thread.readTime())
+        let began = thread.readTime()
+        timer.start(at: began)
         let attempt = try view.evaluate(job.program, scripts: workers.engine)
-        workers.shares.add(thread.readTime() - began, to: job.flow)
-        learn(from: attempt, cpuTime: clock() - start, of: &job, in: owned)
+        let ended = thread.readTime()
+        workers.shares.add(ended - began, to: job.flow)
+        learn(from: attempt, cpuTime: timer.stop(at: ended), of: &job, in: owned)
         return attempt
     }
 

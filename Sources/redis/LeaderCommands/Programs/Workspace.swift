@@ -59,7 +59,8 @@ final class Workspace: RecordStore {
     private let tableNames: Set<Bytes>
     private let changedBytesMax: Int
     private var ownFailure: DatabaseError?
-    private var entries: [HashedBytes: Entry] = [:]
+    /// It starts with room for one descent through a collection, because growing it rehashes every key.
+    @exclusivity(unchecked) private var entries = [HashedBytes: Entry](minimumCapacity: 6)
     /// Each write, with the entry that it replaced.
     private var undo: [(key: HashedBytes, entry: Entry?)] = []
     private var unit = 0
