@@ -43,7 +43,9 @@ import Testing
             output.keys.append([UInt8(index % 2)])
             output.result.replies.append([1, 2, 3])
             output.runs.append(
-                CommandRun(name: name(index), outcome: .succeeded, duration: .microseconds(1)))
+                CommandRun(
+                    name: name(index), outcome: .succeeded, duration: .microseconds(1),
+                    isScript: name(index).hasPrefix("script")))
         }
         return output
     }

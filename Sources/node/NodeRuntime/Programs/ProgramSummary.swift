@@ -40,7 +40,7 @@ struct ProgramSummary: Sendable {
         var indexes: [String: Int] = [:]
         for run in runs {
             var name = run.name
-            if lines.count >= Self.detailsMax, indexes[name] == nil, name.hasPrefix("script ") {
+            if lines.count >= Self.detailsMax, indexes[name] == nil, run.isScript {
                 name = "script (other)"
             }
             if indexes[name] == nil {

@@ -15,6 +15,8 @@ public struct CommandRun: Sendable {
     public let name: String
     public internal(set) var outcome: Outcome
     public let duration: Nanoseconds
+    /// Whether it is `EVAL`, `EVAL_RO` or a subcommand of `SCRIPT`.
+    public var isScript = false
 }
 
 extension [CommandRun] {
@@ -23,6 +25,6 @@ extension [CommandRun] {
     public func abortedNames(isTransaction: Bool) -> [String] {
         guard isTransaction else { return filter { $0.outcome == .aborted }.map(\.name) }
         guard let last, last.outcome == .aborted else { return [] }
-        return [count == 1 || last.name.hasPrefix("script ") ? last.name : "transaction"]
+        return [count == 1 || last.isScript ? last.name : "transaction"]
     }
 }

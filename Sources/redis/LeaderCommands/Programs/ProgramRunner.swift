@@ -202,7 +202,8 @@ public struct ProgramRunner {
             CommandRun(
                 name: definition?.spec.name ?? scripts.name(of: command),
                 outcome: isError ? .failed : .succeeded,
-                duration: host.elapsed - began))
+                duration: host.elapsed - began,
+                isScript: definition == nil && KeyListing.find(command) == nil))
         return result
     }
 

@@ -174,10 +174,8 @@ struct Playground {
 
     /// Returns the names of the nodes among `stopped` that the cluster has removed, and records them. Only an active
     /// controller knows that, so this starts the controllers first. A node whose data was deleted does not count,
-    /// because it can join as a new node. `patience` is how many seconds to wait for an active controller.
-    mutating func findRemovedNodes(among stopped: [DaemonPlan], patience: Double = 5)
-        throws(Failure) -> [String]
-    {
+    /// because it can join as a new node.
+    mutating func findRemovedNodes(among stopped: [DaemonPlan]) throws(Failure) -> [String] {
         let former = stopped.filter { daemon in
             daemon.kind == .node && state.nodeIDs[daemon.name] != nil
                 && daemon.data.contains {
@@ -189,8 +187,7 @@ struct Playground {
         let first = stopped.filter { $0.kind == .etcd || $0.kind == .controller }
         try start(first)
         // Without an active controller all nodes start, and `waitUntilReady` reports the cause.
-        let mayBeActive = daemons.contains { $0.kind == .controller && isRunning($0) }
-        let deadline = Deadline(seconds: mayBeActive ? patience : 0)
+        let deadline = Deadline(seconds: 5)
         var members: [String]?
         while members == nil, !deadline.hasPassed, first.allSatisfy(isRunning) {
             members = try? controllers.call(API.ListNodes(), deadline: deadline).nodes.map(\.name)
@@ -203,10 +200,7 @@ struct Playground {
                 && (state.removedNodes?.contains(name) == true || check.hasLoggedRemoval(of: name))
         }
         for name in removed { state.processes[name] = nil }
-        let others = (state.removedNodes ?? []).filter { name in
-            !stopped.contains { $0.name == name } && !members.contains(name)
-        }
-        state.removedNodes = (others + removed).isEmpty ? nil : others + removed
+        state.removedNodes = removed.isEmpty ? nil : removed
         try directory.save(state)
         return removed
     }
@@ -252,6 +246,14 @@ struct Playground {
         while let obstacle = try obstacle(to: [daemon], &readiness) {
             if obstacle.concernsCluster, clusterDeadline.hasPassed, ReadinessCheck.isAlive(daemon) {
                 return obstacle.reason
+            }
+            // It keeps running, because its data may belong to a member under another name.
+            if deadline.hasPassed, daemon.kind == .node, readiness.hasLoggedRemoval(of: daemon.name)
+            {
+                throw Failure(
+                    .failure,
+                    "\(daemon.name) was removed from the cluster, and runs without joining it; stop it,"
+                        + " and delete its data to start it as a new node")
             }
             if deadline.hasPassed {
                 throw Failure(

@@ -366,14 +366,7 @@ enum PlaygroundCommands {
             for daemon in daemons where playground.isRunning(daemon) {
                 Terminal.say("\(daemon.name) already runs")
             }
-            let stopped = daemons.filter { !playground.isRunning($0) }
-            if let name = try playground.findRemovedNodes(among: stopped, patience: 0.2).first {
-                throw Failure(
-                    .failure,
-                    "\(name) was removed from the cluster; delete its data to start it as a new node"
-                )
-            }
-            try start(stopped.filter { !playground.isRunning($0) }, of: &playground, timeout)
+            try start(daemons.filter { !playground.isRunning($0) }, of: &playground, timeout)
         }
     }
 
