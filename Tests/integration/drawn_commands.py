@@ -26,6 +26,7 @@ RIGHT = {
     b"sequencer": [b"0000000000000001-00000000-00000001"], b"cursor": [b"0"], b"replicas": [b"1", b"3"], b"n": [b"3", b"4"],
     b"bit": [b"0", b"1"], b"length": [b"0", b"2"], b"limit": [b"0", b"2"], b"threshold": [b"0", b"2"], b"rank": [b"1", b"-1"],
     b"score": SCORES, b"weight": SCORES, b"nosort": [b"nosort"], b"timeout": [SHORT_SECONDS], b"script": SCRIPTS,
+    b"group": [b"k"],
     b"sha1": [hashlib.sha1(script).hexdigest().encode() for script in SCRIPTS],
     **{name: [*INDEXES, b"-", b"+"] for name in (b"start", b"stop", b"end")},
     **{name: [b"1", b"(2", b"-inf", b"-", b"+", b"[k"] for name in (b"min", b"max")},

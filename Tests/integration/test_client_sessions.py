@@ -322,6 +322,8 @@ def test_forms_are_accepted_and_show_where_the_keys_are(cluster):
             words = command.draw(source, option)
             names = [words[place] for place in command.names(words)]
             creations = [on_key(CREATORS[command.group], name) for name in dict.fromkeys(names) if source.random() < 0.7]
+            if command.group == b"stream" and source.random() < 0.5:
+                creations += [[b"XGROUP", b"CREATE", name, b"k", b"0"] for name in names]
             *_, answer, keys = session.send([[b"DEL", *NAMES], *creations, words, [b"COMMAND", b"GETKEYS", *words]])
             if not is_error(answer) and names and option in [None, *words]:
                 assert keys == names, shortened(words)

@@ -26,8 +26,10 @@ def test_a_user_owns_one_database(cluster):
     add_user(cluster, "cache", "--allow", "*=all@3", "--allow", "a@3=read")
     cache = Session(cluster, "cache")
     assert "NOPERM" in str(cache.say("FLUSHDB"))
-    cache.say("SELECT", "5")
-    assert "NOPERM" in str(cache.say("EVAL_RO", "return 1", "0"))
+    add_user(cluster, "scoped", "--allow", "*=all@3")
+    scoped = Session(cluster, "scoped")
+    scoped.say("SELECT", "5")
+    assert "NOPERM" in str(scoped.say("EVAL_RO", "return 1", "0"))
     do(cluster, "database", "create", "5", "--sharded", "--shards", "2")
     cache.say("SELECT", "3")
     assert cache.say("SET", "k", "v") == cache.say("FLUSHDB") == b"OK"
