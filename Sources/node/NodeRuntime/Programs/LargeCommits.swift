@@ -18,8 +18,6 @@ final class LargeCommits {
         var parts: CommitParts?
     }
 
-    /// The most steps of all commits that are logged but not applied. Writes to other shards wait for these.
-    private static let windowMax = 4
     private static let pollInterval = Nanoseconds.milliseconds(50)
     /// How long a former leader waits for the outcome of its commits without applying an entry.
     private static let silenceMax = Nanoseconds.seconds(5)
@@ -36,8 +34,7 @@ final class LargeCommits {
     private var loggedStepCounts: [UInt64: UInt32] = [:]
     /// By `LargeCommit.id`: the entry of the last step.
     private var lastEntries: [UInt64: LogIndex] = [:]
-    /// The entries of the steps that are not applied yet, in order.
-    private var window: [LogIndex] = []
+    private var pace = CommitPace()
     /// The shards that a commit has locked or is about to lock, while this replica leads. Their programs and requests
     /// wait in `ShardHolds`.
     private(set) var heldShards: Set<ShardID> = []
@@ -106,7 +103,7 @@ final class LargeCommits {
     /// Refuses the programs whose commits are not decided, because leadership ended or a proposal was refused. The others
     /// get their responses when this replica applies the outcome, whichever replica logs it.
     func abandon() {
-        (window, loggedStepCounts, lastEntries) = ([], [:], [:])
+        (pace, loggedStepCounts, lastEntries) = (CommitPace(), [:], [:])
         for id in requests.keys.sorted() {
             if requests[id]?.parts != nil {
                 raft.respondNotLeader(remove(id)!.waiter)
@@ -131,15 +128,21 @@ final class LargeCommits {
 
     // MARK: Logging
 
-    /// Queues as many steps as the window allows. Call it before the turn's entries are proposed.
+    /// Queues the next step, if the pace allows one. Call it before the turn's entries are proposed.
     func advance() {
         guard raft.isLeader, !raft.isFailed else { return }
         pollSoon()
         guard raft.core.canPropose else { return }
-        window.removeAll { $0 <= store.state.applied.index }
+        if let rest = pace.didApply(through: store.state.applied.index, at: context.now) {
+            context.loop.schedule(after: rest) { [weak self] in
+                guard let self, !raft.isFailed else { return }
+                pace.endRest()
+                raft.markDirty()
+            }
+        }
         let shards = store.lockedShards
         var idleCount = 0
-        while window.count < Self.windowMax, idleCount < shards.count {
+        while pace.allowsStep, idleCount < shards.count {
             turn = (turn + 1) % shards.count
             idleCount = logNextStep(in: store.state.shards[shards[turn]]!) ? 0 : idleCount + 1
         }
@@ -192,8 +195,9 @@ final class LargeCommits {
     }
 
     private func log(_ step: CommitStep) {
-        window.append(writes.beginEntry())
-        lastEntries[step.id] = window.last
+        let entry = writes.beginEntry()
+        pace.didLog(entry, at: context.now)
+        lastEntries[step.id] = entry
         writes.extendEntry(step.encoded(for: store.group), .noOne)
     }
 
