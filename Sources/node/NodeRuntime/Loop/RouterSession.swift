@@ -32,6 +32,9 @@ final class RouterSession {
     /// Whether the session is queued for the flush at the end of the turn.
     @exclusivity(unchecked) var isDirty = false
     private var output = ByteWriter()
+    /// The cost reports of single requests. They are sent in one frame ahead of `output`, because alternating with the
+    /// responses would take two frames for each request.
+    private var costs = ByteWriter()
     private var frameStart = -1
     private var frameKind = FrameKind.responses
     private var reservedCosts: CostFrame?
@@ -90,11 +93,11 @@ final class RouterSession {
         var rest = time
         repeat {
             let part = min(rest, RequestCost.timeMax)
-            respond(as: .requestCosts) {
-                CostFrame.write(part, isExecution: isExecution, for: waiter, into: &$0)
-            }
+            if costs.count == 0 { _ = Frame.begin(.requestCosts, in: &costs) }
+            CostFrame.write(part, isExecution: isExecution, for: waiter, into: &costs)
             rest = rest - part
         } while rest > .zero
+        if costs.count > Self.frameBytes { handOverCosts() }
     }
 
     /// Reports a surcharge for a request that has no response yet. Only routers enforce quotas.
@@ -137,7 +140,14 @@ final class RouterSession {
     private func handOver() {
         precondition(reservedCosts == nil, "internal error: a reserved frame was not filled")
         endFrame()
+        handOverCosts()
         if output.count > 0 { connection.takeFrames(from: &output) }
+    }
+
+    private func handOverCosts() {
+        guard costs.count > 0 else { return }
+        Frame.end(0, in: &costs)
+        connection.takeFrames(from: &costs)
     }
 
     private func endFrame() {

@@ -76,8 +76,9 @@ extension RequestRouter {
         return .deliver(destination, operation.code, submitted: operation.submitted)
     }
 
-    /// Nil unless a client waits for the node's response to this token.
-    func destination(of token: UInt32, sentTo node: NodeID) -> Destination? {
+    /// Nil unless a client waits for the node's response to this token. It changes nothing, but is `mutating` because
+    /// the compiler would otherwise copy the whole router for each call.
+    mutating func destination(of token: UInt32, sentTo node: NodeID) -> Destination? {
         guard token < operations.count, let link = linkIndex(of: node) else { return nil }
         let operation = operations[Int(token)]
         return operation.state == .sent && operation.link == link ? operation.destination : nil
