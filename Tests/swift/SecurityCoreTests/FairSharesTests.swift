@@ -40,7 +40,8 @@ import Testing
         shares.add(900, to: "a")
         shares.add(100, to: "b")
         #expect(!shares.exceedsShare("a", limit: 1_000))
-        #expect(["a", "b", "c"].map { shares.exceedsShare($0, limit: 999) } == [true, false, false])
+        #expect(
+            ["a", "b", "c"].map { shares.exceedsShare($0, limit: 999) } == [true, false, false])
         #expect(shares.exceedsShare("c", adding: 334, limit: 1_000))
     }
 
