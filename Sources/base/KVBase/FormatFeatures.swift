@@ -112,7 +112,7 @@ extension FormatVersion {
     @inlinable public static var databasePermissions: Self { .seventh }
     /// Routers and leaders count the requests that a sharded database would refuse.
     @inlinable public static var shardingVerdicts: Self { .seventh }
-    /// A leader holds a blocked command until a write wakes it or its router cancels it.
+    /// A blocked command stays registered at its leader until a write wakes it or its router cancels it.
     @inlinable public static var registeredWaits: Self { .seventh }
     /// Subscriptions continue at a new hub, and belong to a user.
     @inlinable public static var hubHandovers: Self { .seventh }

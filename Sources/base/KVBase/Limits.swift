@@ -13,7 +13,7 @@ public enum Limits {
     public static let commandFieldsMax = 65_536
     /// Most bytes of one client command, all arguments together.
     public static let commandBytesMax = 64 << 20
-    /// The limits on the size and the number of operations of one atomic transaction.
+    /// The limits on the size and the number of operations of a transaction that is not a program.
     public static let atomicBytesMax = 4 << 20
     public static let atomicOperationsMax = 4_096
     /// The size limit of the commands that a leader evaluates in one program, and also of their

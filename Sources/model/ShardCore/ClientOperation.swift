@@ -31,8 +31,8 @@ public enum OperationCode: UInt8, Sendable {
     /// Only in a log: records a program's request number and, as the value, its response, in the
     /// entry that has its effects.
     case result = 13
-    /// Tries a blocking Redis command. If the command would block, the response is delayed until
-    /// one of its keys is written.
+    /// Tries a blocking Redis command without effect, and registers it if it would block. Before
+    /// format version 7, the response is instead delayed until one of its keys is written.
     case wait = 14
     // Codes from 16 on occur only in a group's log (`LogCommand` and `ImportedRecord` in NodeCore).
 
