@@ -281,7 +281,7 @@ def wait_for_doctor(cluster, seconds=30):
         # and by (RK063). The tests themselves split `_keys` (RK053) and create weak tables (RK080).
         codes = {finding["code"] for finding in report["findings"]}
         assert report["verdict"] == "healthy", report
-        assert codes <= {"RK005", "RK033", "RK053", "RK063", "RK067", "RK068", "RK070", "RK080"}, str(report)
+        assert codes <= {"RK005", "RK033", "RK053", "RK063", "RK067", "RK068", "RK069", "RK070", "RK080"}, str(report)
         return True
     wait_for(healthy, seconds, "a doctor who finds nothing")
 

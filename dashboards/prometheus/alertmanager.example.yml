@@ -66,6 +66,9 @@ receivers:
     webhook_configs:
       - url: https://deadman.example/rangekeeper
         send_resolved: false
+      # Add each controller, so that `kvctl doctor` knows that alerting works.
+      # - url: http://CONTROLLER:7301/alerts/heartbeat
+      #   send_resolved: false
 
 # Alerts that result from another firing alert are inhibited, but remain visible in
 # Prometheus. Inhibition applies only within one cluster. A source must start before its targets and

@@ -159,7 +159,8 @@ final class ControllerServer: LoopService {
             core: core, source: source,
             facts: HealthFacts(
                 core: core, settings: settings, sessions: sessions, peers: peers, keyring: keyring,
-                rootSecret: rootSecret, etcdCertificates: etcdCertificates, backups: backups),
+                rootSecret: rootSecret, etcdCertificates: etcdCertificates, backups: backups,
+                alerts: pages.alerts),
             metrics: healthMetrics, irreplaceable: metrics.irreplaceable)
 
         // Admin verbs, and the transports that reach them.

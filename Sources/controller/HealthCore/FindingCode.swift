@@ -84,6 +84,7 @@ public enum FindingCode: String, CaseIterable, Sendable {
     case noZones = "RK033"
     case noMetadataBackup = "RK067"
     case noDataBackup = "RK068"
+    case noAlerting = "RK069"
     case noSpareCapacity = "RK030"
     case repairOff = "RK031"
     case weakTable = "RK080"

@@ -15,6 +15,9 @@ struct AdminAccess: Sendable {
     static let openable = ["livez", "readyz", "metrics"]
     /// The path to which Alertmanager posts alerts, which controllers log.
     static let alerts = "alerts"
+    /// The path to which Alertmanager posts its heartbeat. That only clears a notice, so it has the same access rules as
+    /// the metrics.
+    private static let heartbeat = "alerts/heartbeat"
     /// The path prefix of Prometheus's service discovery pages, which have the same access rules as the metrics.
     private static let targets = "targets/"
 
@@ -33,7 +36,7 @@ struct AdminAccess: Sendable {
         -> AdminResponse?
     {
         let path = String((shown ?? request.path).dropFirst())
-        let page = path.hasPrefix(Self.targets) ? "metrics" : path
+        let page = path.hasPrefix(Self.targets) || path == Self.heartbeat ? "metrics" : path
         let isOfDebug = page == "debug" || page.hasPrefix("debug/")
         guard
             isOfDebug || page == Self.alerts

@@ -32,9 +32,11 @@ extension DaemonContext {
         state.withLock { $0.deferredActions[path] = action }
     }
 
-    /// Sets the handler for what Alertmanager posts to `/alerts`.
-    public func setAlertHandler(_ action: @escaping @Sendable (AdminRequest) -> AdminResponse) {
-        state.withLock { $0.alerts = action }
+    /// Adds a handler for POST requests. It is public, unless `AdminAccess` has a rule for its path.
+    public func addAction(
+        _ path: String, _ action: @escaping @Sendable (AdminRequest) -> AdminResponse
+    ) {
+        state.withLock { $0.actions[path] = action }
     }
 
     /// Starts the admin server at `listen.admin`, if that is set, and returns its port. Call it early in startup, so
@@ -42,10 +44,8 @@ extension DaemonContext {
     @discardableResult
     public func startAdmin() throws(DatabaseError) -> UInt16? {
         guard let address = try settings.address("listen.admin") else { return nil }
-        var actions: [String: AdminServer.Handler] = [
-            "/debug/log": { [self] in changeLogLevel($0) }
-        ]
-        actions["/" + AdminAccess.alerts] = state.withLock(\.alerts)
+        var actions = state.withLock(\.actions)
+        actions["/debug/log"] = { [self] in changeLogLevel($0) }
         let server = try AdminServer(
             address: address, form: settings.boolean("admin.tls") ? .secure : .plain,
             handlers: adminPages().mapValues(guarded), actions: actions.mapValues(guarded),

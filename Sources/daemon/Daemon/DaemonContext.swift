@@ -43,8 +43,8 @@ public final class DaemonContext: Sendable {
         var pages: [(path: String, page: @Sendable (AdminRequest) -> AdminResponse)] = []
         /// The actions that respond asynchronously, by path.
         var deferredActions: [String: AdminServer.DeferredHandler] = [:]
-        /// The handler of `POST /alerts`, which only controllers have.
-        var alerts: (@Sendable (AdminRequest) -> AdminResponse)?
+        /// The handlers of POST requests, by path.
+        var actions: [String: AdminServer.Handler] = [:]
         var security = SecurityState()
         var issuers = Issuers()
         var origins = OriginPolicy(hosts: [])

@@ -5,9 +5,10 @@ import KVBase
 /// configurations and ssh arguments, so the rules admit only text that is literal in all of them.
 enum TextRule {
     case any, name, daemonName, user, version, address, endpoint, ssh, directory, variable
+    case url, email
 
     /// Whether a value under this rule might be a secret entered by mistake, so that error messages must not quote it.
-    var mayBeSecret: Bool { self == .any || self == .variable || self == .ssh }
+    var mayBeSecret: Bool { [.any, .variable, .ssh, .url].contains(self) }
 
     /// Returns why `text` is invalid, as a predicate such as `is not HOST:PORT`, or nil if it is
     /// valid.
@@ -43,6 +44,13 @@ enum TextRule {
         case .directory: return Self.directory(text)
         case .variable:
             return Self.consists(text, of: "_") ? nil : "must be the name of a variable, without $"
+        case .url: return Self.url(text)
+        case .email:
+            let parts = text.split(separator: "@", omittingEmptySubsequences: false)
+            let isValid =
+                parts.count == 2 && Self.word(parts[0], punctuation: "-_.+=", max: 64) == nil
+                && Self.address(String(parts[1])) == nil
+            return isValid ? nil : "is not an email address such as ops@example.com"
         }
     }
 
@@ -98,6 +106,21 @@ enum TextRule {
             text.utf8.count <= 253 && labels.last?.allSatisfy(\.isNumber) == false
             && labels.allSatisfy { word($0, punctuation: "-", max: 63) == nil }
         return isName ? nil : "is neither an IP address nor a host name"
+    }
+
+    private static func url(_ text: String) -> String? {
+        guard let scheme = ["http://", "https://"].first(where: text.hasPrefix) else {
+            return "must start with http:// or https://"
+        }
+        let rest = text.dropFirst(scheme.count)
+        let authority = String(rest.prefix { !"/?".contains($0) })
+        guard address(authority) == nil || endpoint.violation(by: authority) == nil else {
+            return "has no valid HOST or HOST:PORT"
+        }
+        let hasValidEscapes = rest.split(separator: "%", omittingEmptySubsequences: false)
+            .dropFirst().allSatisfy { $0.prefix(2).count(where: \.isHexDigit) == 2 }
+        return hasValidEscapes && consists(rest, of: "-._~:/?[]@!$&()*+,;=%")
+            ? nil : "has a character that must be percent-encoded"
     }
 
     /// Returns why `text` is no valid data directory. The service user will own it, so it must not

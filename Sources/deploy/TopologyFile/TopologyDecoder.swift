@@ -16,7 +16,8 @@ struct TopologyDecoder {
         let fields = reader.fields(
             file, required: ["name", "hosts", "controllers"],
             optional: [
-                "packages", "version", "admin", "backup", "settings", "prometheus", "haproxy",
+                "packages", "version", "admin", "backup", "settings", "prometheus", "alertmanager",
+                "haproxy",
             ])
         let settings = SettingsDecoder(reader: reader, hasBackup: fields["backup"] != nil)
         let sections = reader.fields(
@@ -35,6 +36,11 @@ struct TopologyDecoder {
         topology.clusterSettings = settings.runtime(sections["cluster"])
         topology.backup = backup(fields["backup"], settings)
         topology.prometheus = prometheus(fields["prometheus"], hosts: names)
+        topology.alertmanager = AlertmanagerDecoder(reader: reader, secret: secret).alertmanager(
+            fields["alertmanager"], hosts: names, defaultHost: topology.prometheus?.host)
+        if let field = fields["alertmanager"], fields["prometheus"] == nil {
+            reader.report(.missing, field, "`prometheus` is required, because it raises the alerts")
+        }
         topology.haproxy = haproxy(fields["haproxy"], hosts: names)
         ConsistencyCheck(reader: reader, topology: topology, sections: fields).run(hosts)
         return topology

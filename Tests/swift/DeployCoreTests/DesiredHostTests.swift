@@ -36,8 +36,17 @@ import TopologyFile
 
     @Test func addingAHostOnlyReloadsPrometheusAndHAProxy() throws {
         let services = "prometheus: db1\nhaproxy: db1"
-        let effects = try effects(from: services, to: "  - {name: db4, address: db4}\n" + services)
-        #expect(effects == [Topology.Prometheus.unit: .reload, Topology.HAProxy.unit: .reload])
+        var expected = [
+            Topology.Prometheus.unit: ChangeEffect.reload, Topology.HAProxy.unit: .reload,
+        ]
+        #expect(
+            try effects(from: services, to: "  - {name: db4, address: 10.0.1.4}\n" + services)
+                == expected)
+        // The first host name also starts the resolver.
+        expected[Topology.HAProxy.resolverUnit] = .restart
+        #expect(
+            try effects(from: services, to: "  - {name: db4, address: db4}\n" + services)
+                == expected)
     }
 
     @Test func aChangeHasTheSmallestSufficientEffect() throws {

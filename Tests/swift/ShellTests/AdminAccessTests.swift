@@ -44,6 +44,8 @@ import Testing
             #expect(status(mode, "GET", "/metrics", "Bearer secret") == 200)
             #expect(status(mode, "GET", "/targets/kvnode") == 401)
             #expect(status(mode, "GET", "/targets/kvnode", "Bearer secret") == 200)
+            #expect(status(mode, "POST", "/alerts/heartbeat") == 401)
+            #expect(status(mode, "POST", "/alerts/heartbeat", "Bearer secret") == 200)
             #expect(status(mode, "GET", "/runbooks/KVNodeDown.md") == 200)
             #expect(status(mode, "GET", "/metrics", "Bearer secre") == 401)
             let vera = proof(Identity(.user, "vera"), "GET", "/metrics")

@@ -30,6 +30,8 @@ public struct HealthInputs {
     /// The state of each backup, or nil if it is not configured.
     public var metadataBackup: MetadataBackupState?
     public var dataBackup: DataBackupState?
+    /// The number of heartbeats from Alertmanager, or nil to skip their check.
+    public var alertingHeartbeats: UInt64?
 
     public init(address: String) { self.address = address }
 }

@@ -10,6 +10,7 @@ public struct HealthMonitor {
     private var tracker = HealthTracker()
     private var spareCapacity = SpareCapacityScan()
     private var layouts = CachedCheck<ShardLayout>()
+    private var alerting = AlertingCheck()
 
     public init() {}
 
@@ -52,6 +53,12 @@ public struct HealthMonitor {
         findings += views.overloadFindings()
         findings += views.hotspotFindings()
         findings += controller.records.keyspaceExcesses(now: now).map(Finding.outgrownKeyspace)
+        if let count = inputs.alertingHeartbeats,
+            let silence = alerting.finding(
+                heartbeats: count, machines: controller.machineCount, now: now)
+        {
+            findings.append(silence)
+        }
         if let split = layout.splitKeyspace { findings.append(split) }
         return findings + views.hostFindings(inputs, given: findings)
     }

@@ -19,6 +19,7 @@ struct HealthFacts {
     let rootSecret: RootSecretExchange
     let etcdCertificates: CertificateWatch?
     let backups: BackupServices
+    let alerts: AlertInbox
 
     func inputs() -> HealthInputs {
         let now = core.loop.now
@@ -42,6 +43,7 @@ struct HealthFacts {
         inputs.diskNoticePercent = settings.diskNoticePercent
         inputs.metadataBackup = backups.metadata.map { MetadataBackupState($0.service, now: now) }
         inputs.dataBackup = backups.data.map(DataBackupState.init)
+        inputs.alertingHeartbeats = alerts.heartbeats
         return inputs
     }
 

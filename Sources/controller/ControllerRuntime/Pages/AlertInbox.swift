@@ -29,6 +29,15 @@ final class AlertInbox: Sendable {
 
     /// The latest state of each alert, by name.
     private let waiting = Mutex<[String: (alert: Alert, at: Instant)]>([:])
+    private let heartbeatCount = Atomic<UInt64>(0)
+
+    /// The number of heartbeats that Alertmanager has posted since this process started.
+    var heartbeats: UInt64 { heartbeatCount.load(ordering: .relaxed) }
+
+    func receiveHeartbeat() -> AdminResponse {
+        heartbeatCount.wrappingAdd(1, ordering: .relaxed)
+        return .text("noted\n")
+    }
 
     func receive(_ body: Bytes) -> AdminResponse {
         guard let notification: Notification = try? AdminJSON.decode(body) else {

@@ -18,7 +18,7 @@ final class ControllerPages: Sendable {
     /// Why the controller cannot become active, unless the only reason is that another one is.
     var obstacle: String? { reason.withLock { $0 } }
 
-    /// Adds `/debug/queues`, `/alerts`, `/targets/JOB` and `/runbooks/`.
+    /// Adds `/debug/queues`, `/alerts`, `/alerts/heartbeat`, `/targets/JOB` and `/runbooks/`.
     func add(to daemon: DaemonContext) {
         for job in ["kvcontrollerd", "kvnode", "kvrouter"] {
             daemon.addPage("/targets/\(job)") { [self] _ in
@@ -30,7 +30,8 @@ final class ControllerPages: Sendable {
             }
         }
         RunbookPages.add(to: daemon)
-        daemon.setAlertHandler { [alerts] in alerts.receive($0.body) }
+        daemon.addAction("/alerts") { [alerts] in alerts.receive($0.body) }
+        daemon.addAction("/alerts/heartbeat") { [alerts] _ in alerts.receiveHeartbeat() }
         daemon.addDebugPage("queues") { [self] _ in .json(queues.withLock { $0 }) }
     }
 

@@ -47,7 +47,7 @@ public struct Adoption: Sendable {
         }
         if hosts.contains(where: \.isManaged) {
             warnings.append(
-                "this cluster was deployed from a topology file; restore its `name`, `prometheus`, `haproxy` and secrets before you apply this one"
+                "this cluster was deployed from a topology file; restore its `name`, `prometheus`, `alertmanager`, `haproxy` and secrets before you apply this one"
             )
         }
         described.sort { $0.host.name < $1.host.name }

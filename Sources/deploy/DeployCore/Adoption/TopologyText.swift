@@ -20,8 +20,16 @@ public enum TopologyText {
           - {name: db3, address: 192.0.2.3, zone: c}
         controllers: [db1, db2, db3]
 
-        # admin: anna
+        # Alerts reach nobody until you enable these lines, with one or more of the channels.
         # prometheus: db1
+        # alertmanager:
+        #   receiver:
+        #     webhook: https://pager.example.com/alerts
+        #     email: {to: ops@example.com, from: alerts@example.com, server: "mail.example.com:587"}
+        #     pagerduty: {file: pagerduty.key}
+        #     slack: {file: slack.url}
+
+        # admin: anna
         # haproxy: {host: db1, port: 6380}
         # backup:
         #   to: s3://bucket/main?region=eu-west-1

@@ -15,6 +15,10 @@ enum ApplyNotes {
                     "the cluster's authentication mode differs from the file's, which applies only to "
                         + "a new cluster; see: kvctl security status"))
         }
+        // Without a Prometheus in the file, the cluster may have its own, so that is mentioned only once.
+        if situation.isBootstrap || situation.topology.prometheus != nil {
+            notes += [situation.topology.alertingNote].compactMap(\.self)
+        }
         return notes
     }
 

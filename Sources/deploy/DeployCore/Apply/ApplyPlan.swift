@@ -77,6 +77,7 @@ public struct ApplyRemark: Equatable, Sendable {
         case otherCluster, renamed, moved, addressChanged, diskRemoved, dataMissing, staleData
         case localEdit, version, tooFewNodes, controllers, unreachable, backupKey, rootSecret
         case unmanaged, spareInUse, maintenance, dataKept, securityMode
+        case noAlerts
     }
 
     public var code: Code
@@ -113,6 +114,8 @@ public struct ApplyStep: Equatable, Sendable {
 public enum HostAction: Equatable, Sendable {
     case install([String], version: String)
     case installSystemPackages([String])
+    /// Removes the mask of the package's own unit, unless someone else made it.
+    case unmask(SystemPackage)
     case makeDirectory(String)
     /// Runs `--check-config` on settings that are not installed yet.
     case validate(Topology.Daemon, settings: String)

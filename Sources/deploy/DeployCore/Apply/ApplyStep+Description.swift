@@ -33,6 +33,8 @@ extension ApplyStep {
         case .install(let names, let version):
             return .init("install", "install \(list(names)) \(version)")
         case .installSystemPackages(let names): return .init("install", "install \(list(names))")
+        case .unmask(let package):
+            return .init("unmask", "unmask \(package.unit), if an earlier apply masked it")
         case .makeDirectory(let path): return .init("createDirectory", "create \(path)")
         case .validate(let daemon, _):
             return .init("validate", "validate the \(daemon.role) settings")

@@ -26,6 +26,12 @@ struct HostPlanner {
         }
         let missing = desired.systemPackages.filter { facts.packages[$0] == nil }
         if !missing.isEmpty { actions.append(.installSystemPackages(missing)) }
+        for package in SystemPackage.maskedByRelease4
+        where desired.systemPackages.contains(package.name)
+            && facts.files[package.instanceUnitPath] == nil
+        {
+            setState(package.maskReviewedKey, "yes")
+        }
         for path in desired.directories {
             let found = facts.directories[path] ?? DirectoryFacts()
             // An empty directory of root is typically a new mount point.
@@ -47,8 +53,10 @@ struct HostPlanner {
         }
     }
 
-    mutating func write(_ secret: DesiredSecret, digest: String?, for services: [ManagedService]) {
+    /// Writes a changed secret, and marks for a restart those of the host's `daemons` and optional services that use it.
+    mutating func write(_ secret: DesiredSecret, digest: String?, for daemons: [ManagedService]) {
         guard facts.files[secret.path]?.digest != digest else { return }
+        let services = daemons + ManagedService.optionalUnits.map(ManagedService.init(unit:))
         for service in services where secret.units.contains(service.unit) {
             mark(service, .restart)
         }
@@ -111,6 +119,7 @@ struct HostPlanner {
     /// Removes the deployed files that the host no longer needs. Settings and credentials stay with the data that they
     /// belong to, and edited files stay too.
     mutating func removeFiles(notIn desired: DesiredHost) {
+        removeOwnMasks()
         for (path, file) in facts.files.sorted(by: { $0.key < $1.key })
         where file.origin == .deployed && path.hasPrefix("/etc/") && !path.hasSuffix(".ini")
             && !path.hasPrefix(HostPaths.credentials) && path != desired.authorityPath
@@ -120,6 +129,18 @@ struct HostPlanner {
             actions.append(.removeFile(path))
         }
         reloadSystemd()
+    }
+
+    /// Plans, once per host, to remove the masks that release 0.4 left beside the instances that it deployed.
+    private mutating func removeOwnMasks() {
+        for package in SystemPackage.maskedByRelease4
+        where facts.units[package.unit]?.isMasked == true
+            && facts.files[package.instanceUnitPath] != nil
+            && facts.state[package.maskReviewedKey] == nil
+        {
+            actions.append(.unmask(package))
+            setState(package.maskReviewedKey, "yes")
+        }
     }
 
     private mutating func mark(

@@ -1,7 +1,10 @@
 // The systemd units that start and stop together, and the markers of what they still have to load.
 
 public struct ManagedService: Equatable, Sendable {
-    static let optionalUnits = [Topology.Prometheus.unit, Topology.HAProxy.unit]
+    static let optionalUnits = [
+        Topology.Prometheus.unit, Topology.Alertmanager.unit, Topology.HAProxy.resolverUnit,
+        Topology.HAProxy.unit,
+    ]
 
     /// This key in a host's stored state is set while systemd has yet to read a changed unit file.
     static let systemdMarker = "reload.systemd"

@@ -19,7 +19,7 @@ public enum NetworkChecks {
     /// Returns the ports to test. It omits those that another program holds or a starting daemon is about to bind, and
     /// the socket of a stopped router, which a connection would start.
     public static func endpoints(_ topology: Topology, facts: [String: HostFacts]) -> [Endpoint] {
-        DaemonRole.allCases.flatMap(topology.daemons).flatMap { host, daemon in
+        let ofDaemons = DaemonRole.allCases.flatMap(topology.daemons).flatMap { host, daemon in
             Topology.Daemon.Port.allCases.compactMap { port -> Endpoint? in
                 guard let facts = facts[host.name],
                     let listen = host.listenAddress(of: daemon, port)
@@ -37,8 +37,11 @@ public enum NetworkChecks {
                     if isEssential { return !client.daemons.isEmpty }
                     if listen.isLoopback { return false }
                     if daemon.role == .router, client.name == topology.haproxy?.host { return true }
+                    let sendsHeartbeats =
+                        daemon.role == .controller && client.name == topology.alertmanager?.host
                     return port == .admin
-                        && (client.controller != nil || client.name == topology.prometheus?.host)
+                        && (client.controller != nil || client.name == topology.prometheus?.host
+                            || sendsHeartbeats)
                 }
                 return Endpoint(
                     host: host.name, address: host.address(of: daemon, port),
@@ -47,6 +50,23 @@ public enum NetworkChecks {
                     isEssential: isEssential)
             }
         }
+        return ofDaemons + [alertmanager(topology, facts: facts)].compactMap(\.self)
+    }
+
+    /// Returns Alertmanager's port if Prometheus connects to it from another host.
+    private static func alertmanager(_ topology: Topology, facts: [String: HostFacts]) -> Endpoint?
+    {
+        guard let address = topology.alertmanagerAddress, let client = topology.prometheus?.host,
+            let host = topology.alertmanager.flatMap({ topology.host(named: $0.host) }),
+            host.name != client, let facts = facts[host.name]
+        else { return nil }
+        let (listen, unit) = (host.listenAddress(port: address.port), Topology.Alertmanager.unit)
+        let holders = facts.listeners.filter { $0.conflicts(with: listen) }
+        let isStarting = holders.isEmpty && ManagedService(unit: unit).isStarted(on: facts)
+        guard !isStarting, holders.allSatisfy({ $0.belongs(to: unit) }) else { return nil }
+        return Endpoint(
+            host: host.name, address: address, temporaryListener: holders.isEmpty ? listen : nil,
+            clients: [client], isEssential: false)
     }
 
     static func findings(_ topology: Topology, _ seen: CheckObservations) -> [CheckFinding] {

@@ -1,3 +1,5 @@
+import KVBase
+
 /// The packages, files, units and ports that the topology requires of one host. Join tokens and the CA root secret are
 /// not included, because they depend on the cluster's state.
 public struct DesiredHost: Equatable, Sendable {
@@ -12,9 +14,11 @@ public struct DesiredHost: Equatable, Sendable {
     /// The systemd units to enable and start, in this order.
     public var units: [String] = []
     public var ports: [DesiredPort] = []
-    /// Where Prometheus expects the output of `kvctl certs ca`, with mode 644. It rereads the
-    /// file by itself.
+    /// Where Prometheus and Alertmanager expect the output of `kvctl certs ca`, with mode 644. They reread the file by
+    /// themselves.
     public var authorityPath: String?
+
+    static let authorityFile = "/etc/rangekeeper/authority.pem"
 }
 
 /// A file in /etc/credstore, with mode 600. systemd reads it when a unit starts.
@@ -22,6 +26,15 @@ public struct DesiredSecret: Equatable, Sendable {
     public var path: String
     public var source: Topology.SecretSource
     public var units: [String]
+    /// Whether line breaks at the end of the source are dropped. Alertmanager would send them as part of a password.
+    public var isOneLine = false
+
+    /// Returns the file's content, given that of `source`.
+    public func content(from original: Bytes) -> Bytes {
+        var content = original
+        while isOneLine, content.last == 0x0A || content.last == 0x0D { content.removeLast() }
+        return content
+    }
 }
 
 public struct DesiredPort: Equatable, Sendable {

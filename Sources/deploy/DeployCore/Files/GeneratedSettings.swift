@@ -67,9 +67,7 @@ extension Topology.Backup {
 }
 
 extension Topology.Host {
-    var hasIPAddress: Bool {
-        address.contains(":") || address.allSatisfy { $0.isNumber || $0 == "." }
-    }
+    var hasIPAddress: Bool { address.isIPAddress }
 
     /// Returns the address to listen on. That is all interfaces if the host's address is a name, which on the host
     /// itself often resolves to 127.0.1.1.
@@ -82,6 +80,11 @@ extension Topology.Host {
         guard daemon.settings[daemon.settingName("listen", port)] != "" else { return nil }
         return daemon.address("listen", port) ?? listenAddress(port: daemon.port(port))
     }
+}
+
+extension String {
+    /// Whether this valid host is an IP address, and not a name.
+    var isIPAddress: Bool { contains(":") || allSatisfy { $0.isNumber || $0 == "." } }
 }
 
 extension SocketAddress {

@@ -9,16 +9,22 @@ struct HAProxyFiles {
     let haproxy: Topology.HAProxy
 
     private static let path = "/etc/rangekeeper/haproxy.cfg"
+    static let adminSocket = "/run/rangekeeper-haproxy/admin.sock"
+    /// The address of a router whose name does not resolve when HAProxy starts. Connections to it fail at once, without
+    /// a packet. With `none` instead, HAProxy would keep the router disabled even after it is given an address.
+    private static let unresolved = "255.255.255.255"
 
     func add(to desired: inout DesiredHost) {
         let unit = Topology.HAProxy.unit
-        desired.systemPackages.append("haproxy")
+        desired.systemPackages.append(SystemPackage.haproxy.name)
         desired.units.append(unit)
         desired.files += [
             DesiredFile(Self.path, unit: unit, .other(.reload), body: configuration),
             DesiredFile(
                 "/etc/systemd/system/\(unit)", unit: unit, .other(.restart), body: Self.service),
         ]
+        let addresses = topology.daemons(.router).map { $0.address(of: $1) }
+        if !addresses.allSatisfy(\.host.isIPAddress) { HAProxyResolverFiles.add(to: &desired) }
     }
 
     private var configuration: String {
@@ -26,7 +32,7 @@ struct HAProxyFiles {
         return """
             global
                 log stdout format short daemon notice
-                stats socket /run/rangekeeper-haproxy/admin.sock mode 600 level admin
+                stats socket \(Self.adminSocket) mode 600 level admin
 
             defaults
                 mode tcp
@@ -44,7 +50,7 @@ struct HAProxyFiles {
                 tcp-check expect min-recv 8 error-status L7OKC ! string stops
                 tcp-check expect min-recv 8 string +READY
                 default-server check inter 400ms fastinter 100ms fall 2 rise 2
-                default-server on-marked-down shutdown-sessions init-addr libc,none
+                default-server on-marked-down shutdown-sessions init-addr libc,\(Self.unresolved)
             \(topology.daemons(.router).map(server).joined(separator: "\n"))
             """
     }

@@ -13,6 +13,10 @@ extension Topology {
         if let haproxy, haproxy.host == host.name {
             HAProxyFiles(topology: self, host: host, haproxy: haproxy).add(to: &desired)
         }
+        if let alertmanager, alertmanager.host == host.name {
+            AlertmanagerFiles(topology: self, host: host, alertmanager: alertmanager)
+                .add(to: &desired)
+        }
         if let prometheus, prometheus.host == host.name {
             PrometheusFiles(topology: self, host: host, prometheus: prometheus).add(to: &desired)
         }
@@ -29,6 +33,9 @@ extension Topology {
         }
         if let prometheus, prometheus.host == host.name {
             ports.append(DesiredPort(port: prometheus.port, unit: Prometheus.unit))
+        }
+        if let alertmanager, alertmanager.host == host.name {
+            ports.append(DesiredPort(port: alertmanager.port, unit: Alertmanager.unit))
         }
         return ports
     }

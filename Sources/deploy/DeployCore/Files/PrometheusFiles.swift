@@ -9,7 +9,6 @@ struct PrometheusFiles {
 
     private static let unit = Topology.Prometheus.unit
     private static let path = "/etc/rangekeeper/prometheus.yml"
-    private static let authorityPath = "/etc/rangekeeper/authority.pem"
     private static let tokenName = "rangekeeper-prometheus.token"
 
     private struct Target {
@@ -22,13 +21,13 @@ struct PrometheusFiles {
 
     func add(to desired: inout DesiredHost) {
         let (targets, unit) = (targets, Self.unit)
-        desired.systemPackages.append("prometheus")
+        desired.systemPackages.append(SystemPackage.prometheus.name)
         desired.units.append(unit)
         desired.files += [
             DesiredFile(Self.path, unit: unit, .other(.reload), body: configuration(targets)),
             DesiredFile("/etc/systemd/system/\(unit)", unit: unit, .other(.restart), body: service),
         ]
-        if targets.contains(where: \.usesTLS) { desired.authorityPath = Self.authorityPath }
+        if targets.contains(where: \.usesTLS) { desired.authorityPath = DesiredHost.authorityFile }
         if let token = prometheus.token {
             desired.secrets.append(
                 DesiredSecret(
@@ -64,8 +63,10 @@ struct PrometheusFiles {
         for role in DaemonRole.allCases {
             lines += job(role, targets.filter { $0.daemon.role == role })
         }
-        if !prometheus.alertmanagers.isEmpty {
-            let addresses = prometheus.alertmanagers.map { JSONText.quoted($0.description) }
+        let alertmanagers =
+            [topology.alertmanagerAddress].compactMap(\.self) + prometheus.alertmanagers
+        if !alertmanagers.isEmpty {
+            let addresses = alertmanagers.map { JSONText.quoted($0.description) }
             lines += [
                 "alerting:", "  alert_relabel_configs:",
                 "    - {regex: runbooks, action: labeldrop}",
@@ -79,7 +80,7 @@ struct PrometheusFiles {
     private func job(_ role: DaemonRole, _ targets: [Target]) -> [String] {
         var lines = ["  - job_name: \(role.program)", "    honor_labels: true"]
         if targets.contains(where: \.usesTLS) {
-            lines.append("    tls_config: {ca_file: \(Self.authorityPath)}")
+            lines.append("    tls_config: {ca_file: \(DesiredHost.authorityFile)}")
         }
         if prometheus.token != nil {
             lines.append(

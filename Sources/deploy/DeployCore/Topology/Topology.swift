@@ -12,6 +12,7 @@ public struct Topology: Equatable, Sendable {
     /// Runtime settings (`kvctl config set`).
     public var clusterSettings: [String: String] = [:]
     public var prometheus: Prometheus?
+    public var alertmanager: Alertmanager?
     public var haproxy: HAProxy?
 
     public init(name: String, packages: PackageSource, hosts: [Host]) {
@@ -35,7 +36,7 @@ public struct Topology: Equatable, Sendable {
         public var ssh: String
         public var zone: String?
         /// The host's daemons in starting order: the controller, nodes, the router. Empty on a host that only runs
-        /// Prometheus or HAProxy.
+        /// Prometheus, Alertmanager or HAProxy.
         public var daemons: [Daemon]
 
         public init(
@@ -106,6 +107,8 @@ public struct Topology: Equatable, Sendable {
     public struct HAProxy: Equatable, Sendable {
         public static let defaultPort: UInt16 = 6380
         public static let unit = "rangekeeper-haproxy.service"
+        /// The service that keeps HAProxy's addresses of routers current. It exists only if a router has a host name.
+        public static let resolverUnit = "rangekeeper-haproxy-resolver.service"
 
         public var host: String
         public var port: UInt16

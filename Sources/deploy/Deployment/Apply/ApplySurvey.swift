@@ -61,7 +61,7 @@ struct ApplySurvey {
     private mutating func compare(_ secrets: OperatorSecrets) throws(DeployError) {
         for host in topology.hosts {
             for secret in topology.desired(host).secrets {
-                let content = secrets[secret.source]
+                let content = secret.content(from: secrets[secret.source])
                 let digest = HostSession.digest(content)
                 observed.secretDigests[secret.path] = digest
                 guard secret.source == topology.backup?.key,

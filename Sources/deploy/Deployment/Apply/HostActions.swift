@@ -13,17 +13,16 @@ struct HostActions: Sendable {
         case .install(let names, _):
             try request.packages.install(names, on: session, progress: progress)
         case .installSystemPackages(let names):
-            // Their own units would start with the installation, and take the ports.
-            try session.require(
-                "mask the packaged units", "systemctl -q mask -- \(names.map { $0 + ".service" })")
-            try PackageStore(session).installFromApt(names)
+            try SystemPackages(session: session).install(names)
+        case .unmask(let package): try SystemPackages(session: session).removeOwnMask(of: package)
         case .makeDirectory(let path):
             try session.makeDirectory(path, mode: 0o750, owner: "rangekeeper:rangekeeper")
         case .validate(let daemon, let settings): try validate(settings, of: daemon, on: session)
         case .setState(let key, let value): try session.setState(key, value)
         case .write(let file, _): try session.writeFile(file.path, Bytes(file.content.utf8))
         case .writeSecret(let secret):
-            try session.writeSecret(secret.path, request.secrets[secret.source])
+            try session.writeSecret(
+                secret.path, secret.content(from: request.secrets[secret.source]))
         case .removeFile(let path): try session.removeFile(path)
         case .reloadSystemd: try session.reloadSystemd()
         case .enable(let service): try session.systemctl(.enable, service.units)

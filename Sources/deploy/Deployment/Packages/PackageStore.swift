@@ -39,9 +39,11 @@ public struct PackageStore {
         "\(root)/\(build.id)/\(name).deb"
     }
 
+    /// Installs packages of the distribution. `SYSTEMD_OFFLINE` keeps their scripts from starting or restarting units.
     public func installFromApt(_ names: [String]) throws(DeployError) {
         guard !names.isEmpty else { return }
-        try run("install \(names.joined(separator: ", "))", "apt_install -- \(names)")
+        try run(
+            "install \(names.joined(separator: ", "))", "SYSTEMD_OFFLINE=1 apt_install -- \(names)")
     }
 
     func downloadMissing(_ names: [String], of build: PackageBuild) throws(DeployError) {

@@ -160,6 +160,7 @@ struct ApplyConvergenceTests {
 private func withServices(_ topology: Topology) -> Topology {
     var topology = topology
     topology.prometheus = .init(host: topology.hosts[topology.hosts.count - 1].name)
+    topology.alertmanager = .init(host: topology.hosts[1].name, receiver: [.slack(.file("url"))])
     topology.haproxy = .init(host: topology.hosts[0].name)
     topology.backup = .init(destination: "/mnt/backup", key: .file("key"))
     topology.clusterSettings = ["repair": "propose"]

@@ -78,7 +78,7 @@ struct ApplyModel {
             Inventory(of: topology.name, among: observed.inventories).hosts(removedFrom: topology)
                 .map(\.name))
         observed.cluster = view
-        for secret in topology.desired(topology.controllerHosts[0]).secrets {
+        for secret in topology.hosts.flatMap({ topology.desired($0).secrets }) {
             observed.secretDigests[secret.path] = secretDigest
         }
         return ApplyPlanner.plan(topology, observed, options)
@@ -188,6 +188,7 @@ struct ApplyModel {
         switch action {
         case .install(let names, _), .installSystemPackages(let names):
             for name in names { self[host].facts.packages[name] = version }
+        case .unmask(let package): self[host].facts.units[package.unit]?.isMasked = false
         case .makeDirectory(let path):
             self[host].facts.directories[path] = DirectoryFacts(exists: true)
         case .validate(let daemon, _):

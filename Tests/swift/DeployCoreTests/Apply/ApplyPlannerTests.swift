@@ -185,10 +185,10 @@ struct ApplyPlannerTests {
 
     @Test func aClusterThatCannotFormGroupsGetsANote() {
         let two = ApplyModel.topology(hosts: [1, 2], controllers: [1])
-        #expect(ApplyModel().plan(two).notes.map(\.code) == [.tooFewNodes])
+        #expect(ApplyModel().plan(two).notes.map(\.code) == [.tooFewNodes, .noAlerts])
         #expect(
             ApplyModel().plan(two.changing(.controller) { $0.settings["replicas.default"] = "1" })
-                .notes == [])
+                .notes.map(\.code) == [.noAlerts])
     }
 
     @Test mutating func anotherVersionIsLeftToUpgrade() {

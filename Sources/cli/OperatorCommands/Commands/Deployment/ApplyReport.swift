@@ -136,7 +136,7 @@ struct ApplyReport {
         line.first == "+" ? palette.good(line) : palette.bad(line)
     }
 
-    private static func json(_ remark: ApplyRemark) -> JSONValue {
+    static func json(_ remark: ApplyRemark) -> JSONValue {
         json("code", remark.code.rawValue, remark.host, remark.text, remark.details)
     }
 

@@ -22,11 +22,12 @@ enum ClusterCheckCommand {
             let fleet = try Fleet(invocation, topology.sshTargets)
             let report = Preflight.run(topology, fleet)
             fleet.close()
+            let notes = [topology.alertingNote].compactMap(\.self)
             let passed = invocation.has("strict") ? report.findings.isEmpty : !report.hasFailures
             let hosts = topology.hosts.map { HostSummary($0, report) }
             let document = JSONValue.object([
                 "passed": .bool(passed), "hosts": .array(hosts.map(\.json)),
-                "findings": CheckOutput.json(report),
+                "findings": CheckOutput.json(report), "notes": .array(notes.map(ApplyReport.json)),
             ])
             invocation.output.print(document) { palette in
                 let failures = report.findings.count { $0.severity == .failure }
@@ -36,6 +37,9 @@ enum ClusterCheckCommand {
                     Quantity.of(report.findings.count - failures, "warning"),
                 ]
                 return HostSummary.table(hosts, palette) + [""] + CheckOutput.lines(report, palette)
+                    + notes.map {
+                        "\(palette.warning("note")) [\($0.code.rawValue)] cluster: \($0.text)"
+                    }
                     + ["\(verdict): \(counts.joined(separator: ", "))"]
             }
             return passed ? .ok : .refused

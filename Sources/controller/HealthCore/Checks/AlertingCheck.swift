@@ -1,0 +1,39 @@
+import KVBase
+
+/// Notices when no Alertmanager sends this controller the heartbeat of the alert `KVWatchdog`. Its arrival shows that
+/// Prometheus evaluates the rules, and that an Alertmanager gets their alerts and sends notifications.
+public struct AlertingCheck {
+    /// The shipped routes send a heartbeat at least every 90 s, and a restart of Alertmanager can delay one by as much.
+    public static let silenceMax = Nanoseconds.seconds(300)
+
+    /// The number of heartbeats, and when this check first saw that number.
+    private var last: (count: UInt64, at: Instant)?
+
+    public init() {}
+
+    /// `heartbeats` counts those since the process started. A cluster on a single machine is treated as a trial, unless
+    /// it has had a heartbeat.
+    public mutating func finding(heartbeats: UInt64, machines: Int, now: Instant) -> Finding? {
+        guard let last, last.count == heartbeats else {
+            last = (heartbeats, now)
+            return nil
+        }
+        guard now - last.at >= Self.silenceMax, heartbeats > 0 || machines > 1 else { return nil }
+        guard heartbeats > 0 else {
+            return Finding(
+                .noAlerting, .notice,
+                text: "alerts may reach nobody: no Alertmanager sends its heartbeat",
+                advice:
+                    "add alertmanager to the topology file, or let your own send KVWatchdog to /alerts/heartbeat on every controller"
+            )
+        }
+        var finding = Finding(
+            .noAlerting, .notice,
+            text: "alerts may reach nobody: the heartbeat from Alertmanager has stopped",
+            advice:
+                "check that Prometheus and Alertmanager run, and that KVWatchdog is not silenced"
+        )
+        finding.age = now - last.at
+        return finding
+    }
+}

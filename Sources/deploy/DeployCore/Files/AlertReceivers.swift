@@ -1,0 +1,118 @@
+import KVBase
+
+/// The `receivers` section of Alertmanager's configuration, with the three names that `AlertRouting` refers to. It uses
+/// only what Alertmanager 0.25 of Debian 12 supports, and names each secret by the path of a systemd credential.
+struct AlertReceivers {
+    private(set) var credentials: [(name: String, source: Topology.SecretSource)] = []
+    /// Whether a receiver verifies certificates of the cluster's CA.
+    private(set) var needsAuthority = false
+    private var lines = ["receivers:"]
+
+    /// Go templates for the text of a notification, and for the runbook of its first alert.
+    private static let summary =
+        "{{ range .Alerts }}{{ .Annotations.summary }}. {{ .Annotations.description }} {{ end }}"
+    private static let runbook = "{{ (index .Alerts 0).Annotations.runbook_url }}"
+
+    var text: String { lines.joined(separator: "\n") }
+
+    init(_ alertmanager: Topology.Alertmanager, _ topology: Topology) {
+        lines.append("  - name: on-call")
+        for channel in alertmanager.receiver { add(channel, of: "receiver", severity: "critical") }
+        lines.append("  - name: working-day")
+        let key = alertmanager.warnings == nil ? "receiver" : "warnings"
+        for channel in alertmanager.warnings ?? alertmanager.receiver {
+            add(channel, of: key, severity: "warning")
+        }
+        lines.append("  - name: dead-mans-switch")
+        addHeartbeats(alertmanager.heartbeat, topology)
+    }
+
+    /// Adds a channel to the last receiver. `key` is the receiver's key in the topology file.
+    private mutating func add(
+        _ channel: Topology.Alertmanager.Channel, of key: String, severity: String
+    ) {
+        let kind: String
+        var fields = ["send_resolved: true"]
+        switch channel {
+        case .webhook(let webhook):
+            kind = "webhook"
+            fields += self.fields(of: webhook, credential: "\(key).webhook")
+        case .email(let email):
+            kind = "email"
+            fields += self.fields(of: email, credential: "\(key).email")
+        case .slack(let url):
+            kind = "slack"
+            fields += [
+                "api_url_file: \(credential("\(key).slack", url))",
+                "title: '{{ .CommonLabels.cluster }}: {{ .CommonLabels.alertname }} {{ .Status }}'",
+                "title_link: '\(Self.runbook)'", "text: '\(Self.summary)'",
+            ]
+        case .pagerDuty(let routingKey):
+            kind = "pagerduty"
+            fields += [
+                "routing_key_file: \(credential("\(key).pagerduty", routingKey))",
+                "severity: \(severity)",
+                "description: '{{ .CommonLabels.cluster }}: \(Self.summary)'",
+                "links: [{text: Runbook, href: '\(Self.runbook)'}]",
+            ]
+        }
+        lines.append("    \(kind)_configs:")
+        addEntry(fields)
+    }
+
+    /// Sends the heartbeat to the operator's service, and to every controller, so that `kvctl doctor` notices its end.
+    private mutating func addHeartbeats(_ own: Topology.Alertmanager.Webhook?, _ topology: Topology)
+    {
+        var entries = own.map { [fields(of: $0, credential: "heartbeat")] } ?? []
+        for (host, daemon) in topology.daemons(.controller)
+        where host.listenAddress(of: daemon, .admin) != nil {
+            let usesTLS = topology.settings(of: daemon, on: host)["admin.tls"] == "true"
+            needsAuthority = needsAuthority || usesTLS
+            let address = host.address(of: daemon, .admin)
+            let webhook = Topology.Alertmanager.Webhook(
+                url: "\(usesTLS ? "https" : "http")://\(address)/alerts/heartbeat",
+                token: topology.prometheus?.token)
+            entries.append(fields(of: webhook, credential: "token", trustsCluster: usesTLS))
+        }
+        if !entries.isEmpty { lines.append("    webhook_configs:") }
+        for fields in entries { addEntry(["send_resolved: false"] + fields) }
+    }
+
+    private mutating func fields(
+        of webhook: Topology.Alertmanager.Webhook, credential name: String,
+        trustsCluster: Bool = false
+    ) -> [String] {
+        var options = trustsCluster ? ["  tls_config: {ca_file: \(DesiredHost.authorityFile)}"] : []
+        if let token = webhook.token {
+            options.append("  authorization: {credentials_file: \(credential(name, token))}")
+        }
+        return ["url: \(JSONText.quoted(webhook.url))"]
+            + (options.isEmpty ? [] : ["http_config:"] + options)
+    }
+
+    private mutating func fields(of email: Topology.Alertmanager.Email, credential name: String)
+        -> [String]
+    {
+        var fields = [
+            "to: \(JSONText.quoted(email.recipients.joined(separator: ", ")))",
+            "from: \(JSONText.quoted(email.sender))",
+            "smarthost: \(JSONText.quoted(email.server.description))",
+            "require_tls: \(email.requiresTLS)",
+        ]
+        if let user = email.user, let password = email.password {
+            fields.append("auth_username: \(JSONText.quoted(user))")
+            fields.append("auth_password_file: \(credential(name, password))")
+        }
+        return fields
+    }
+
+    private mutating func addEntry(_ fields: [String]) {
+        lines += fields.enumerated().map { ($0 == 0 ? "      - " : "        ") + $1 }
+    }
+
+    /// Registers a credential of the service, and returns the path at which the service reads it.
+    private mutating func credential(_ name: String, _ source: Topology.SecretSource) -> String {
+        if !credentials.contains(where: { $0.name == name }) { credentials.append((name, source)) }
+        return "/run/credentials/\(Topology.Alertmanager.unit)/\(name)"
+    }
+}

@@ -1,0 +1,70 @@
+// Installs packages of the distribution without disturbing what else runs on the host.
+
+import DeployCore
+import KVBase
+
+struct SystemPackages {
+    let session: HostSession
+
+    /// Defines `is_foreign PATH`: the file exists, and belongs to no package.
+    private static let isForeign: Script =
+        #"is_foreign() { [ -e "$1" ] && [ -z "$(dpkg-query -S "$1" "/usr$1" "${1#/usr}" 2>/dev/null)" ]; }"#
+
+    /// Installs packages for their programs alone. Their units would take the ports of the cluster's instances, so a
+    /// preset keeps them disabled. Unlike a mask, it does not affect another installation's unit of the same name.
+    func install(_ names: [String]) throws(DeployError) {
+        let packages = SystemPackage.all.filter { names.contains($0.name) }
+        let preset = "/etc/systemd/system-preset/00-rangekeeper.preset"
+        for package in packages { try protectOtherInstallation(from: package) }
+        try session.require(
+            "write \(preset)", "install -D -m 644 /dev/stdin \(preset)",
+            input: Bytes(packages.map { "disable \($0.unit)\n" }.joined().utf8))
+        try PackageStore(session).installFromApt(names)
+        try session.require("remove \(preset)", "rm -f \(preset)")
+    }
+
+    /// Fails if the package would replace another installation's program, or could not be configured beside it. If its
+    /// unit would replace or hide that installation's unit or init script, dpkg is told to store it under another name.
+    private func protectOtherInstallation(from package: SystemPackage) throws(DeployError) {
+        try session.require(
+            "install \(package.name)",
+            """
+            \(Self.isForeign)
+            for path in \(package.programs); do
+                is_foreign "$path" || continue
+                echo "the package would replace $path; move that to /usr/local, or choose another host" >&2
+                exit 1
+            done
+            if uid=$(id -u \(package.user) 2>/dev/null) && ((uid >= 1000)); then
+                echo "the package needs "\(package.user)" to be a system user, but its ID is $uid; choose another host" >&2
+                exit 1
+            fi
+            if is_foreign /lib/systemd/system/\(package.unit) || is_foreign /etc/init.d/\(package.name); then
+                for path in {,/usr}/lib/systemd/system/\(package.unit); do
+                    dpkg-divert --quiet --local --no-rename --divert "$path.distrib" --add "$path"
+                done
+            fi
+            """)
+    }
+
+    /// Removes the mask of the package's unit if release 0.4 made it. That left no record, so the times decide: it
+    /// masked after the host's first deployment, and before it installed the package and wrote the instance's unit.
+    ///
+    /// The mask kept Debian from recording the unit as disabled, so the package's next upgrade would enable it without
+    /// `update-state`.
+    func removeOwnMask(of package: SystemPackage) throws(DeployError) {
+        try session.require(
+            "unmask \(package.unit)",
+            """
+            mask=/etc/systemd/system/\(package.unit)
+            [ "$(readlink "$mask")" = /dev/null ] || exit 0
+            masked=$(stat -c %Y "$mask") deployed=$(stat -c %W "$RK_STATE")
+            ((0 < deployed && deployed <= masked)) || exit 0
+            for later in /var/lib/dpkg/info/\(package.name).list "$RK_STATE"/files\(package.instanceUnitPath); do
+                [ -f "$later" ] && ((masked <= $(stat -c %Y "$later"))) || exit 0
+            done
+            DPKG_MAINTSCRIPT_PACKAGE=\(package.name) deb-systemd-helper update-state \(package.unit)
+            systemctl -q unmask -- \(package.unit)
+            """, timeout: .seconds(120))
+    }
+}
