@@ -366,7 +366,7 @@ package.targets += [
         "deploy/Deployment",
         [
             "KVBase", "Threads", "DeployCore", "TopologyFile", "ChildProcess", "Cryptography",
-            "AdminAPI", "OperatorClient",
+            "AdminAPI", "OperatorClient", "ObjectStore",
         ]),
 ]
 
@@ -481,7 +481,7 @@ package.targets += tests([
     "TelemetryCoreTests": ["KVBase", "TelemetryCore"],
     "HealthCoreTests": ["KVBase", "TelemetryCore", "HealthCore"],
     "DeployCoreTests": ["KVBase", "DeployCore", "TopologyFile", "TestKit"],
-    "DeploymentTests": ["KVBase", "DeployCore", "Deployment", "TestKit"],
+    "DeploymentTests": ["KVBase", "DeployCore", "Deployment", "ObjectStore", "TestKit"],
     "BalanceCoreTests": ["KVBase", "BalanceCore"],
     "GrayFailuresTests": ["KVBase", "ShardCore", "GrayFailures"],
     "ScoreboardTests": ["KVBase", "Scoreboard"],

@@ -13,6 +13,7 @@ import Checksum
 import Compression
 import DataBackup
 import KVBase
+import ObjectStore
 
 /// The parsed name of an object, which suffices to plan a restore from a listing alone.
 public struct BackupName: Hashable, Comparable, Sendable {
@@ -169,15 +170,7 @@ public struct BackupObject: Hashable, Sendable {
     public init(_ bytes: Bytes, named name: BackupName, keys: ArchiveKeys = .none)
         throws(DatabaseError)
     {
-        guard bytes.count >= Self.headerByteCount else {
-            throw Self.damaged(name, "its header is truncated after \(bytes.count) bytes")
-        }
-        let header = try ByteReader.decode(Bytes(bytes[..<Self.headerByteCount])) {
-            (reader) throws(DatabaseError) in try Header(from: &reader)
-        }
-        guard header.checksum == crc32c(Bytes(bytes[..<(Self.headerByteCount - 4)])) else {
-            throw Self.damaged(name, "the checksum of its header does not match")
-        }
+        let header = try Self.header(of: bytes, named: name)
         guard header.magic == Self.magic || header.magic == Self.encryptedMagic else {
             throw EncodingVersion.newer(
                 name.subject, magic: header.magic, known: Self.encryptedMagic)
@@ -223,7 +216,29 @@ public struct BackupObject: Hashable, Sendable {
         }
     }
 
+    /// Returns the cluster that stored an object. It reads only the header, which is never encrypted.
+    public static func cluster(of name: BackupName, in store: any ObjectStore) throws(DatabaseError)
+        -> UInt64
+    {
+        try header(of: store.get(name.text, .bytes(0..<headerByteCount)), named: name).cluster
+    }
+
     // MARK: Helpers
+
+    private static func header(of bytes: Bytes, named name: BackupName) throws(DatabaseError)
+        -> Header
+    {
+        guard bytes.count >= headerByteCount else {
+            throw damaged(name, "its header is truncated after \(bytes.count) bytes")
+        }
+        let header = try ByteReader.decode(Bytes(bytes[..<headerByteCount])) {
+            (reader) throws(DatabaseError) in try Header(from: &reader)
+        }
+        guard header.checksum == crc32c(Bytes(bytes[..<(headerByteCount - 4)])) else {
+            throw damaged(name, "the checksum of its header does not match")
+        }
+        return header
+    }
 
     private struct Header {
         var magic: UInt64

@@ -12,6 +12,8 @@ public struct InheritedMetadata: Sendable {
     public var settings: [(name: String, value: String)]
     public var users: [User]
     public var revocations: [Revocation]
+    /// The CA that issued certificates last, or nil if the cluster had none.
+    public var signingAuthority: CertificateAuthority?
     public var quotas: [Quota]
     /// All tables, whatever their state.
     public var tables: [Table]
@@ -24,6 +26,7 @@ public struct InheritedMetadata: Sendable {
         settings = state.settings.filter { RuntimeSetting.named($0.name) != nil }
         users = state.security.state.users
         revocations = state.security.state.revocations
+        signingAuthority = state.security.state.signing
         quotas = state.quotas
         tables = state.tables
         nextTable = TableID(state.ids.table)

@@ -43,6 +43,9 @@ public struct Program {
             Terminal.data(HelpText.overview)
             return .ok
         case "--version": return try run(["version"] + arguments.dropFirst())
+        case StoreAccessCommand.command.name:
+            let command = StoreAccessCommand.command
+            return try command.run(Invocation(command, Array(arguments.dropFirst())))
         case "__complete":
             for word in Completion.candidates(for: Array(arguments.dropFirst()), commands) {
                 Terminal.data(word)

@@ -19,6 +19,7 @@ struct ApplyGuards {
         if guards.refusals.isEmpty { guards.checkDaemonNames() }
         guard guards.refusals.isEmpty else { return guards.refusals }
         for hosted in situation.daemons { guards.checkData(of: hosted) }
+        guards.refusals += situation.restoreRefusals
         guards.checkControllers()
         guards.checkReachability()
         guards.checkCapacity()

@@ -3,6 +3,8 @@
 public struct ApplyOptions: Sendable {
     /// The name of the admin user to create if the cluster requires authentication and has none.
     public var admin: String
+    public var restore: SiteRestore.Request?
+    public var skipsChecks = false
     public var overwritesEdits = false
     /// Hosts whose data the operator has declared lost.
     public var rejoining: [String] = []
@@ -22,6 +24,8 @@ public struct ApplyObservation: Sendable {
     public var secretDigests: [String: String] = [:]
     /// A host has a backup encryption key that is missing from the file's keys.
     public var dropsBackupKey = false
+    /// The restore from which the cluster originates, including one that this run begins.
+    public var restore: SiteRestore?
     /// The packages that the file asks for.
     public var build: PackageBuild
 

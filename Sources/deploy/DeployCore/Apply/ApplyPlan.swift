@@ -26,12 +26,13 @@ public struct ApplyPlan: Equatable, Sendable {
         steps.contains { ($0.description?.action ?? "wait") != "wait" }
     }
 
-    /// Whether the plan puts a new service or directory on a host.
+    /// Whether the plan puts a new service, directory or backup destination on a host.
     public var needsHostChecks: Bool {
         !isPartial
             && steps.contains {
                 switch $0.action {
                 case .host(_, .install), .host(_, .makeDirectory), .host(_, .enable): true
+                case .cluster(.probeBackup): true
                 default: false
                 }
             }
@@ -51,7 +52,9 @@ public struct ApplyPlan: Equatable, Sendable {
     }
 
     public var newAdmin: String? {
-        for step in steps { if case .cluster(.createAdmin(let name)) = step.action { return name } }
+        for step in steps {
+            if case .cluster(.createAdmin(let name, _)) = step.action { return name }
+        }
         return nil
     }
 
@@ -74,6 +77,7 @@ public struct ApplyPlan: Equatable, Sendable {
 public struct ApplyRemark: Equatable, Sendable {
     /// The kind of a refusal or note. The raw values appear in JSON output.
     public enum Code: String, Sendable {
+        case restore, backupFolder
         case otherCluster, renamed, moved, addressChanged, diskRemoved, dataMissing, staleData
         case localEdit, version, tooFewNodes, controllers, unreachable, backupKey, rootSecret
         case unmanaged, spareInUse, maintenance, dataKept, securityMode
@@ -157,7 +161,14 @@ public enum ClusterAction: Equatable, Sendable {
     case revoke(DaemonRole, name: String)
     case setSpare(String, Bool)
     case set([SettingChange])
-    case createAdmin(String)
+    /// If `unlessRestored` is true, a user of this name that came from the backup stays as it is.
+    case createAdmin(String, unlessRestored: Bool = false)
+    /// Checks that the backup destination is no other cluster's, and that the hosts can use it.
+    case probeBackup(String)
+    case checkRestoreSource(String)
+    case installRootSecret(on: [String])
+    case restoreAuthority
+    case restore(from: String)
     case writeAuthority(path: String, on: String)
     case backUp(to: String)
 }

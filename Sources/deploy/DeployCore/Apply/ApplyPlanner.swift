@@ -63,13 +63,16 @@ public struct ApplyPlanner {
         record(opening)
         install()
         validate(situation.daemons)
+        inspectBackups()
         distributeSecrets()
         configure(current)
         configure(others + new, as: situation.transitional)
         startControllers(current)
-        join(others)
+        let joined = restoreSite(with: others)
+        join(others.filter { hosted in !joined.contains(hosted.daemon) })
         recordJoined(current + others)
-        configureCluster()
+        if situation.pendingRestore == nil { configureCluster() }
+        plan.notes += situation.restoreNotes
         updateServices()
         retire(.router)
         removeLostControllers()
@@ -83,7 +86,7 @@ public struct ApplyPlanner {
         retire(.controller)
         loadChanges(of: situation.daemons)
         finish()
-        plan.notes = ApplyNotes.notes(in: situation)
+        plan.notes += ApplyNotes.notes(in: situation)
     }
 
     /// Starts the stopped controllers. Those without data stay off, because they could form a second cluster.
@@ -140,7 +143,9 @@ public struct ApplyPlanner {
     private mutating func distributeSecrets() {
         stage = .configure
         let controllers = situation.daemons(.controller).filter { !$0.daemon.usesExternalCA }
-        if situation.isBootstrap, topology.isSecure, let first = controllers.first {
+        if situation.pendingRestore?.hasRootSecret == true {
+            add(.installRootSecret(on: controllers.map(\.host.name)))
+        } else if situation.isBootstrap, topology.isSecure, let first = controllers.first {
             let path = Self.rootSecretPath
             let holder = controllers.first { $0.facts.files[path] != nil }
             let source = (holder ?? first).host.name
@@ -340,6 +345,35 @@ public struct ApplyPlanner {
 
     // MARK: The cluster
 
+    /// Plans the tests that need the packages and the service user, and must pass before a daemon uses the backup.
+    private mutating func inspectBackups() {
+        stage = .validate
+        if situation.changesBackupAccess, let backup = topology.backup {
+            add(.probeBackup(backup.destination))
+        }
+        if let restore = situation.pendingRestore {
+            add(.checkRestoreSource(restore.source.description))
+        }
+    }
+
+    /// Plans the pending restore, if there is one, and returns the daemons that have joined for it. Routers start
+    /// afterwards: a client of the lost cluster could otherwise log in and write before its tables are back.
+    private mutating func restoreSite(with daemons: [HostedDaemon]) -> [Topology.Daemon] {
+        guard let restore = situation.pendingRestore else { return [] }
+        // Before the nodes enroll, so that they need no second certificate.
+        if restore.hasRootSecret { add(.restoreAuthority) }
+        let nodes = daemons.filter { $0.daemon.role == .node }
+        join(nodes)
+        stage = .cluster
+        add(.restore(from: restore.source.description))
+        configureCluster()
+        var next = latest
+        next.restore?.isComplete = true
+        record(next)
+        stage = .start
+        return nodes.map(\.daemon)
+    }
+
     private mutating func configureCluster() {
         stage = .cluster
         var wanted = topology.clusterSettings
@@ -347,8 +381,11 @@ public struct ApplyPlanner {
         {
             wanted["cluster.name"] = wanted["cluster.name"] ?? topology.name
         }
+        // A restore brings the lost cluster's settings and users, which have not been observed.
+        let isRestored = situation.pendingRestore != nil
+        let current = isRestored ? [:] : cluster.settings
         let changes = Set(situation.inventory.settings + wanted.keys).sorted()
-            .map { SettingChange(name: $0, old: cluster.settings[$0], new: wanted[$0]) }
+            .map { SettingChange(name: $0, old: current[$0], new: wanted[$0]) }
             .filter { change in
                 guard let old = change.old, let new = change.new else {
                     return change.old != change.new
@@ -357,8 +394,9 @@ public struct ApplyPlanner {
             }
         if !changes.isEmpty { add(.set(changes)) }
         let admin = situation.options.admin
-        if cluster.requiresAuthentication, !cluster.hasAdmin, !cluster.users.contains(admin) {
-            add(.createAdmin(admin))
+        let lacksAdmin = !cluster.hasAdmin && !cluster.users.contains(admin)
+        if cluster.requiresAuthentication, lacksAdmin || isRestored {
+            add(.createAdmin(admin, unlessRestored: isRestored))
         }
     }
 

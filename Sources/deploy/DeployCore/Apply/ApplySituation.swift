@@ -160,6 +160,7 @@ struct ApplySituation {
     var openingInventory: Inventory {
         var next = inventory
         if isBootstrap { next.isCreating = true }
+        next.restore = observed.restore
         next.clusterID = observed.cluster?.id ?? inventory.clusterID
         next.settings = Set(inventory.settings + topology.clusterSettings.keys).sorted()
         for host in reachable { next.put(host) }
@@ -186,6 +187,7 @@ struct ApplySituation {
     func closingInventory(after opening: Inventory) -> Inventory {
         var next = opening
         next.isCreating = false
+        next.restore?.isComplete = true
         let gone = next.members(removedFrom: topology)
         next.members.removeAll(where: gone.contains)
         next.hosts.removeAll { topology.host(named: $0.name) == nil }

@@ -86,7 +86,20 @@ extension ApplyStep {
                         change.new.map { "+ \(change.name) = \($0)" },
                     ].compactMap(\.self)
                 })
-        case .createAdmin(let name): .init("createAdmin", "create the admin user \(name)")
+        case .createAdmin(let name, let unlessRestored):
+            .init(
+                "createAdmin",
+                "create the admin user \(name)"
+                    + (unlessRestored ? ", unless the backup has it" : ""))
+        case .probeBackup(let destination):
+            .init("probeBackup", "test \(destination) from each host")
+        case .checkRestoreSource(let source):
+            .init("checkRestoreSource", "check the backup in \(source) from each host")
+        case .installRootSecret(let hosts):
+            .init("writeSecret", "install the lost cluster's CA root secret on \(list(hosts))")
+        case .restoreAuthority: .init("restoreAuthority", "reinstate the lost cluster's CA")
+        case .restore(let source):
+            .init("restore", "restore tables, users and settings from \(source)")
         case .writeAuthority(let path, let host): .init("write", "write \(path)", host: host)
         case .backUp(let destination): .init("backUp", "take the first backup to \(destination)")
         }

@@ -55,6 +55,7 @@ public struct Inventory: Equatable, Codable, Sendable {
     public var settings: [String] = []
     /// The backup destination that `apply` has verified with a first backup. A different one triggers another backup.
     public var backup: String?
+    public var restore: SiteRestore?
 
     init(name: String) { self.name = name }
 

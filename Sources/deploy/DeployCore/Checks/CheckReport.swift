@@ -21,6 +21,8 @@ public struct CheckFinding: Hashable, Sendable {
         case freeSpace = "free-space"
         case slowSync = "slow-sync"
         case localBackup = "local-backup"
+        case foreignBackup = "foreign-backup"
+        case backupAccess = "backup-access"
         case hostLoss = "host-loss"
         case zoneLoss = "zone-loss"
     }
@@ -53,6 +55,7 @@ public struct CheckObservations: Sendable {
     public var clocks: [String: ClockReading] = [:]
     /// The result of the fsync latency test, by host name and then by data directory.
     public var syncs: [String: [String: SyncProbe]] = [:]
+    public var backup: BackupObservations?
     /// The reason for each address that a host could not listen on.
     public var listenFailures: [String: [SocketAddress: String]] = [:]
     /// The ports of other hosts that each host could not connect to, by the connecting host's name.
@@ -74,7 +77,7 @@ public struct CheckReport: Sendable {
         let all = [
             SystemChecks.findings(topology, observations),
             NetworkChecks.findings(topology, observations),
-            ClockChecks.findings(observations.clocks),
+            ClockChecks.findings(observations.clocks), observations.backup?.findings ?? [],
             DiskChecks.findings(topology, observations), LayoutChecks.findings(topology),
         ].joined()
         findings = all.filter { $0.severity == .failure } + all.filter { $0.severity == .warning }

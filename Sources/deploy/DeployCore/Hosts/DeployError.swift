@@ -13,7 +13,25 @@ public struct DeployError: Error, Hashable, Sendable, CustomStringConvertible {
         case refused
         case unhealthy
         case timeout
+        /// kvctl is missing on a host, or does not understand the command or the data.
+        case incompatible
+        /// The cluster accepts the certificate of no controller's host.
+        case unauthenticated
+        /// Any other failure, including one whose outcome is unknown.
         case failed
+
+        /// Classifies the nonzero exit code of a kvctl that ran on a host.
+        public init(kvctlStatus: Int) {
+            self =
+                switch kvctlStatus {
+                case 2, 78, 126, 127: .incompatible
+                case 3, 5: .unhealthy
+                case 4: .unauthenticated
+                case 6: .timeout
+                case 7: .refused
+                default: .failed
+                }
+        }
     }
 
     public var kind: Kind
@@ -25,6 +43,10 @@ public struct DeployError: Error, Hashable, Sendable, CustomStringConvertible {
         self.host = host
         self.message = message
     }
+
+    /// Whether repeating the action cannot help. A retry loop ends at such an error, unless it waits for the very
+    /// change that lifts it.
+    public var isPermanent: Bool { ![.unhealthy, .timeout, .failed].contains(kind) }
 
     public var description: String { host.map { "\($0): \(message)" } ?? message }
 }

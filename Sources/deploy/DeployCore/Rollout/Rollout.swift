@@ -165,8 +165,8 @@ public struct Rollout {
             return true
         case .perform(.beginMaintenance) where plan.request.allowsDowntime: return true
         case .perform(.beginMaintenance), .perform(.endMaintenance):
-            if elapsed < plan.request.timeout, failure.kind != .unreachable { return false }
-            let kind: DeployError.Kind = failure.kind == .unreachable ? .unreachable : .timeout
+            if elapsed < plan.request.timeout, !failure.isPermanent { return false }
+            let kind = failure.isPermanent ? failure.kind : .timeout
             throw RolloutStop(
                 cause: .quorum, error: DeployError(kind, host: failure.host, failure.message))
         case .perform(.install): throw RolloutStop(cause: .install, error: failure)

@@ -12,7 +12,10 @@ struct ApplySurvey {
     private(set) var calls: ClusterCalls
     private let fleet: Fleet
 
-    init(_ topology: Topology, _ fleet: Fleet, _ build: PackageBuild, _ secrets: OperatorSecrets)
+    init(
+        _ topology: Topology, _ fleet: Fleet, _ build: PackageBuild, _ secrets: OperatorSecrets,
+        restore: SiteRestore.Request?
+    )
         throws(DeployError)
     {
         (self.topology, self.fleet) = (topology, fleet)
@@ -20,6 +23,10 @@ struct ApplySurvey {
         calls = ClusterCalls(topology, fleet)
         try inspectHosts()
         let inventory = Inventory(of: topology.name, among: observed.inventories)
+        observed.restore = SiteRestore.resolve(stored: inventory.restore, restore, topology)
+        self.topology.divertBackup(after: observed.restore)
+        // The facts are those of the file's backup directory.
+        if self.topology.backup?.directory != topology.backup?.directory { observed.hosts = [:] }
         try fleet.connect(
             inventory.hosts(removedFrom: topology).map {
                 SSHTarget(name: $0.name, destination: $0.ssh)

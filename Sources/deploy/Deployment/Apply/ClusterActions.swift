@@ -7,7 +7,6 @@ import KVBase
 
 struct ClusterActions {
     private static let joinTime = Nanoseconds.seconds(120)
-    private static let firstBackupTime = Nanoseconds.seconds(120)
     private static let rootSecretBytes = 32
 
     private let topology: Topology
@@ -17,10 +16,15 @@ struct ClusterActions {
     private let options: ApplyOptions
     private let adminPassword: Bytes?
     private var clusterID: String?
+    private(set) var backups: BackupActions
 
-    init(_ survey: ApplySurvey, _ fleet: Fleet, _ options: ApplyOptions, adminPassword: Bytes?) {
+    init(
+        _ survey: ApplySurvey, _ fleet: Fleet, _ request: ClusterApply.Request,
+        adminPassword: Bytes?
+    ) {
         (topology, calls) = (survey.topology, survey.calls)
-        (self.fleet, self.options, self.adminPassword) = (fleet, options, adminPassword)
+        (self.fleet, options, self.adminPassword) = (fleet, request.options, adminPassword)
+        backups = BackupActions(survey, fleet, request)
         membership = Membership(survey.calls, fleet.progress)
     }
 
@@ -55,14 +59,16 @@ struct ClusterActions {
         case .revoke(let role, let name): try membership.revoke(role, name)
         case .setSpare(let name, let isSpare): try membership.changeSpare(name, to: isSpare)
         case .set(let changes): try set(changes)
-        case .createAdmin(let name):
-            try membership.call(
-                "user add", [name],
-                flags: ["--role", "admin", "--allow", "*=all", "--password-file", "-"],
-                input: adminPassword ?? [])
+        case .createAdmin(let name, let unlessRestored):
+            try createAdmin(name, unlessRestored: unlessRestored)
+        case .probeBackup: try backups.probe()
+        case .checkRestoreSource: try backups.checkSource()
+        case .installRootSecret(let hosts): try backups.recovery().installRootSecret(on: hosts)
+        case .restoreAuthority: try backups.recovery().restoreAuthority()
+        case .restore: try backups.restore()
         case .writeAuthority(let path, let host):
             try fleet.session(host).writeFile(path, Bytes(calls.authority().utf8))
-        case .backUp: try backUp()
+        case .backUp: try backups.backUp()
         }
     }
 
@@ -77,9 +83,12 @@ struct ClusterActions {
                     (id, absent) = (cluster.id, daemons.filter { !cluster.isConnected($0) })
                 } catch {
                     // Until it has a certificate, a new controller's host cannot authenticate.
-                    guard error.kind != .unreachable else { throw error }
+                    let mayPass = [.unauthenticated, .refused].contains(error.kind)
+                    guard mayPass || !error.isPermanent else { throw error }
+                    try requireRunning(absent)
                     return error.message
                 }
+                try requireRunning(absent)
                 return absent.isEmpty
                     ? nil : "not connected: " + absent.map(\.name).joined(separator: ", ")
             }
@@ -89,6 +98,18 @@ struct ClusterActions {
                 ([error.message] + absent.compactMap(status)).joined(separator: "\n"))
         }
         return id
+    }
+
+    /// Throws if systemd has given up on one of the daemons, as it does after invalid settings or a failed disk.
+    private func requireRunning(_ daemons: [Topology.Daemon]) throws(DeployError) {
+        for host in topology.hosts {
+            let units = host.daemons.filter(daemons.contains).map(\.unit)
+            guard !units.isEmpty, let facts = try? fleet.session(host.name).units(units),
+                let unit = units.first(where: { facts[$0]?.activeState == "failed" })
+            else { continue }
+            throw DeployError(
+                .failed, host: host.name, "\(unit) has failed; see journalctl -u \(unit)")
+        }
     }
 
     /// Returns the daemon's systemd status line, in which it reports why it cannot join.
@@ -121,14 +142,16 @@ struct ClusterActions {
         for words in refused { try membership.call("config set", words) }
     }
 
-    /// Takes a data backup and a metadata backup, which proves that nodes and controller can write to the destination.
-    private func backUp() throws(DeployError) {
-        for command in ["data-backup now", "backup now"] {
-            try fleet.progress.wait(atMost: Self.firstBackupTime) { () throws(DeployError) in
-                let reply = try calls.reply(command, timeout: .seconds(600))
-                return reply.status == 0
-                    ? nil : "the backup is incomplete (kvctl backup status): \(reply.message)"
-            }
+    private func createAdmin(_ name: String, unlessRestored: Bool) throws(DeployError) {
+        func exists() throws(DeployError) -> Bool {
+            try membership.call("user list")["users"].elements.contains { $0["name"].text == name }
         }
+        if unlessRestored, try exists() { return }
+        // An attempt whose outcome is unknown may have succeeded.
+        try membership.call(
+            "user add", [name],
+            flags: ["--role", "admin", "--allow", "*=all", "--password-file", "-"],
+            input: adminPassword ?? []
+        ) { (_) throws(DeployError) in try exists() }
     }
 }

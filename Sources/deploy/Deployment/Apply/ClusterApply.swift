@@ -10,11 +10,22 @@ public struct ClusterApply {
         let options: ApplyOptions
         let packages: PackageSet
         let secrets: OperatorSecrets
+        let reader: any BackupReader
+        let restore: RestoreInputs?
 
-        public init(_ topology: Topology, _ options: ApplyOptions) throws(DeployError) {
-            (self.topology, self.options) = (topology, options)
+        /// `restore` must be given together with `options.restore`.
+        public init(
+            _ topology: Topology, _ options: ApplyOptions, reader: any BackupReader,
+            restore: RestoreInputs?
+        ) throws(DeployError) {
+            (self.topology, self.options, self.reader) = (topology, options, reader)
             packages = try PackageSet(topology.packages)
             secrets = try OperatorSecrets(topology)
+            var inputs = restore
+            inputs?.credentials =
+                restore?.credentials ?? secrets.content(of: topology.backup?.credentials)
+            inputs?.key = restore?.key ?? secrets.content(of: topology.backup?.key)
+            self.restore = inputs
         }
     }
 
@@ -25,15 +36,17 @@ public struct ClusterApply {
 
     public init(_ request: Request, _ fleet: Fleet) throws(DeployError) {
         (self.request, self.fleet) = (request, fleet)
-        survey = try ApplySurvey(request.topology, fleet, request.packages.build, request.secrets)
+        survey = try ApplySurvey(
+            request.topology, fleet, request.packages.build, request.secrets,
+            restore: request.options.restore)
         plan = ApplyPlanner.plan(survey.topology, survey.observed, request.options)
     }
 
     /// The cluster's configuration as it was observed before planning.
     public var cluster: ClusterConfiguration? { survey.observed.cluster }
 
-    /// Checks what the planner cannot: that the packages exist, and that other nodes can take the replicas of leaving
-    /// ones. Returns the result of the host checks, or nil if the plan puts nothing new on a host.
+    /// Checks what the planner cannot: that the packages exist, that other nodes can take the replicas of leaving ones,
+    /// and that a restore is possible. Returns the result of the host checks, or nil if the plan puts nothing new on a host.
     public func check() throws(DeployError) -> CheckReport? {
         for step in plan.steps {
             guard case .host(let name, .install(let names, _)) = step.action else { continue }
@@ -43,15 +56,21 @@ public struct ClusterApply {
         if let nodes = plan.checkableDecommission {
             try Membership(survey.calls, fleet.progress).checkDecommission(nodes)
         }
-        return plan.needsHostChecks
-            ? Preflight.run(survey.topology, fleet, facts: survey.observed.hosts) : nil
+        let backups = BackupActions(survey, fleet, request)
+        if plan.restores { try backups.source().checkEarly() }
+        guard plan.needsHostChecks else { return nil }
+        return Preflight.run(survey.topology, fleet, facts: survey.observed.hosts) { _ in
+            // A failing destination does not stand in the way of changes that have nothing to do with it.
+            plan.probesBackup ? backups.observeDestination() : nil
+        }
     }
 
-    /// Runs the plan's steps. `adminPassword` is required if the plan creates a user.
-    public func run(adminPassword: Bytes?) throws(DeployError) {
+    /// Runs the plan's steps. `adminPassword` is required if the plan creates a user. Returns false if the plan has
+    /// restored only a part of a backup.
+    public func run(adminPassword: Bytes?) throws(DeployError) -> Bool {
         let onHosts = HostActions(
             topology: survey.topology, request: request, progress: fleet.progress)
-        var onCluster = ClusterActions(survey, fleet, request.options, adminPassword: adminPassword)
+        var onCluster = ClusterActions(survey, fleet, request, adminPassword: adminPassword)
         for batch in plan.batches {
             if case .cluster(let action) = batch[0].action {
                 try Self.show(batch[0], fleet.progress) { () throws(DeployError) in
@@ -69,6 +88,7 @@ public struct ClusterApply {
                 }
             }
         }
+        return onCluster.backups.isRestoreComplete
     }
 
     /// Returns the cluster's status. If the plan had steps and reached all hosts, it first waits up to 30 s for health.

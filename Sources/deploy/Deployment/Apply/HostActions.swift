@@ -15,6 +15,8 @@ struct HostActions: Sendable {
         case .installSystemPackages(let names):
             try SystemPackages(session: session).install(names)
         case .unmask(let package): try SystemPackages(session: session).removeOwnMask(of: package)
+        case .makeDirectory(let path) where path == topology.backup?.directory:
+            try session.makeBackupDirectory(path)
         case .makeDirectory(let path):
             try session.makeDirectory(path, mode: 0o750, owner: "rangekeeper:rangekeeper")
         case .validate(let daemon, let settings): try validate(settings, of: daemon, on: session)

@@ -23,9 +23,12 @@ struct Membership {
     }
 
     /// Runs a kvctl command, retrying for up to `patience` until it succeeds or `isDone` accepts the failed reply.
+    /// A permanent error ends that at once. With `awaitsMembers` a refusal does not, because the controller refuses
+    /// such a command until it has noticed that a daemon has started, stopped or dropped its replicas.
     @discardableResult
     func call(
         _ command: String, _ arguments: [String] = [], flags: [String] = [], input: Bytes = [],
+        awaitsMembers: Bool = false,
         isDone: (ClusterCalls.Reply) throws(DeployError) -> Bool = { _ in false }
     ) throws(DeployError) -> JSONValue {
         var last: ClusterCalls.Reply?
@@ -35,7 +38,8 @@ struct Membership {
                 last = reply
                 if reply.status == 0 { return nil }
                 if try isDone(reply) { return nil }
-                guard reply.status != Self.usage else { throw reply.error }
+                let mayPass = awaitsMembers && reply.error.kind == .refused
+                guard mayPass || !reply.error.isPermanent else { throw reply.error }
                 return reply.message
             }
         } catch {
@@ -45,13 +49,16 @@ struct Membership {
     }
 
     func addController(_ name: String, at address: String) throws(DeployError) {
-        try call("controller add", [name, address]) { (_) throws(DeployError) in
+        try call("controller add", [name, address], awaitsMembers: true) {
+            (_) throws(DeployError) in
             try calls.facts().controller(name)?.isMember == true
         }
     }
 
     func remove(_ role: DaemonRole, _ name: String) throws(DeployError) {
-        try call("\(role) remove", [name], flags: role == .node ? ["--yes"] : []) {
+        try call(
+            "\(role) remove", [name], flags: role == .node ? ["--yes"] : [], awaitsMembers: true
+        ) {
             (_) throws(DeployError) in
             let facts = try calls.facts()
             return switch role {
@@ -98,7 +105,8 @@ struct Membership {
             let end = try awaitEnd(ofOperation: "\(earlier.id)")
             guard end.step == "done" else { throw end.error }
         }
-        let started = try call("node decommission", names, flags: ["--yes", "--no-wait"])
+        let started = try call(
+            "node decommission", names, flags: ["--yes", "--no-wait"], awaitsMembers: true)
         let end = try awaitEnd(ofOperation: started["id"].text)
         guard end.step == "done" else { throw end.error }
     }
@@ -116,7 +124,8 @@ struct Membership {
         }
         guard let node = try calls.facts().node(name) else { return }
         if node.weight == 0 { try call("node weight", [name, "\(Self.defaultWeight)"]) }
-        try call("drain", [name], flags: ["--end"]) { (_) throws(DeployError) in
+        try call("drain", [name], flags: ["--end"], awaitsMembers: true) {
+            (_) throws(DeployError) in
             try calls.facts().node(name)?.state != "draining"
         }
     }
@@ -133,7 +142,9 @@ struct Membership {
 
     /// Returns the output of `kvctl node decommission --dry-run`, or JSON null if kvctl is too old to have the command.
     private func plan(decommissionOf names: [String]) throws(DeployError) -> JSONValue {
-        try call("node decommission", names, flags: ["--dry-run"]) { $0.status == Self.usage }
+        try call("node decommission", names, flags: ["--dry-run"], awaitsMembers: true) {
+            $0.status == Self.usage
+        }
     }
 
     private func cancel(_ operation: OperationView) throws(DeployError) {
@@ -177,7 +188,8 @@ extension Membership: DecommissionClient {
     }
 
     func setSpare(_ name: String, to isSpare: Bool) throws(DeployError) {
-        try call("node spare", [name], flags: isSpare ? [] : ["--end"]) { (_) throws(DeployError) in
+        try call("node spare", [name], flags: isSpare ? [] : ["--end"], awaitsMembers: true) {
+            (_) throws(DeployError) in
             try (calls.facts().node(name)?.state == "spare") == isSpare
         }
     }

@@ -21,7 +21,12 @@ struct OperatorSecrets: Sendable {
         secrets.first { $0.source == source }?.content ?? []
     }
 
-    private static func read(_ source: Topology.SecretSource) throws(DeployError) -> Bytes {
+    /// Returns the content of an optional secret.
+    func content(of source: Topology.SecretSource?) -> Bytes? {
+        source.map { self[$0] }.flatMap { $0.isEmpty ? nil : $0 }
+    }
+
+    static func read(_ source: Topology.SecretSource) throws(DeployError) -> Bytes {
         let (content, name): (Bytes, String)
         switch source {
         case .file(let path): (content, name) = (try HostSession.contents(of: path), path)

@@ -12,11 +12,19 @@ public struct Preflight {
         self.fleet = fleet
     }
 
-    /// Checks all hosts against the topology. `facts` avoids gathering them again, and must cover `HostQuery(topology,
-    /// host)`.
-    public static func run(_ topology: Topology, _ fleet: Fleet, facts: [String: HostFacts]? = nil)
+    /// Checks all hosts and the backup destination against the topology.
+    public static func run(_ topology: Topology, _ fleet: Fleet, reader: any BackupReader)
         -> CheckReport
     {
+        run(topology, fleet, facts: [:]) { examineBackup(topology, fleet, reader, facts: $0) }
+    }
+
+    /// `facts` avoids gathering them again, and must cover `HostQuery(topology, host)`. `examineBackup` gets the facts
+    /// of all hosts that responded.
+    static func run(
+        _ topology: Topology, _ fleet: Fleet, facts: [String: HostFacts],
+        examineBackup: ([String: HostFacts]) -> BackupObservations?
+    ) -> CheckReport {
         var preflight = Preflight(topology, fleet)
         // The port test must not take a port from a daemon that another command is about to start.
         do {
@@ -24,10 +32,37 @@ public struct Preflight {
         } catch {
             preflight.seen.lockError = error
         }
-        preflight.examineHosts(known: facts ?? [:])
+        preflight.examineHosts(known: facts)
         preflight.examinePackages()
-        if preflight.seen.lockError == nil { preflight.testConnections() }
+        if preflight.seen.lockError == nil {
+            preflight.testConnections()
+            preflight.seen.backup = examineBackup(preflight.seen.facts)
+        }
         return CheckReport(topology, preflight.seen)
+    }
+
+    private static func examineBackup(
+        _ file: Topology, _ fleet: Fleet, _ reader: any BackupReader, facts: [String: HostFacts]
+    ) -> BackupObservations? {
+        guard let backup = file.backup else { return nil }
+        let inventory = Inventory(of: file.name, among: (try? Inventory.copies(on: facts)) ?? [:])
+        var topology = file
+        topology.divertBackup(after: inventory.restore)
+        var owner = BackupObservations.Owner(clusterID: inventory.clusterID, topology, facts)
+        // A cluster that was installed by hand has no inventory.
+        if owner == .unknown, let cluster = try? ClusterCalls(topology, fleet).members() {
+            owner = .cluster(cluster.id)
+        }
+        do throws(DeployError) {
+            let credentials = try backup.credentials.map(OperatorSecrets.read)
+            return BackupProbe(
+                topology: topology, fleet: fleet, reader: reader, credentials: credentials
+            ).run(owner: owner)
+        } catch {
+            var seen = BackupObservations(BackupLocation(backup.destination), owner: owner)
+            seen.readFailure = error.message
+            return seen
+        }
     }
 
     private mutating func examineHosts(known: [String: HostFacts]) {

@@ -20,12 +20,7 @@ public final class ClusterCalls: Sendable {
         /// The output parsed as JSON, or JSON null if it is not valid.
         public var json: JSONValue { JSONValue(parsing: Bytes(text.utf8)) ?? .null }
 
-        public var error: DeployError {
-            let kinds: [Int: DeployError.Kind] = [
-                3: .unhealthy, 5: .unhealthy, 6: .timeout, 7: .refused,
-            ]
-            return DeployError(kinds[status] ?? .failed, message)
-        }
+        public var error: DeployError { DeployError(.init(kvctlStatus: status), message) }
 
         /// Whether the cluster produced this result. Any other may come from a broken kvctl, a missing certificate or a
         /// partitioned host.

@@ -83,7 +83,8 @@ struct RolloutActions: Sendable {
         do throws(DeployError) {
             seen.cluster = try calls.facts()
         } catch {
-            if error.kind == .unreachable { throw error }
+            // A restarting controller can cause the other errors.
+            if [.unreachable, .incompatible].contains(error.kind) { throw error }
         }
         let addresses = seen.cluster?.adminAddresses ?? [:]
         switch probe {

@@ -37,9 +37,10 @@ public struct RolloutExecutor: Sendable {
                 return try RolloutPlan(request, topology, hosts: hosts, cluster: try? cluster.get())
             } catch {
                 guard error.kind == .unhealthy else { throw error }
-                if Instant.monotonic >= deadline {
-                    var message = error.message
-                    if case .failure(let cause) = cluster { message += "\n\(cause)" }
+                let cause: DeployError? =
+                    if case .failure(let cause) = cluster { cause } else { nil }
+                if Instant.monotonic >= deadline || cause?.isPermanent == true {
+                    let message = error.message + (cause.map { "\n\($0)" } ?? "")
                     throw DeployError(
                         .refused,
                         message + "\nsee kvctl doctor, or accept an outage with --allow-downtime")

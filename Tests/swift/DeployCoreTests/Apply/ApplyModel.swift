@@ -28,6 +28,9 @@ struct ApplyModel {
     private(set) var violations: [String] = []
     private(set) var excluded: Set<String> = []
     var revoked: Set<String> = []
+    /// The runtime settings in the backup that a restore brings back.
+    var backedUpSettings: [String: String] = [:]
+    private(set) var isRestored = false
     private var rootSecrets = 0
     private var lastNodeID = 0
 
@@ -65,7 +68,8 @@ struct ApplyModel {
         self[host].facts.units[unit]?.activeState = "inactive"
     }
 
-    func plan(_ topology: Topology) -> ApplyPlan {
+    func plan(_ file: Topology) -> ApplyPlan {
+        var topology = file
         var observed = ApplyObservation(build: PackageBuild(version: version)!)
         func inspect(_ names: [String]) {
             for name in names where !down.contains(name) {
@@ -78,6 +82,10 @@ struct ApplyModel {
             Inventory(of: topology.name, among: observed.inventories).hosts(removedFrom: topology)
                 .map(\.name))
         observed.cluster = view
+        observed.restore = SiteRestore.resolve(
+            stored: Inventory(of: topology.name, among: observed.inventories).restore,
+            options.restore, topology)
+        topology.divertBackup(after: observed.restore)
         for secret in topology.hosts.flatMap({ topology.desired($0).secrets }) {
             observed.secretDigests[secret.path] = secretDigest
         }
@@ -362,8 +370,20 @@ struct ApplyModel {
             change(name) { ($0.isSpare, $0.replicas) = (isSpare, 0) }
         case .set(let changes):
             for change in changes { cluster?.settings[change.name] = change.new }
-        case .createAdmin:
-            require(view?.hasAdmin == false, "cannot create the admin")
+        case .probeBackup, .checkRestoreSource: break
+        case .installRootSecret(let hosts):
+            for host in hosts {
+                self[host].facts.files[ApplyPlanner.rootSecretPath] = FileFacts(
+                    text: nil, digest: "1")
+            }
+        case .restoreAuthority: require(view != nil, "no controller is active")
+        case .restore:
+            require(view?.nodes.count(where: \.isUp) == 3, "restored before the nodes had joined")
+            require(view?.routers == [], "clients could write during the restore")
+            cluster?.settings.merge(backedUpSettings) { $1 }
+            isRestored = true
+        case .createAdmin(_, let unlessRestored):
+            require(view?.hasAdmin == false || unlessRestored, "cannot create the admin")
             cluster?.hasAdmin = true
         case .writeAuthority(let path, let host):
             self[host].facts.files[path] = FileFacts(text: "CA")

@@ -2,6 +2,7 @@
 
 import AdminAPI
 import DataBackup
+import DeployCore
 import FoundationEssentials
 import KVBase
 import MetadataBackup
@@ -45,12 +46,27 @@ struct BackupSource {
         self.credentials = credentials
         keys = try Self.readKeys(invocation.string("key"))
         // Rejects an invalid location before it is searched.
-        _ = try Self.open(location, credentials: credentials)
+        let store = try Self.open(location, credentials: credentials)
         let found = try failing(library: BackupLocations(at: location, credentials: credentials))
         hasMetadata = found.metadata != nil
         dataLocation = separateData ?? found.data
         archive = BackupArchive(
             try Self.open(found.metadata ?? location, credentials: credentials), keys: keys)
+        for folder in Self.restoredFolders(in: store, at: location) {
+            invocation.warn(
+                "\(location) also has the backup of a cluster that was restored from it; to read "
+                    + "that one, append /\(folder) to the path")
+        }
+    }
+
+    /// Returns the folders in which `cluster apply --restore-from` has put the backups of later clusters.
+    private static func restoredFolders(in store: any ObjectStore, at location: String) -> [String]
+    {
+        let names =
+            location.hasPrefix("s3://")
+            ? try? store.list(prefix: BackupLocation.restoredPrefix)
+            : try? FileManager.default.contentsOfDirectory(atPath: location)
+        return BackupLocation.restoredFolders(among: names ?? [])
     }
 
     static func readKeys(_ file: String?) throws(Failure) -> ArchiveKeys {

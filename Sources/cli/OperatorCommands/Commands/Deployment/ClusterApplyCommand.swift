@@ -24,10 +24,11 @@ enum ClusterApplyCommand {
             .option("rejoin", "HOST", "rebuild a host that has lost its data; may be repeated"),
             .toggle("allow-downtime", "restart daemons even if the cluster cannot spare them"),
             .toggle("skip-checks", "continue although kvctl cluster check would fail"),
-        ] + DeploymentFlags.ssh,
+        ] + RestoreFlags.all + DeploymentFlags.ssh,
         examples: [
             "cluster apply", "cluster apply shop.yaml --dry-run",
             "cluster apply --yes --password-file admin-password",
+            "cluster apply --restore-from /mnt/backups/shop --root-secret root.secret",
         ],
         run: { (invocation) throws(Failure) in try ApplyCommand(invocation).run() })
 }
@@ -39,6 +40,7 @@ private final class ApplyCommand {
     private let request: ClusterApply.Request
     private var password: Bytes?
     private var report: ApplyReport
+    private var isRestoreComplete = true
 
     init(_ invocation: Invocation) throws(Failure) {
         let topology = try Topology(invocation)
@@ -52,8 +54,12 @@ private final class ApplyCommand {
             throw invocation.usage(
                 "--rejoin: there is no host \(unknown) in \(invocation.topologyPath)")
         }
+        options.skipsChecks = invocation.has("skip-checks")
+        let restore = try RestoreFlags.inputs(invocation, topology)
+        options.restore = restore.map(RestoreFlags.request)
         (self.invocation, self.topology, admin) = (invocation, topology, options.admin)
-        request = try deploying(.init(topology, options))
+        request = try deploying(
+            .init(topology, options, reader: BackupInspection(), restore: restore))
         report = ApplyReport(invocation, topology)
         if let name = invocation.string("context"), let saved = try Contexts.read().contexts[name],
             !topology.controllerAddresses.contains(where: {
@@ -86,6 +92,11 @@ private final class ApplyCommand {
             let cluster = try deploying(apply.settle())
             report.finish(apply.plan, cluster, context: logIn(apply))
             if ClusterVerdict(rawValue: cluster.verdict) == .unavailable { code = .unhealthy }
+            if !isRestoreComplete {
+                Terminal.say(
+                    "kvctl: the restore is incomplete; its report above says what is missing")
+                code = .unhealthy
+            }
         }
         guard apply.plan.unreachable.isEmpty else {
             throw Failure(
@@ -127,7 +138,10 @@ private final class ApplyCommand {
         }
         if password == nil, let name = plan.newAdmin {
             hasPrompted = true
-            password = try PasswordInput.read(invocation, of: "the new user \(name)", isNew: true)
+            let user =
+                plan.restores
+                ? "\(name) (the old one, if the backup has this user)" : "the new user \(name)"
+            password = try PasswordInput.read(invocation, of: user, isNew: true)
         }
         // A prompt can stay open for any time, and the lock stops only other deployment commands.
         if hasPrompted {
@@ -141,7 +155,7 @@ private final class ApplyCommand {
         }
         report.hasStarted = true
         do throws(DeployError) {
-            try apply.run(adminPassword: password)
+            isRestoreComplete = try apply.run(adminPassword: password)
         } catch {
             throw Failure(
                 Failure(error).code,

@@ -10,9 +10,9 @@ enum ClusterCheckCommand {
         path: ["cluster", "check"],
         summary: "check over SSH that the hosts of a topology file are ready",
         details: """
-            Checks SSH and sudo, the distribution, ports, clocks, mounts, free space, fsync latency, and
-            whether the layout survives the loss of a host or zone. FILE defaults to cluster.yaml.
-            It is safe on a running cluster. Exits with 7 if a check fails.
+            Checks SSH and sudo, the distribution, ports, clocks, mounts, free space, fsync latency, the
+            backup destination, and whether the layout survives the loss of a host or zone.
+            FILE defaults to cluster.yaml. It is safe on a running cluster. Exits with 7 if a check fails.
             """,
         positionals: [DeploymentFlags.file],
         flags: [.toggle("strict", "exit with 7 for warnings too")] + DeploymentFlags.ssh,
@@ -20,7 +20,7 @@ enum ClusterCheckCommand {
         run: { (invocation) throws(Failure) in
             let topology = try Topology(invocation)
             let fleet = try Fleet(invocation, topology.sshTargets)
-            let report = Preflight.run(topology, fleet)
+            let report = Preflight.run(topology, fleet, reader: BackupInspection())
             fleet.close()
             let notes = [topology.alertingNote].compactMap(\.self)
             let passed = invocation.has("strict") ? report.findings.isEmpty : !report.hasFailures

@@ -90,7 +90,7 @@ extension Failure {
             case .locked, .refused: .refused
             case .unhealthy: .unhealthy
             case .timeout: .timeout
-            case .failed: .failure
+            case .incompatible, .unauthenticated, .failed: .failure
             }
         self.init(code, error.description)
     }

@@ -1,0 +1,124 @@
+// The state of `apply --restore-from`, and what follows from it for a plan.
+
+import KVBase
+
+/// The restore from which a cluster originates. The inventory keeps it for the cluster's whole life.
+public struct SiteRestore: Equatable, Codable, Sendable {
+    public struct Request: Equatable, Sendable {
+        public var source: BackupLocation
+        /// An unused name for the folder of the new cluster's backup, in case it needs one.
+        public var folder: String
+        /// Whether the operator has supplied the lost cluster's CA root secret.
+        public var hasRootSecret: Bool
+
+        public init(source: BackupLocation, folder: String, hasRootSecret: Bool) {
+            (self.source, self.folder, self.hasRootSecret) = (source, folder, hasRootSecret)
+        }
+    }
+
+    /// Diverts the backup into a folder of the file's destination, because the destination itself holds the backup
+    /// that was restored. It applies for as long as the file names that destination.
+    struct Diversion: Equatable, Codable, Sendable {
+        var destination: String
+        var folder: String
+    }
+
+    var source: String
+    var diversion: Diversion?
+    /// Whether the tables, users and settings are back. No router starts before.
+    var isComplete = false
+
+    /// Combines the `stored` state with this run's request. Returns nil for a cluster that is not a restored one.
+    public static func resolve(stored: SiteRestore?, _ request: Request?, _ topology: Topology)
+        -> SiteRestore?
+    {
+        guard let request, stored?.isComplete != true else { return stored }
+        var restore = SiteRestore(source: request.source.description, diversion: stored?.diversion)
+        if let destination = topology.backup.map({ BackupLocation($0.destination) }),
+            destination.covers(request.source), restore.diversion?.destination != destination.path
+        {
+            restore.diversion = Diversion(destination: destination.path, folder: request.folder)
+        }
+        return restore
+    }
+}
+
+extension Topology {
+    /// Whether the controllers derive their CA from a root secret.
+    public var hasOwnCA: Bool {
+        isSecure && daemons(.controller).contains { !$0.daemon.usesExternalCA }
+    }
+
+    /// Replaces the file's backup destination by the one that the daemons of a restored cluster use.
+    public mutating func divertBackup(after restore: SiteRestore?) {
+        guard let destination = backup.map({ BackupLocation($0.destination) }),
+            let diversion = restore?.diversion, diversion.destination == destination.path
+        else { return }
+        backup?.destination = destination.appending(diversion.folder).description
+    }
+}
+
+extension ApplyPlan {
+    public var restores: Bool {
+        steps.contains { if case .cluster(.restore) = $0.action { true } else { false } }
+    }
+
+    public var probesBackup: Bool {
+        steps.contains { if case .cluster(.probeBackup) = $0.action { true } else { false } }
+    }
+}
+
+extension ApplySituation {
+    /// The request, if this run has a restore to begin or to continue.
+    var pendingRestore: SiteRestore.Request? {
+        observed.restore?.isComplete == false ? options.restore : nil
+    }
+
+    /// Whether the plan gives the backup destination a new user: a new daemon, or new settings or credentials.
+    var changesBackupAccess: Bool {
+        guard let backup = topology.backup else { return false }
+        return backup.destination != inventory.backup
+            || daemons.contains { hosted in
+                guard hosted.daemon.role != .router else { return false }
+                let path = HostPaths.credential("\(hosted.daemon.role.program).backup")
+                return hosted.member?.phase != .joined || hasLostData(hosted)
+                    || observed.secretDigests[path].map { $0 != hosted.facts.files[path]?.digest }
+                        == true
+            }
+    }
+
+    var restoreRefusals: [ApplyRemark] {
+        let text: String
+        switch (inventory.restore, options.restore) {
+        case (let stored?, nil) where !stored.isComplete:
+            text =
+                "a restore is unfinished; repeat the command with --restore-from "
+                + "\(Shell.quote(stored.source)), or start over after kvctl cluster destroy"
+        case (let stored?, let request?)
+        where stored.isComplete && BackupLocation(stored.source).path != request.source.path:
+            text =
+                "the cluster has already been restored from \(stored.source); omit --restore-from"
+        case (nil, _?) where !isBootstrap:
+            text =
+                "--restore-from creates a cluster, but these hosts belong to one; use empty hosts, or "
+                + "restore into a running cluster without tables with kvctl backup restore"
+        case (_, _?) where observed.build.formatVersion.map { $0 < .backupDestinations } == true:
+            text = "the packages of version \(observed.build) cannot restore a site; use newer ones"
+        default: return []
+        }
+        return [ApplyRemark(.restore, text)]
+    }
+
+    var restoreNotes: [ApplyRemark] {
+        guard let diversion = observed.restore?.diversion, let backup = topology.backup,
+            BackupLocation(backup.destination).path
+                == BackupLocation(diversion.destination).appending(diversion.folder).path
+        else { return [] }
+        return [
+            ApplyRemark(
+                .backupFolder,
+                "this cluster was restored from the file's destination, which it leaves as it is; "
+                    + "its own backup is in \(backup.destination)")
+        ]
+    }
+}

@@ -1,0 +1,116 @@
+// Whether the backup destination is free for this cluster, and whether its hosts can use it.
+
+import KVBase
+
+/// What one host has experienced at the backup destination, as the service user.
+public struct BackupAttempt: Equatable, Sendable {
+    public var userID: String
+    public var writeFailure: String?
+    /// Why the host could not read the test objects of other hosts, by the writer's name.
+    public var readFailures: [String: String] = [:]
+    public var deleteFailure: String?
+
+    public init(userID: String) { self.userID = userID }
+}
+
+public struct BackupObservations: Equatable, Sendable {
+    public enum Owner: Equatable, Sendable {
+        /// No controller has run yet, so any backup is that of another cluster.
+        case newCluster
+        case cluster(String)
+        /// The cluster exists, but does not respond, and no host has recorded its ID.
+        case unknown
+    }
+
+    public var destination: BackupLocation
+    public var owner: Owner
+    /// The backups at the destination. For a new cluster, they include those of restored clusters below it.
+    public var contents: [BackupContents] = []
+    /// Why `contents` could not be read.
+    public var readFailure: String?
+    /// The host that met `readFailure` as the service user. Nil if only root or the operator's machine could try,
+    /// whose access says little about that of the daemons.
+    public var reader: String?
+    public var attempts: [String: BackupAttempt] = [:]
+
+    public init(_ destination: BackupLocation, owner: Owner) {
+        (self.destination, self.owner) = (destination, owner)
+    }
+
+    public var foreign: BackupContents? {
+        switch owner {
+        case .newCluster: contents.first
+        case .cluster(let id): contents.first { !$0.clusters.contains(id) }
+        case .unknown: nil
+        }
+    }
+
+    public var findings: [CheckFinding] {
+        if let foreign { return [finding(about: foreign)] }
+        var findings: [CheckFinding] = []
+        if let readFailure {
+            findings.append(
+                CheckFinding(
+                    reader == nil ? .warning : .failure, .backupAccess, host: reader,
+                    "cannot read \(destination): \(readFailure)",
+                    remedy: reader == nil
+                        ? "check the destination; apply tests it from each host once the packages are installed"
+                        : remedy))
+        }
+        for (host, attempt) in attempts.sorted(by: { $0.key < $1.key }) {
+            findings += self.findings(of: host, attempt)
+        }
+        return findings
+    }
+
+    private func finding(about foreign: BackupContents) -> CheckFinding {
+        let other = "set `backup` in the file to an unused destination"
+        return CheckFinding(
+            .failure, .foreignBackup, host: nil,
+            "\(foreign.location) holds the backup of another cluster "
+                + "(\(foreign.clusters.joined(separator: ", ")), last written \(foreign.lastWrite))",
+            remedy: owner == .newCluster
+                ? "\(other), or restore that cluster: kvctl cluster apply --restore-from "
+                    + "\(Shell.quote(destination.description)) --root-secret FILE" : other)
+    }
+
+    private func findings(of host: String, _ attempt: BackupAttempt) -> [CheckFinding] {
+        func failure(_ message: String) -> [CheckFinding] {
+            [CheckFinding(.failure, .backupAccess, host: host, message, remedy: remedy)]
+        }
+        if let cause = attempt.writeFailure {
+            return failure("the user rangekeeper cannot write to \(destination): \(cause)")
+        }
+        let writers = attempt.readFailures.keys.sorted()
+        if let cause = writers.first.flatMap({ attempt.readFailures[$0] }) {
+            return failure(
+                "the user rangekeeper cannot read what \(writers.joined(separator: ", ")) wrote to "
+                    + "\(destination): \(cause)")
+        }
+        guard let cause = attempt.deleteFailure else { return [] }
+        return [
+            CheckFinding(
+                .warning, .backupAccess, host: host,
+                "cannot delete the test object in \(destination), so expired backups will stay too: \(cause)",
+                remedy: "allow deletions, unless the destination is meant to keep everything")
+        ]
+    }
+
+    private var remedy: String {
+        guard destination.isDirectory else {
+            return
+                "check the URL, the credentials, the bucket's permissions and the host's firewall"
+        }
+        let hostsByID = Dictionary(grouping: attempts.keys.sorted()) { attempts[$0]?.userID ?? "" }
+        guard hostsByID.count > 1 else {
+            return
+                "mount the same shared storage read-write on all hosts, and make the user rangekeeper "
+                + "the owner of \(destination) and its contents"
+        }
+        let list = hostsByID.sorted { $0.key < $1.key }
+            .map { "\($0) on \($1.joined(separator: ", "))" }.joined(separator: "; ")
+        return
+            "give the user rangekeeper the same UID on all hosts (\(list)) with `usermod -u`, and "
+            + "`chown -R` its disks and the backup directory"
+    }
+}
