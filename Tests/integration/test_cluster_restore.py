@@ -10,7 +10,7 @@ from lab import SHARED, Lab
 pytestmark = pytest.mark.extended
 
 SINGLE = "settings: {controller: {replicas.default: 1}, cluster: {repair.after: 7m}}\n"
-USAGE = 2
+USAGE, UNAUTHENTICATED = 2, 4
 
 
 def findings(lab, code):
@@ -59,7 +59,9 @@ def test_a_site_returns_from_an_encrypted_bucket_after_a_ca_rotation(tmp_path, p
         lab.write_topology(["db1"], backup + SINGLE, controllers=["db1"])
         lab.apply()
         lab.kvctl("certs", "rotate")
-        wait_for(lambda: lab.kvctl("certs", "rotate", "--finish", "--yes", code=None).returncode == 0, 90, "the new CA")
+        # The rotation may end by itself, and the operator's login with it.
+        wait_for(lambda: lab.kvctl("certs", "rotate", "--finish", "--yes", code=None).returncode in (0, UNAUTHENTICATED),
+                 90, "the new CA")
         lab.apply()
         wait_for(lambda: lab.redis("db1").ping(), 90, "the router's new certificate")
         fill_and_lose(lab)
@@ -132,6 +134,6 @@ def test_a_site_returns_from_a_directory_and_a_host_with_another_uid_is_kept_out
 
         # After a second loss, the directory holds two backups.
         lab.write_topology(["db3"], extra, controllers=["db3"])
-        lab["db3"].sh("userdel rangekeeper; rm -r /var/lib/rangekeeper-deploy")
+        lab["db3"].sh("userdel rangekeeper")
         refused = lab.apply("--restore-from", source, "--root-secret", "root.secret", code=REFUSED)
         assert lab.json("status")["cluster"] in refused.stderr
