@@ -10,6 +10,8 @@ import Testing
         // Messages of libc, etcd, RocksDB and Redis.
         "strerror(", "contains(unreadable)", #""compacted""#, #""not linked""#, #""Corruption""#,
         #""unknown command""#,
+        // Messages of ssh, whose exit status is the same for all failures.
+        "diagnostics.contains(",
         // Syntax: a documented Redis error prefix, an HTTP scheme, commands, Markdown, a placeholder name.
         #""TRYAGAIN quota exceeded""#, #""Rangekeeper ""#, #""kvctl "#, #""console changes""#,
         #"!= "table \(id)""#,

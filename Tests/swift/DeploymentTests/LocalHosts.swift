@@ -15,6 +15,7 @@ final class LocalHosts: Sendable {
         try install(
             "ssh",
             """
+            [ "$1" != -G ] || exec cat \(root)/"${@: -1}".config
             printf '%s\\n' "$*" >>\(root)/arguments
             PATH=\(root):$PATH flags=$*
             while [ "$1" != -- ]; do shift; done

@@ -18,7 +18,14 @@ struct HostPlanner {
     mutating func install(_ desired: DesiredHost, packages: [String], of build: PackageBuild) {
         if !build.isInstalled(packages, on: facts) {
             // Reinstalling the others would replace the executables of running daemons.
-            let isCurrent = PackageBuild(installedOn: facts).map(build.matches) == true
+            let isCurrent =
+                PackageBuild(installedOn: facts).map(build.variant(for: facts).matches) == true
+            if build.isInstalledForAnotherPlatform(on: facts) {
+                for unit in desired.units
+                where unit.hasSuffix(".service") && packages.contains(where: unit.hasPrefix) {
+                    mark(ManagedService(unit: unit), .restart)
+                }
+            }
             actions.append(
                 .install(
                     packages.filter { !isCurrent || facts.packages[$0] == nil },

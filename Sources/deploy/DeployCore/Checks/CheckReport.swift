@@ -62,6 +62,8 @@ public struct CheckObservations: Sendable {
     public var blocked: [String: [Endpoint]] = [:]
     /// By host name, why the topology's package directory cannot supply the packages that the host needs.
     public var packageProblems: [String: String] = [:]
+    /// The hosts that get the files at the top of the package directory, for lack of a subdirectory.
+    public var commonPackageUsers: [String] = []
     /// Why the deployment lock could not be taken. Ports are then not tested, since its holder may be testing them too.
     public var lockError: DeployError?
 

@@ -30,11 +30,23 @@ enum SystemChecks {
                     CheckFinding(
                         isInstalled ? .warning : .failure, .packages, host: host.name, problem,
                         remedy:
-                            "set `packages` to a directory with one version's .deb files for \(facts.system.architecture)"
+                            "set `packages` to a directory with one version's .deb files for \(facts.system.platform) on \(facts.system.architecture)"
                     ))
             }
         }
-        return findings
+        return findings + sharedPackages(seen)
+    }
+
+    private static func sharedPackages(_ seen: CheckObservations) -> [CheckFinding] {
+        let platforms = Set(seen.commonPackageUsers.compactMap { seen.facts[$0]?.system.platform })
+        guard platforms.count > 1 else { return [] }
+        return [
+            CheckFinding(
+                .warning, .packages, host: nil,
+                "hosts with \(platforms.sorted().joined(separator: " and ")) get the same packages, which "
+                    + "depend on the libraries of one distribution",
+                remedy: "put each distribution's build into a subdirectory of that name")
+        ]
     }
 
     private static func access(_ host: Topology.Host, _ error: DeployError) -> CheckFinding {

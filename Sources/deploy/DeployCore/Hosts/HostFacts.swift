@@ -90,6 +90,9 @@ public struct SystemFacts: Hashable, Sendable {
     public var isContainer = false
 
     public init() {}
+
+    /// The distribution and its release, such as `debian-13`, which is also the name of its package subdirectory.
+    public var platform: String { "\(distribution)-\(release)" }
 }
 
 public struct UnitFacts: Hashable, Sendable {

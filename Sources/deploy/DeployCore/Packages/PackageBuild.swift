@@ -10,10 +10,22 @@ public struct PackageBuild: Hashable, Sendable, CustomStringConvertible {
     public static let stateKey = "packages"
     public static let installing = "installing"
 
+    /// Under this key a host stores the `digests` of the build that it was last installed from, separated by spaces.
+    public static let relativesKey = "packages.relatives"
+
+    /// The hosts that have package files of their own.
+    public enum Scope: Hashable, Sendable {
+        /// All hosts with this `SystemFacts.platform`.
+        case platform(String)
+        case host(String)
+    }
+
     /// The version of the Debian packages.
     public let version: String
     /// A hash of the .deb files, to tell apart builds of one version. Nil for packages from apt or installed by hand.
-    public let digest: String?
+    public private(set) var digest: String?
+    /// The digests that replace `digest` on some hosts, because each distribution needs its own files.
+    public var variants: [Scope: String] = [:]
 
     /// Returns nil unless the version and the digest are safe as part of a file name.
     public init?(version: String, digest: String? = nil) {
@@ -44,17 +56,47 @@ public struct PackageBuild: Hashable, Sendable, CustomStringConvertible {
 
     public var id: String { digest.map { "\(version)_\($0)" } ?? version }
     public var description: String {
-        digest.map { "\(version) (build \($0.prefix(8)))" } ?? version
+        digest.flatMap { variants.isEmpty ? "\(version) (build \($0.prefix(8)))" : nil } ?? version
     }
 
+    /// The digests of the files for all distributions.
+    public var digests: Set<String> { Set(variants.values).union(digest.map { [$0] } ?? []) }
+
+    /// Returns the build, without variants, that `host` should have.
+    public func variant(for host: HostFacts) -> PackageBuild {
+        var own = self
+        own.digest =
+            variants[.host(host.name)] ?? variants[.platform(host.system.platform)] ?? digest
+        own.variants = [:]
+        return own
+    }
+
+    /// Returns whether the builds are the same, or differ only in the distribution that they were made for.
     public func matches(_ other: PackageBuild) -> Bool {
-        version == other.version && (digest == nil || other.digest == nil || digest == other.digest)
+        version == other.version
+            && (digests.isEmpty || other.digests.isEmpty
+                || !digests.isDisjoint(with: other.digests))
     }
 
     public func isInstalled(_ names: [String], on host: HostFacts) -> Bool {
         names.isEmpty
             || names.allSatisfy { host.packages[$0] != nil }
-                && PackageBuild(installedOn: host).map(matches) == true
+                && PackageBuild(installedOn: host).map(variant(for: host).matches) == true
+    }
+
+    /// Returns whether `host` has this build's files for another distribution, as after an upgrade of its system.
+    public func isInstalledForAnotherPlatform(on host: HostFacts) -> Bool {
+        guard let installed = PackageBuild(installedOn: host) else { return false }
+        return matches(installed) && !variant(for: host).matches(installed)
+    }
+
+    /// Returns this build with a variant for each host that has other files of its version in `builds`.
+    func withVariants(_ builds: [String: PackageBuild]) -> PackageBuild {
+        let digests = builds.filter { $1.version == version }.compactMapValues(\.digest)
+        guard Set(digests.values).count > 1 else { return self }
+        var combined = self
+        for (host, digest) in digests { combined.variants[.host(host)] = digest }
+        return combined
     }
 
     /// Major, minor and patch, without the epoch and any suffix.

@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// The build before the latest upgrade. Every host stores it before that upgrade installs anything.
+/// The build before the latest upgrade. Every host stores its own variant before that upgrade installs anything.
 public struct RollbackPoint: Equatable, Sendable {
     public static let stateKey = "rollback"
 
@@ -12,14 +12,25 @@ public struct RollbackPoint: Equatable, Sendable {
 
     public var stored: String { "\(sequence) \(build.id)" }
 
+    public func variant(for host: HostFacts) -> RollbackPoint {
+        RollbackPoint(build: build.variant(for: host), sequence: sequence)
+    }
+
     public static func latest(on hosts: [String: HostFacts]) -> RollbackPoint? {
-        hosts.values.compactMap { host -> RollbackPoint? in
+        let points = hosts.compactMapValues { host -> RollbackPoint? in
             let words = (host.state[stateKey] ?? "").split(separator: " ")
             guard words.count == 2, let sequence = UInt32(words[0]),
                 let build = PackageBuild(id: words[1])
             else { return nil }
             return RollbackPoint(build: build, sequence: Int(sequence))
-        }.max { ($0.sequence, $0.build.id) < ($1.sequence, $1.build.id) }
+        }
+        guard
+            let latest = points.values.max(by: {
+                ($0.sequence, $0.build.id) < ($1.sequence, $1.build.id)
+            })
+        else { return nil }
+        let builds = points.filter { $1.sequence == latest.sequence }.mapValues(\.build)
+        return RollbackPoint(build: latest.build.withVariants(builds), sequence: latest.sequence)
     }
 }
 
@@ -51,13 +62,13 @@ public enum VersionChange {
             )
         }
         let isUnfinished =
-            builds.contains { !$0.matches(builds[0]) }
+            isMixed(hosts)
             || hosts.values.contains {
                 $0.state[RolloutRequest.upgradeBaselineKey] != nil
                     || $0.state[PackageBuild.stateKey] == PackageBuild.installing
             }
         guard recorded == nil || !isUnfinished,
-            let previous = builds.first(where: { !$0.matches(target) }),
+            let previous = outdated(for: target, hosts),
             previous != recorded?.build
         else { return recorded }
         return RollbackPoint(build: previous, sequence: (recorded?.sequence ?? 0) + 1)
@@ -102,6 +113,34 @@ public enum VersionChange {
     public static func installed(_ hosts: [String: HostFacts]) -> [PackageBuild] {
         Set(hosts.values.compactMap(PackageBuild.init(installedOn:))).sorted {
             $0.isOlder(than: $1) || !$1.isOlder(than: $0) && $0.id < $1.id
+        }
+    }
+
+    /// Returns the oldest installed build that an upgrade to `target` replaces, with the variants of all hosts.
+    private static func outdated(for target: PackageBuild, _ hosts: [String: HostFacts])
+        -> PackageBuild?
+    {
+        installed(hosts).first { !$0.matches(target) }?
+            .withVariants(hosts.compactMapValues(PackageBuild.init(installedOn:)))
+    }
+
+    /// Returns whether the hosts' builds differ in more than their distribution. Two builds belong together if one was
+    /// installed from a directory that also had the other.
+    private static func isMixed(_ hosts: [String: HostFacts]) -> Bool {
+        var relatives: [PackageBuild: Set<String>] = [:]
+        for host in hosts.values {
+            guard let build = PackageBuild(installedOn: host) else { continue }
+            let stored = (host.state[PackageBuild.relativesKey] ?? "").split(separator: " ")
+                .map(String.init)
+            // An installation by an older kvctl leaves the previous list in place.
+            let isCurrent = build.digests.isSubset(of: stored)
+            relatives[build, default: []].formUnion(isCurrent ? stored : [])
+        }
+        return relatives.contains { one, ofOne in
+            relatives.contains { other, ofOther in
+                !one.matches(other) && ofOne.isDisjoint(with: other.digests)
+                    && ofOther.isDisjoint(with: one.digests)
+            }
         }
     }
 

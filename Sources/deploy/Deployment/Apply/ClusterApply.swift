@@ -51,7 +51,7 @@ public struct ClusterApply {
         for step in plan.steps {
             guard case .host(let name, .install(let names, _)) = step.action else { continue }
             try request.packages.require(
-                names, architecture: survey.observed.hosts[name]?.system.architecture ?? "")
+                names, on: survey.observed.hosts[name]?.system ?? SystemFacts())
         }
         if let nodes = plan.checkableDecommission {
             try Membership(survey.calls, fleet.progress).checkDecommission(nodes)

@@ -85,8 +85,10 @@ public struct Preflight {
         for host in topology.hosts {
             guard let system = seen.facts[host.name]?.system else { continue }
             do throws(DeployError) {
-                try packages.get().require(
-                    topology.desired(host).packages, architecture: system.architecture)
+                try packages.get().require(topology.desired(host).packages, on: system)
+                if try packages.get().usesCommonFiles(on: system) {
+                    seen.commonPackageUsers.append(host.name)
+                }
             } catch {
                 seen.packageProblems[host.name] = error.message
             }

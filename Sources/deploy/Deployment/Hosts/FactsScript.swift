@@ -14,6 +14,9 @@ extension HostSession {
         try observe(Script(lines: [FactsScript.system, FactsScript.units(names)])).units
     }
 
+    /// Returns facts that describe only the operating system.
+    func systemFacts() throws(DeployError) -> HostFacts { try observe(FactsScript.system) }
+
     private func observe(_ script: Script) throws(DeployError) -> HostFacts {
         let output = try require("inspect the host", script, timeout: .seconds(120))
         return try FactsParser.parse(output, host: name)

@@ -24,9 +24,14 @@ public struct PackageSet: Sendable {
 
     public var version: String { build.version }
 
-    /// Throws if the directory lacks one of the packages.
-    public func require(_ names: [String], architecture: String) throws(DeployError) {
-        for name in names { _ = try directory?.file(name, architecture: architecture) }
+    /// Throws if the directory lacks one of the packages for the system's distribution and architecture.
+    public func require(_ names: [String], on system: SystemFacts) throws(DeployError) {
+        for name in names { _ = try directory?.file(name, for: system) }
+    }
+
+    /// Returns whether the system gets files that are not marked as built for its distribution.
+    func usesCommonFiles(on system: SystemFacts) -> Bool {
+        directory?.hasSubdirectory(for: system) == false
     }
 
     /// Installs the packages, but keeps edited settings and restarts nothing. Packages that are not Rangekeeper's come
@@ -49,13 +54,12 @@ public struct PackageSet: Sendable {
     {
         let store = PackageStore(session)
         if let directory {
-            let architecture = try session.require(
-                "read the architecture", "dpkg --print-architecture")
-            try require(names, architecture: architecture)
+            let host = try session.systemFacts()
+            try require(names, on: host.system)
             for name in names {
                 try session.upload(
-                    localFile: directory.file(name, architecture: architecture),
-                    to: PackageStore.path(name, of: build)
+                    localFile: directory.file(name, for: host.system),
+                    to: PackageStore.path(name, of: build.variant(for: host))
                 ) { sent, total in
                     progress.update(
                         session.name, "uploading \(name): \(sent * 100 / max(total, 1)) %")

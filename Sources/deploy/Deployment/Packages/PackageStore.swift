@@ -1,40 +1,18 @@
 // The package files that a host keeps, and their installation with apt.
 
 import DeployCore
-import KVBase
 
 /// The package files kept on a host for rollbacks. Those from apt are kept too, since a repository
-/// may drop old versions.
+/// may drop old versions. Given a build with variants, each method uses the one for this host.
 public struct PackageStore {
     private static let root = HostPaths.deployment + "/packages"
-    private static let timeout = Nanoseconds.seconds(1_800)
-
-    /// Defines `apt_install ARGUMENT...`. It waits for dpkg's lock, completes an interrupted dpkg run, and
-    /// refreshes the package lists only if the first attempt fails. needrestart must not restart daemons.
-    /// The second attempt is less quiet, so that apt names missing dependencies.
-    private static let apt: Script = #"""
-        export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 APT_LISTCHANGES_FRONTEND=none
-        apt() { apt-get -qq -o DPkg::Lock::Timeout=300 -o APT::Sandbox::User=root -o Dpkg::Use-Pty=0 "$@" >&2; }
-        is_interrupted() {
-            [ -n "$(ls -A /var/lib/dpkg/updates)" ] || grep -qE '^Status: .* (half-|unpacked)' /var/lib/dpkg/status
-        }
-        repair() {
-            is_interrupted || return 0
-            apt check 2>/dev/null || true
-            dpkg --force-confdef --force-confold "$@" >&2 || true
-        }
-        attempt() {
-            repair --configure -a
-            apt install --yes --fix-broken --no-remove --no-install-recommends \
-                -o Dpkg::Options::=--force-confdef -o Dpkg::Options::=--force-confold "$@"
-        }
-        apt_install() { attempt "$@" || { apt update || true; attempt -q=1 "$@"; }; }
-        """#
 
     private let session: HostSession
+    private let apt: Apt
 
-    public init(_ session: HostSession) { self.session = session }
+    public init(_ session: HostSession) { (self.session, apt) = (session, Apt(session: session)) }
 
+    /// `build` must be a host's variant.
     static func path(_ name: String, of build: PackageBuild) -> String {
         "\(root)/\(build.id)/\(name).deb"
     }
@@ -42,34 +20,38 @@ public struct PackageStore {
     /// Installs packages of the distribution. `SYSTEMD_OFFLINE` keeps their scripts from starting or restarting units.
     public func installFromApt(_ names: [String]) throws(DeployError) {
         guard !names.isEmpty else { return }
-        try run(
+        try apt.run(
             "install \(names.joined(separator: ", "))", "SYSTEMD_OFFLINE=1 apt_install -- \(names)")
     }
 
+    /// Gets the files that the host lacks from apt. Those that apt supplied for a previous distribution are replaced,
+    /// unless it no longer offers this version.
     func downloadMissing(_ names: [String], of build: PackageBuild) throws(DeployError) {
-        try run(
+        try apt.run(
             "get version \(build.version) from apt",
             """
             [ -d "$RK_STATE" ] || install -d -m 700 "$RK_STATE"
-            store=\(Self.root)/\(build.id)
+            store=\(Self.root)/\(try variant(of: build).id)
+            platform=$(. /etc/os-release; echo "${ID-}-${VERSION_ID-}")
             trap 'rm -rf "$store/partial"' EXIT
             for name in \(names); do
-                [ ! -f "$store/$name.deb" ] || continue
+                origin=$(cat "$store/$name.platform" 2>/dev/null) || origin=$platform
+                [ ! -f "$store/$name.deb" ] || [ "$origin" != "$platform" ] || continue
                 mkdir -p "$store/partial"
                 cd "$store/partial"
-                wanted=$name=\(build.version)
-                apt download "$wanted" 2>/dev/null || { apt update || true; apt download "$wanted"; }
+                apt_download "$name"=\(build.version) || { [ -f "$store/$name.deb" ] && continue; exit 1; }
                 sync "$name"_*.deb
                 mv "$name"_*.deb "$store/$name.deb"
+                echo "$platform" >"$store/$name.platform"
             done
             """)
     }
 
     func verify(_ names: [String], of build: PackageBuild) throws(DeployError) {
-        try run(
+        try session.require(
             "use the packages of \(build.version)",
             """
-            cd \(Self.root)/\(build.id)
+            cd \(Self.root)/\(try variant(of: build).id)
             for name in \(names); do
                 found=$(dpkg-deb --show --showformat '${Package} ${Version}' "$name.deb")
                 [ "$found" = "$name "\(build.version) ] || { echo "the file for $name contains $found" >&2; exit 1; }
@@ -87,34 +69,41 @@ public struct PackageStore {
                 .refused, host: session.name,
                 "packages are on hold; run: apt-mark unhold " + held.joined(separator: " "))
         }
-        try run(
+        try apt.run(
             "resolve the dependencies of \(build.version)",
-            "is_interrupted || apt_install --download-only \(arguments(names, build))")
+            "is_interrupted || apt_install --download-only \(arguments(names, try variant(of: build)))"
+        )
     }
 
     func install(_ names: [String], of build: PackageBuild) throws(DeployError) {
+        let own = try variant(of: build)
         try session.setState(PackageBuild.stateKey, PackageBuild.installing)
         // apt cannot replace a half-installed package with an older one.
-        let files = names.map { Self.path($0, of: build) }
-        try run(
+        let files = names.map { Self.path($0, of: own) }
+        try apt.run(
             "install \(build.version)",
-            "repair --install \(files); apt_install \(arguments(names, build))")
-        try session.setState(PackageBuild.stateKey, build.id)
+            "repair --install \(files); apt_install \(arguments(names, own))")
+        if !build.variants.isEmpty {
+            try session.setState(
+                PackageBuild.relativesKey, build.digests.sorted().joined(separator: " "))
+        }
+        try session.setState(PackageBuild.stateKey, own.id)
     }
 
     func removeAll(except builds: [PackageBuild]) throws(DeployError) {
-        let kept = builds.flatMap { ["!", "-name", $0.id] }
+        var kept: [String] = []
+        for build in builds { kept += ["!", "-name", try variant(of: build).id] }
         try session.require(
             "remove old package files",
             "[ ! -d \(Self.root) ] || find \(Self.root) -mindepth 1 -maxdepth 1 \(kept) -exec rm -r {} +"
         )
     }
 
-    private func arguments(_ names: [String], _ build: PackageBuild) -> [String] {
-        ["--reinstall", "--allow-downgrades"] + names.map { Self.path($0, of: build) }
+    private func variant(of build: PackageBuild) throws(DeployError) -> PackageBuild {
+        build.variants.isEmpty ? build : build.variant(for: try session.systemFacts())
     }
 
-    private func run(_ action: String, _ script: Script) throws(DeployError) {
-        try session.require(action, Script(lines: [Self.apt, script]), timeout: Self.timeout)
+    private func arguments(_ names: [String], _ build: PackageBuild) -> [String] {
+        ["--reinstall", "--allow-downgrades"] + names.map { Self.path($0, of: build) }
     }
 }

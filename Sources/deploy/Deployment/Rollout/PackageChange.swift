@@ -66,7 +66,8 @@ public struct PackageChange: Sendable {
         try fleet.all(plan.installs) { (session) throws(DeployError) in
             for target in plan.stages.flatMap({ $0.batches.joined() })
             where target.host == session.name {
-                try session.checkSettings(of: target.daemon, against: packages.build)
+                let build = hosts[session.name].map(packages.build.variant) ?? packages.build
+                try session.checkSettings(of: target.daemon, against: build)
             }
         }
         if plan.request.isRollback, !plan.stages.isEmpty {
@@ -112,7 +113,8 @@ public struct PackageChange: Sendable {
         let isKept = try fleet.all(hosts.filter(\.value.hasPackages).keys.sorted()) {
             (session) throws(DeployError) in
             let store = PackageStore(session)
-            try session.setState(RollbackPoint.stateKey, point.stored)
+            let own = hosts[session.name].map(point.variant) ?? point
+            try session.setState(RollbackPoint.stateKey, own.stored)
             try store.removeAll(except: [point.build, packages.build])
             return
                 (try? store.downloadMissing(

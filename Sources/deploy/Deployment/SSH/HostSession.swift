@@ -35,11 +35,14 @@ public final class HostSession: Sendable {
     private static let transferTime = Nanoseconds.seconds(90)
 
     public let name: String
+    /// Shows the waits that arise in the middle of a step.
+    let progress: HostProgress
     private let process: Mutex<SSHProcess>
     private let loss = Mutex<DeployError?>(nil)
 
-    init(name: String, process: SSHProcess) {
+    init(name: String, process: SSHProcess, progress: HostProgress) {
         self.name = name
+        self.progress = progress
         self.process = Mutex(process)
     }
 

@@ -15,48 +15,115 @@ struct SSHConnector: Sendable {
         self.progress = progress
     }
 
+    typealias Report = @Sendable (String, Result<HostSession, DeployError>) -> Void
+
     private enum Attempt {
         case finished(Result<HostSession, DeployError>)
         case needsPassword(SSHLogin)
-        case needsTerminal
+        /// The login failed in a way that a prompt might prevent, and that a jump host might hold against this machine.
+        case rejected(SSHLogin.Failure)
     }
 
-    /// Opens a root session on each host: first on all in parallel without prompts, then one at a time on those that
-    /// need a prompt. `report` gets each host's result at once, since an open session needs heartbeats.
-    mutating func connect(
-        _ targets: [SSHTarget],
-        report: @escaping @Sendable (String, Result<HostSession, DeployError>) -> Void
-    ) {
-        let attempts = inParallel(targets, atOnce: options.parallelism) { [self] target in
-            let attempt = progress.activity(target.name, "connecting") { self.attempt(target) }
-            if case .finished(let result) = attempt { report(target.name, result) }
-            return attempt
-        }
-        for (target, attempt) in zip(targets, attempts) {
-            do throws(DeployError) {
-                let login: SSHLogin
-                switch attempt {
-                case .finished: continue
-                case .needsPassword(let waiting): login = waiting
-                case .needsTerminal: login = try SSHLogin(target, options: options, prompts: true)
-                }
-                report(target.name, .success(try login.becomeRoot(password: password(for: login))))
+    /// A host whose login continues with prompts.
+    private struct Postponed {
+        var target: SSHTarget
+        /// The position of its route.
+        var route: Int
+        /// Its login, if only the sudo password is missing.
+        var login: SSHLogin?
+    }
+
+    /// Opens a root session on each host: first without prompts and in parallel, as far as their `SSHRoute` allows, then
+    /// one at a time with prompts. `report` gets each host's result at once, since an open session needs heartbeats.
+    mutating func connect(_ targets: [SSHTarget], report: @escaping Report) {
+        let postponed = connectWithoutPrompts(targets, report: report)
+        var refusals: [Int: DeployError] = [:]
+        for host in targets.flatMap({ target in postponed.filter { $0.target == target } }) {
+            let name = host.target.name
+            if host.login == nil, let refusal = refusals[host.route] {
+                report(name, .failure(Self.skipping(host.target, after: refusal)))
+                continue
+            }
+            do throws(SSHLogin.Failure) {
+                let login =
+                    if let waiting = host.login { waiting } else {
+                        try SSHLogin(host.target, options: options, prompts: true)
+                    }
+                report(name, becomeRoot(login))
             } catch {
-                report(target.name, .failure(error))
+                if error.isRefusedByJumpHost { refusals[host.route] = error.error }
+                report(name, .failure(error.error))
+            }
+        }
+    }
+
+    private func connectWithoutPrompts(_ targets: [SSHTarget], report: @escaping Report)
+        -> [Postponed]
+    {
+        var routes = SSHRoute.routes(to: targets, options: options)
+        var postponed: [Postponed] = []
+        while true {
+            let batch = routes.indices.flatMap { route in
+                routes[route].takeNext().map { ($0, route) }
+            }
+            guard !batch.isEmpty else { return postponed }
+            let attempts = inParallel(batch.map(\.0), atOnce: options.parallelism) {
+                [self] target in
+                let attempt = progress.activity(target.name, "connecting") { self.attempt(target) }
+                if case .finished(let result) = attempt { report(target.name, result) }
+                return attempt
+            }
+            for ((target, route), attempt) in zip(batch, attempts) {
+                switch attempt {
+                case .finished: routes[route].open()
+                case .needsPassword(let login):
+                    routes[route].open()
+                    postponed.append(Postponed(target: target, route: route, login: login))
+                case .rejected where options.mayPrompt:
+                    // With prompts allowed, the others cause no failed login, and ask only if they must.
+                    postponed += ([target] + routes[route].takeAll()).map {
+                        Postponed(target: $0, route: route)
+                    }
+                case .rejected(let failure):
+                    report(target.name, .failure(failure.error))
+                    guard failure.isRefusedByJumpHost else { continue }
+                    for other in routes[route].takeAll() {
+                        report(other.name, .failure(Self.skipping(other, after: failure.error)))
+                    }
+                }
             }
         }
     }
 
     private func attempt(_ target: SSHTarget) -> Attempt {
         let timeout = Instant.monotonic + .seconds(UInt64(options.connectSeconds))
-        do {
+        do throws(SSHLogin.Failure) {
             let login = try SSHLogin(target, options: options, prompts: false)
             if login.needsPassword { return .needsPassword(login) }
-            return .finished(.success(try login.becomeRoot(password: nil)))
+            return .finished(
+                Result { () throws(DeployError) in
+                    try login.becomeRoot(password: nil, progress: progress)
+                })
         } catch {
-            // ssh exits with 255 for every failure. Only a timeout rules out that a prompt would help.
-            let mayNeedPrompt = error.kind == .unreachable && Instant.monotonic < timeout
-            return options.mayPrompt && mayNeedPrompt ? .needsTerminal : .finished(.failure(error))
+            // ssh exits with 255 for every failure. Only a timeout rules out that a login was refused.
+            let isEarly = error.error.kind == .unreachable && Instant.monotonic < timeout
+            return isEarly ? .rejected(error) : .finished(.failure(error.error))
+        }
+    }
+
+    private static func skipping(_ target: SSHTarget, after refusal: DeployError) -> DeployError {
+        DeployError(
+            .unreachable, host: target.name,
+            "not tried, because its jump host has refused the login for \(refusal.host ?? "another host")"
+        )
+    }
+
+    private mutating func becomeRoot(_ login: SSHLogin) -> Result<HostSession, DeployError> {
+        do throws(DeployError) {
+            let password = try password(for: login)
+            return .success(try login.becomeRoot(password: password, progress: progress))
+        } catch {
+            return .failure(error)
         }
     }
 

@@ -8,6 +8,11 @@ import Threads
 /// An SSH login as the configured user, before it becomes root. Each remote shell prints a random marker when it is
 /// ready, and is sent nothing before that. Output before the marker, such as banners, is skipped.
 struct SSHLogin: Sendable {
+    struct Failure: Error {
+        var error: DeployError
+        var isRefusedByJumpHost = false
+    }
+
     private enum Privilege: String {
         case root, sudo, password, missingSudo
     }
@@ -21,7 +26,7 @@ struct SSHLogin: Sendable {
     private let marker = "rangekeeper-" + hex(SecureRandom.number())
     private var privilege = Privilege.missingSudo
 
-    init(_ target: SSHTarget, options: SSHOptions, prompts: Bool) throws(DeployError) {
+    init(_ target: SSHTarget, options: SSHOptions, prompts: Bool) throws(Failure) {
         self.target = target
         self.options = options
         // The login shell parses only this line, which means the same in sh, csh and fish.
@@ -31,9 +36,21 @@ struct SSHLogin: Sendable {
                 options.arguments(for: target, prompts: prompts, command: command),
                 prompts: prompts)
         } catch {
-            throw DeployError(
-                .failed, host: target.name, "ssh (package openssh-client): \(error.message)")
+            throw Failure(
+                error: DeployError(
+                    .failed, host: target.name, "ssh (package openssh-client): \(error.message)"))
         }
+        do throws(DeployError) {
+            privilege = try logIn(prompts: prompts)
+        } catch {
+            throw Failure(
+                error: error,
+                isRefusedByJumpHost: SSHRoute.isRefusedByJumpHost(process.lastDiagnostics))
+        }
+    }
+
+    /// Waits for the login shell, and returns how its user can become root.
+    private func logIn(prompts: Bool) throws(DeployError) -> Privilege {
         try exchange([], or: .unreachable, within: prompts ? Self.promptTime : nil)
         process.takeDiagnostics()
         let response = try exchange(
@@ -44,7 +61,7 @@ struct SSHLogin: Sendable {
                 elif sudo -n /bin/sh -c : </dev/null; then echo \(marker)sudo
                 else echo \(marker)password; fi
                 """), or: .unreachable)
-        privilege = Privilege(rawValue: response) ?? .missingSudo
+        return Privilege(rawValue: response) ?? .missingSudo
     }
 
     var needsPassword: Bool { privilege == .password }
@@ -61,7 +78,7 @@ struct SSHLogin: Sendable {
     }
 
     /// Starts the root session. A `password` must have been verified by `accepts`.
-    func becomeRoot(password: Bytes?) throws(DeployError) -> HostSession {
+    func becomeRoot(password: Bytes?, progress: HostProgress) throws(DeployError) -> HostSession {
         // Discards the password if sudo did not read it, so that it never runs as a command.
         let shell: Script = """
             while read -r l && [ "$l" != \(marker) ]; do :; done; echo; echo \(marker); exec bash --norc -s
@@ -81,7 +98,7 @@ struct SSHLogin: Sendable {
         }
         try exchange(Self.line(CommandLoop.script(marker: marker, options: options)), or: .failed)
         process.takeDiagnostics()
-        return HostSession(name: target.name, process: process)
+        return HostSession(name: target.name, process: process, progress: progress)
     }
 
     private func refusal(_ cause: String) -> DeployError {

@@ -40,6 +40,11 @@ public struct SSHOptions: Sendable {
 
     public init() {}
 
+    /// The command that prints ssh's effective settings for `target`, without connecting.
+    func configurationQuery(for target: SSHTarget) -> [String] {
+        [program, "-G"] + (configFile.map { ["-F", $0] } ?? []) + ["--", target.destination]
+    }
+
     func arguments(for target: SSHTarget, prompts: Bool, command: String) -> [String] {
         var settings = [
             "ConnectTimeout=\(connectSeconds)", "ServerAliveInterval=\(connectSeconds)",

@@ -22,6 +22,8 @@ final class SSHProcess: @unchecked Sendable {
     private var areErrorsOpen = true
     private var buffer = Bytes(repeating: 0, count: 65_536)
     private var isClosed = false
+    /// What `takeDiagnostics` has returned last.
+    private(set) var lastDiagnostics = ""
 
     init(_ words: [String], prompts: Bool) throws(DatabaseError) {
         isForeground = prompts
@@ -36,7 +38,8 @@ final class SSHProcess: @unchecked Sendable {
     func takeDiagnostics() -> String {
         if !isClosed { readErrors() }
         defer { errorTail = [] }
-        return CommandResult.lastLines(of: errorTail, count: 3).joined(separator: " ")
+        lastDiagnostics = CommandResult.lastLines(of: errorTail, count: 3).joined(separator: " ")
+        return lastDiagnostics
     }
 
     func send(_ bytes: Bytes, by deadline: Instant) throws(Interruption) {
