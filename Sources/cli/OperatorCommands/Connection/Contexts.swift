@@ -9,6 +9,8 @@ struct Contexts: Codable {
         var controllers: [String]
         /// The directory of the client certificate, or nil if the cluster needs none.
         var identity: String?
+        /// The absolute path of the topology file that was last applied from this machine.
+        var topology: String?
     }
 
     /// The name of the default context.

@@ -173,6 +173,7 @@ private final class ApplyCommand {
             let label =
                 invocation.string("context")
                 ?? contexts.name(sharingOneOf: addresses, else: topology.name)
+            defer { KnownTopology.remember(invocation.topologyPath, inContext: label) }
             let isSecure = apply.cluster?.requiresAuthentication ?? topology.isSecure
             let saved = contexts.contexts[label]
             if saved != nil || !isSecure, saved?.controllers != addresses {

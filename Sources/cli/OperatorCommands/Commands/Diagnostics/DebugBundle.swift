@@ -44,8 +44,9 @@ struct DebugBundle {
     private(set) var files: [File] = []
     private(set) var gaps: [Gap] = []
 
-    init(_ invocation: Invocation, progress: @escaping @Sendable (String) -> Void) throws(Failure) {
-        let cluster = try Cluster(invocation)
+    mutating func addDaemons(
+        of cluster: Cluster, playground: String?, progress: @escaping @Sendable (String) -> Void
+    ) {
         var status: StatusView?
         for (file, request) in Self.requests {
             progress("querying the controller: \(file)")
@@ -57,7 +58,7 @@ struct DebugBundle {
                 gaps.append(Gap(name: "cluster/\(file).json", reason: error.message))
             }
         }
-        let daemons = Self.daemons(status, directory: invocation.string("dir"))
+        let daemons = Self.daemons(status, directory: playground)
         if daemons.isEmpty {
             gaps.append(
                 Gap(
@@ -77,6 +78,10 @@ struct DebugBundle {
 
     mutating func add(_ name: String, _ text: String) {
         files.append(File(name: name, text: text))
+    }
+
+    mutating func addGap(_ name: String, reason: String) {
+        gaps.append(Gap(name: name, reason: reason))
     }
 
     mutating func redactKeys() {

@@ -1,5 +1,7 @@
 import AdminAPI
 import BuildInfo
+import DeployCore
+import Deployment
 import FoundationEssentials
 import Glibc
 import OperatorClient
@@ -12,14 +14,15 @@ enum DebugCommands {
             path: ["debug", "bundle"], summary: "collect diagnostics into a support bundle",
             details: """
                 Contains the active controller's state and each daemon's metrics, health and /debug
-                pages; for a playground, recent logs too. Under systemd, attach the journal
-                separately: journalctl -u 'kv*'. The bundle has no values or secrets, but includes
-                names, addresses, hot keys and shard boundaries. Unreachable daemons are listed.
+                pages; for a playground, recent logs too. With a topology file, it adds the journals and
+                facts of the hosts over SSH. The bundle has no values or secrets, but includes names,
+                addresses, hot keys and shard boundaries. Unreachable daemons and hosts are listed.
                 """,
             flags: [
                 .option("to", "FILE", "the archive; default: rangekeeper-debug-TIME.tar.gz"),
                 .toggle("redact-keys", "omit keys, and the messages and logs that may quote them"),
-            ],
+                KnownTopology.flag, .toggle("no-ssh", "omit the journals and facts of the hosts"),
+            ] + DeploymentFlags.ssh,
             examples: [
                 "debug bundle --dir /tmp/rk", "debug bundle --dir /tmp/rk --to case-17.tar.gz",
             ],
@@ -80,6 +83,36 @@ enum DebugCommands {
         return page.status == 200 ? .ok : .failure
     }
 
+    private static func collect(_ invocation: Invocation) throws(Failure) -> DebugBundle {
+        let file = invocation.has("no-ssh") ? nil : try KnownTopology.find(invocation)
+        _ = try invocation.requestTimeout()
+        var bundle = DebugBundle()
+        do throws(Failure) {
+            bundle.addDaemons(of: try Cluster(invocation), playground: invocation.string("dir")) {
+                ProgressLine.show($0)
+            }
+        } catch {
+            // SSH needs neither a context nor a valid login.
+            guard file != nil else { throw error }
+            bundle.addGap("cluster", reason: error.message)
+        }
+        ProgressLine.clear()
+        if let file {
+            Terminal.say("reading the journals of the hosts in \(file.path)")
+            let fleet = try Fleet(invocation, file.topology.sshTargets)
+            defer { fleet.close() }
+            for item in HostDiagnostics().collect(file.topology, fleet) {
+                switch item.content {
+                case .success(let text): bundle.add(item.name, text)
+                case .failure(let error): bundle.addGap(item.name, reason: error.message)
+                }
+            }
+        } else if !invocation.has("no-ssh"), !invocation.has("dir"), !bundle.files.isEmpty {
+            Terminal.say("note: pass --topology FILE to include the hosts' journals")
+        }
+        return bundle
+    }
+
     private static func debugBundle(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let time = Date().formatted(.iso8601)
         let name = "rangekeeper-debug-" + time.filter { $0 != "-" && $0 != ":" }
@@ -91,7 +124,7 @@ enum DebugCommands {
         guard access(folder, W_OK) == 0 else {
             throw .system("cannot write to \(folder)", .refused)
         }
-        var bundle = try DebugBundle(invocation) { ProgressLine.show($0) }
+        var bundle = try collect(invocation)
         guard !bundle.files.isEmpty else {
             ProgressLine.clear()
             throw Failure(

@@ -1,8 +1,11 @@
+import Deployment
+
 /// Removes record keys from a support bundle. Keys also occur inside messages, so text is kept only
 /// in fields that are known to hold none. New fields are thus redacted by default.
 enum KeyRedaction {
     private static let keylessFiles: Set<Substring> = [
         "config.json", "metrics.txt", "debug.json", "debug-settings.json",
+        HostDiagnostics.factsFile[...],
     ]
     private static let keylessFields: Set<String> = [
         "acks", "address", "admin", "caller", "causedBy", "cluster", "code", "engine", "form",

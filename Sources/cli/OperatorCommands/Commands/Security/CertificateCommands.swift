@@ -71,6 +71,7 @@ enum CertificateCommands {
         Command(
             path: ["certs", "rotate"], summary: "rotate the CA without downtime",
             details: """
+                Lists the clients that depend on the current CA, and asks for confirmation on a terminal.
                 Daemons first trust both CAs, then renew their certificates; then the old CA is
                 removed. kvctl certs list shows which are pending. If a controller or the CA root secret
                 was compromised, use --new-root-secret, then --finish once the daemons have renewed.
@@ -80,6 +81,7 @@ enum CertificateCommands {
                 .toggle(
                     "finish",
                     "stop trusting the old CA now, even if its certificates are in use"),
+                .toggle("dry-run", "only list what depends on the current CA"),
                 .yes,
             ],
             examples: [
@@ -208,6 +210,7 @@ enum CertificateCommands {
             try invocation.require(
                 !invocation.has("new-root-secret"),
                 "--finish and --new-root-secret cannot be used together")
+            try invocation.reject(["dry-run"], "and --finish cannot be used together")
             let missing = try cluster.call(API.ListCertificates()).missing
             if !missing.isEmpty {
                 let names = missing.map { "\($0.kind) \($0.name)" }
@@ -215,12 +218,43 @@ enum CertificateCommands {
                     "these will be cut off: \(names.joined(separator: ", "))", word: "finish")
             }
             try cluster.call(API.FinishCARotation())
+        } else if invocation.has("dry-run") {
+            guard let impact = try RotationImpact.survey(cluster) else {
+                throw Failure(
+                    .refused,
+                    "the cluster has no CA of its own, or a rotation is in progress; see: kvctl certs list"
+                )
+            }
+            return invocation.output.print(local: impact) {
+                $0.lines($1, hasNewSecret: invocation.has("new-root-secret"))
+            }
         } else {
+            try confirmRotation(invocation, cluster)
             try cluster.call(
                 API.RotateCA(to: invocation.has("new-root-secret") ? "new-seal" : nil))
         }
         return invocation.output.print(
             try cluster.call(API.ListCertificates()), CertificateReport.lines)
+    }
+
+    /// Prints what depends on the current CA. It asks only on a terminal, because released scripts pass no `--yes`.
+    private static func confirmRotation(_ invocation: Invocation, _ cluster: Cluster)
+        throws(Failure)
+    {
+        do throws(Failure) {
+            // Without a CA to rotate, the controller explains its refusal.
+            guard let impact = try RotationImpact.survey(cluster) else { return }
+            let hasNewSecret = invocation.has("new-root-secret")
+            for line in impact.lines(Palette(invocation), hasNewSecret: hasNewSecret) {
+                Terminal.say(line)
+            }
+        } catch {
+            if [.unreachable, .unauthenticated].contains(error.code) { throw error }
+            Terminal.say("warning: cannot list the clients: \(error.message)")
+        }
+        guard Terminal.inputIsTTY else { return }
+        try invocation.confirmation.require(
+            "clients that lack the new CA will be unable to connect", word: "rotate")
     }
 }
 

@@ -41,7 +41,9 @@ enum Login {
         try Contexts.makeDirectory()
         try failing(
             library: SecurityDirectory([directory]).write(content, [.key, .certificate, .state]))
-        contexts.contexts[label] = .init(controllers: addresses, identity: directory)
+        contexts.contexts[label] = .init(
+            controllers: addresses, identity: directory,
+            topology: contexts.contexts[label]?.topology)
         contexts.current = label
         try contexts.write()
         return (directory, Int(own.validity.upperBound) * 1_000)
