@@ -16,7 +16,7 @@ TEST_PACKAGES := $(DEB_PACKAGES) $(PYTHON_PACKAGES) $(LINT_PACKAGES) redis-tools
     systemd-container lintian man-db bash-completion zsh fish prometheus prometheus-alertmanager \
     etcd-server etcd-client nftables haproxy libinih1 php-cli php-redis ruby-redis node-redis golang-go \
     golang-github-gomodule-redigo-dev chromium-headless-shell libeatmydata1 libgcrypt20 openssh-server sudo \
-    prometheus-redis-exporter
+    prometheus-redis-exporter procps
 
 SWIFT ?= swift
 # DEBUG_INFO=dwarf gives debuggers and profilers line numbers. Function names are always there.
