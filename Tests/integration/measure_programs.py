@@ -30,6 +30,8 @@ local due = redis.call('ZRANGE', KEYS[1], '-inf', '+inf', 'BYSCORE')
 for first = 1, #due, 100 do redis.call('RPUSH', KEYS[2], unpack(due, first, math.min(first + 99, #due))) end
 return redis.call('ZREMRANGEBYSCORE', KEYS[1], '-inf', '+inf')
 """
+#: Also returns the jobs, as Laravel's queue does.
+MIGRATE = PROMOTE.replace("return redis.call", "redis.call") + "return due"
 ENDLESS = "while true do redis.call('INCR', KEYS[1]) end"
 
 
@@ -138,6 +140,29 @@ def long_programs(options: argparse.Namespace) -> None:
 
             measure(f"transaction that copies {count:,} jobs", move_in_transaction)
             client.delete("moved")
+            jobs = [job(number).encode() for number in range(count)]
+            # Above the limit on a transaction and on a reply.
+            if count > 150_000:
+                continue
+
+            def send_each(jobs: list[bytes] = jobs) -> None:
+                transaction = client.pipeline()
+                for number, payload in enumerate(jobs):
+                    transaction.zadd("delayed", {payload: number})
+                assert transaction.execute() == [1] * len(jobs)
+
+            def return_all(jobs: list[bytes] = jobs) -> None:
+                assert client.eval(MIGRATE, 2, "delayed", "ready") == jobs
+
+            def return_each(jobs: list[bytes] = jobs) -> None:
+                transaction = client.pipeline()
+                for _ in jobs:
+                    transaction.lpop("ready")
+                assert transaction.execute() == jobs
+
+            measure(f"transaction that sends each of {count:,} jobs", send_each)
+            measure(f"script that moves and returns {count:,} jobs", return_all)
+            measure(f"transaction that returns each of {count:,} jobs", return_each)
 
 
 def sharding(options: argparse.Namespace) -> None:

@@ -323,6 +323,6 @@ def test_repeating_a_key_does_not_amplify_a_reply_beyond_the_limit(cluster, clie
         with pytest.raises(redis.ResponseError, match="TOOLARGE"):
             client.execute_command(*command)
     with pytest.raises(redis.ResponseError, match="TOOLARGE"):
-        client.pipeline().hmget(small, ["f"] * many).execute()
+        client.pipeline().hmget(small, ["f"] * 2 * many).execute()
     assert 0 < total(cluster, "kvnode_gets_total") - before < 100
     assert client.hmget(table, ["f", "x"] * 50) == client.hmget(small, ["f", "x"] * 50) == [value, None] * 50

@@ -722,10 +722,10 @@ def test_a_default_pipeline_takes_effect_at_once(client, prefix):
     a, b = f"{prefix}:a", f"{prefix}:b"
     assert client.pipeline().set(a, 1).incr(a).mset({b: 5}).expire(b, 100).mget(a, b).execute() == [
         True, 2, True, True, ["2", "5"]]
-    with pytest.raises(redis.ResponseError, match="at most 262144 commands and 8 MiB"):
+    with pytest.raises(redis.ResponseError, match="at most 262144 commands and 160 MiB"):
         pipeline = client.pipeline()
-        for _ in range(5_000):
-            pipeline.set(a, bytes(2_000))
+        for value in [bytes(1 << 20)] * 161:
+            pipeline.set(a, value)
         pipeline.execute()
     assert client.get(a) == "2"
     pipeline = client.pipeline()

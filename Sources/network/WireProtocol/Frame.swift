@@ -116,6 +116,12 @@ public enum FrameKind: UInt8, Sendable {
     case waitNotices = 69
     /// Node to router, from format version 7: what unanswered requests cost quotas, a sequence of `Surcharge`.
     case surcharges = 75
+    /// Between router and node, from format version 7: the commands or replies of a large program (`PieceRequest`, `Piece`).
+    case pieceRequest = 90
+    case piece = 91
+    /// Router to node, from format version 7: a `ScriptKill`, and its outcome.
+    case scriptKill = 92
+    case scriptKillOutcome = 93
     /// Router to the pub/sub hub (`HubInput`), and back (`HubEvent`).
     case hubInput = 70
     case hubEvent = 71

@@ -14,6 +14,9 @@ public enum FramePermissions {
         case .responses, .requestCosts, .writeOutcomes, .hubEvent: direction == (.node, .router)
         case .waitCancellations: direction == (.router, .node)
         case .waitNotices: direction == (.node, .router)
+        case .pieceRequest, .piece: direction == (.router, .node) || direction == (.node, .router)
+        case .scriptKill: direction == (.router, .node)
+        case .scriptKillOutcome: direction == (.node, .router)
         // Tools that are connected to a node hear what it tells routers.
         case .leaderNotice, .finished:
             sender == .node && (receiver == .router || receiver == .operatorTool)

@@ -7,13 +7,21 @@ import RESP
 extension Evaluation {
     func checkReplySize() throws(DatabaseError) {
         guard reply.count > Limits.programBytesMax else { return }
-        guard repliesToScript else { throw .replyTooLarge }
+        guard repliesToScript || reply.count <= replyBytesMax else {
+            throw .replyTooLarge(limit: replyBytesMax)
+        }
         try store.reserve(reply.count - exchange(&reservedReplyBytes, with: reply.count))
     }
 
-    /// Throws if that many elements cannot fit into a reply, before they are read. The shortest bulk string has 6 bytes.
+    /// Throws if a reply that gathers its elements first would have too many, before they are read.
     static func checkReply(elements count: Int) throws(DatabaseError) {
-        guard count <= Limits.programBytesMax / 6 else { throw .replyTooLarge }
+        // As many of the shortest bulk strings as fit a frame.
+        let countMax = Limits.programBytesMax / 6
+        guard count <= countMax else {
+            throw DatabaseError(
+                .tooLarge,
+                "reply too large: more than \(countMax) elements; read the value in parts")
+        }
     }
 
     func write(_ integer: Int) { reply.integer(Int64(integer)) }
@@ -74,7 +82,14 @@ extension Evaluation {
 }
 
 extension DatabaseError {
-    static let replyTooLarge = DatabaseError(
+    static func replyTooLarge(limit: Int) -> DatabaseError {
+        DatabaseError(
+            .tooLarge, "reply too large: more than \(limit) bytes; read the value in parts")
+    }
+
+    static let messagesTooLarge = DatabaseError(
         .tooLarge,
-        "reply too large: more than \(Limits.programBytesMax) bytes; read the value in parts")
+        "published messages too large: at most \(Limits.programBytesMax >> 20) MiB together with the"
+            + " replies, or \(ReplyTransfer.messageBytesMax >> 20) MiB beside larger replies; nothing"
+            + " was applied")
 }

@@ -42,6 +42,8 @@ public final class Evaluation {
     public var reply: RESPWriter
     /// Whether a script gets the replies, so that only memory limits their size.
     var repliesToScript = false
+    /// The limit on a reply that goes to a client.
+    var replyBytesMax = Limits.programBytesMax
     /// How much of `reply` is counted as memory of the command.
     var reservedReplyBytes = 0
     /// The keys that a blocking command waits for, if it found nothing. `reply` then has the reply for a timeout.

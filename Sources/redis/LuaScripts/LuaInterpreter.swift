@@ -37,6 +37,9 @@ public final class LuaInterpreter {
         }
     }
 
+    /// The size limit of a script's reply.
+    public var replyBytesMax = Limits.programBytesMax
+
     private let sandbox: OpaquePointer
     private let sha1: (UnsafeRawBufferPointer) -> Bytes
 
@@ -100,7 +103,7 @@ public final class LuaInterpreter {
         var request = request
         request.allowance = clua_allowance(initial)
         request.source = clua_bytes(source)
-        request.reply_bytes_max = Limits.programBytesMax
+        request.reply_bytes_max = replyBytesMax
         do {
             request.code_offset = try Shebang(of: source).codeOffset
         } catch {

@@ -36,6 +36,10 @@ extension RouterLoop: RouterHost {
     func send(_ requests: [QuorumRequest], to node: NodeID) { nodes[node]?.send(requests) }
     func send(_ input: HubInput, toHub node: NodeID) { nodes[node]?.send(input) }
 
+    func send(_ kind: FrameKind, to node: NodeID, _ body: (inout ByteWriter) -> Void) {
+        nodes[node]?.client?.connection?.send(kind, body)
+    }
+
     func request(
         _ request: TableRequest, for origin: RequestOrigin?,
         unless objection: (() -> DatabaseError?)?,

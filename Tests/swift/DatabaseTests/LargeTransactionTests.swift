@@ -39,7 +39,7 @@ import Testing
         try cluster.expect("MULTI, MSET \(pairs), EXEC, DBSIZE", "OK QUEUED nil 1", on: client)
     }
 
-    @Test func tablesAndProgramsKeepTheirLimits() throws {
+    @Test func tablesKeepTheirLimits() throws {
         let cluster = try SimulatedCluster.start()
         defer { cluster.shutDown() }
         try cluster.say("HSET t f v")
@@ -47,9 +47,43 @@ import Testing
         #expect(try exec([fields], database: 0, on: cluster).brief == "TOOLARGE")
         #expect(try exec([["SET", "a", "1"], fields], database: 0, on: cluster).isError)
         let values = (0..<9).map { ["SET", "k\($0)", String(repeating: "x", count: 1_000_000)] }
-        #expect(try exec(values, database: 0, on: cluster).brief == "EXECABORT")
+        let field = [["HSET", "t", "g", "v"]]
+        #expect(try exec(values + field, database: 0, on: cluster).brief == "TOOLARGE")
         try cluster.expect("KEYS *, HLEN t", "[t] 1")
         #expect(try exec(Array(values[..<5]), database: 0, on: cluster).brief == "[OK OK OK OK OK]")
+    }
+
+    /// Only a command beyond the first 8 MiB shows what the transaction needs.
+    @Test func theLastCommandOfALargeTransactionCounts() throws {
+        let cluster = try SimulatedCluster.start(ClusterConfiguration(routers: 2))
+        defer { cluster.shutDown() }
+        try cluster.declareSharded(2)
+        let load = [["SELECT", "2"], ["SCRIPT", "LOAD", "return redis.call('DEL', KEYS[1])"]]
+        let digest = try cluster.pipeline(load, on: cluster.connect(router: 1))[1].brief
+        let values = (0..<10).map { ["SET", "{k}\($0)", String(repeating: "x", count: 1_000_000)] }
+        #expect(
+            try exec(values + [["SET", "l", "1"]], database: 2, on: cluster).brief == "CROSSSLOT")
+        try cluster.expect("SELECT 2, DBSIZE", "OK 0")
+        let calls = [digest, String(repeating: "0", count: 40)].map {
+            ["EVALSHA", $0, "1", "{k}0"]
+        }
+        #expect(
+            try exec(values + calls, database: 2, on: cluster).brief.hasSuffix("OK 1 NOSCRIPT]"))
+        try cluster.expect("SELECT 2, DBSIZE", "OK 9")
+    }
+
+    /// A limit of programs fails it as a whole.
+    @Test(arguments: [0, 2]) func aLargeMSETIsOneProgram(database: Int) throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        try cluster.declareSharded(2)
+        let write =
+            "SELECT \(database), MSET " + (0..<5_000).map { "{k}\($0) v" }.joined(separator: " ")
+        try cluster.expect("SELECT \(database), SET {k}0 old", "OK OK")
+        try cluster.configure("program.time", "10ms")
+        try cluster.expect("\(write), DBSIZE, GET {k}0", "OK TOOLARGE 1 old")
+        try cluster.configure("program.time", "default")
+        try cluster.expect("\(write), DBSIZE, GET {k}0", "OK OK 5000 v")
     }
 
     /// With a source for each call, the transaction would have 20 MB.

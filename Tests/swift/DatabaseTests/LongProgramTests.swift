@@ -63,6 +63,20 @@ import Testing
         #expect(script.reply == "2" && plain.replies == "OK 2 2 20" && evaluated.replies == "OK 1")
     }
 
+    /// The second script waits for the first, and is not long itself.
+    @Test func scriptKillEndsOnlyLongScripts() throws {
+        let cluster = try start()
+        defer { cluster.shutDown() }
+        try cluster.expect("SCRIPT KILL", "NOTBUSY")
+        stallWorkers(of: cluster, seconds: 2)
+        let long = try Script("redis.call('set', 'n', 9) while true do end", cluster)
+        let short = try Script("return redis.call('incr', 'n')", cluster)
+        try cluster.expect("MULTI, SCRIPT KILL, EXEC, SCRIPT KILL", "OK QUEUED [NOTBUSY] OK")
+        try cluster.run(for: .seconds(3))
+        #expect(long.reply == "ERR" && short.reply == "2")
+        try cluster.expect("SCRIPT KILL", "NOTBUSY")
+    }
+
     @Test func aLongReadDelaysNoWrite() throws {
         let cluster = try start()
         defer { cluster.shutDown() }
@@ -192,12 +206,22 @@ import Testing
         try cluster.expect("SELECT 1, LLEN l", "OK 20")
     }
 
-    @Test func aScriptReadsMoreThanAClientMay() throws {
-        let cluster = try start()
+    @Test(arguments: [FormatVersion.sixth, .seventh])
+    func aScriptReadsMoreThanAFrameAndAClientFromVersion7(version: FormatVersion) throws {
+        var configuration = ClusterConfiguration()
+        configuration.controllerOptions.initialFormat = version
+        let cluster = try SimulatedCluster.start(configuration)
         defer { cluster.shutDown() }
         let push =
             "RPUSH l" + String(repeating: " " + String(repeating: "x", count: 900_000), count: 5)
-        try cluster.expect("SELECT 1, \(push), \(push), LRANGE l 0 -1", "OK 5 10 TOOLARGE")
+        try cluster.expect("SELECT 1, \(push), \(push)", "OK 5 10")
+        let read = [["SELECT", "1"], ["LRANGE", "l", "0", "-1"]]
+        let reply = try cluster.pipeline(read, on: cluster.connect())[1]
+        if version == .sixth {
+            #expect(reply.brief == "TOOLARGE")
+        } else {
+            #expect(reply.elements?.map(\.bytes?.count) == Array(repeating: 900_000, count: 10))
+        }
         #expect(
             try cluster.eval("return #redis.call('lrange', 'l', 0, -1)", database: 1).brief == "10")
     }

@@ -93,14 +93,17 @@ private final class Talker: RPCConnectionDelegate {
     private static let rights: [(from: Hello.Role, to: Hello.Role, kinds: Set<FrameKind>)] = [
         (
             .router, .node,
-            [.requests, .writeInquiry, .quorumRequests, .hubInput, .waitCancellations]
+            [
+                .requests, .writeInquiry, .quorumRequests, .hubInput, .waitCancellations,
+                .pieceRequest, .piece, .scriptKill,
+            ]
         ),
         (
             .node, .router,
             [
                 .responses, .requestCosts, .writeOutcomes, .leaderNotice, .finished,
                 .quorumResponses,
-                .hubEvent, .waitNotices, .surcharges,
+                .hubEvent, .waitNotices, .surcharges, .pieceRequest, .piece, .scriptKillOutcome,
             ]
         ),
         (

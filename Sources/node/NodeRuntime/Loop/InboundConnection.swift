@@ -67,6 +67,20 @@ final class InboundConnection: RPCConnectionDelegate {
                 handlers.services.replicas[wait.group]?.programs.waits.cancel(
                     wait.number, of: session)
             }
+        case (.piece, .router):
+            guard let session else { return }
+            let piece = try Piece(from: &reader)
+            let group = PieceRequest.program(of: piece.transfer).group
+            handlers.services.replicas[group]?.programs.receive(piece, from: session)
+        case (.pieceRequest, .router):
+            sendReplies(try PieceRequest(from: &reader), on: connection)
+        case (.scriptKill, .router):
+            let kill = try ScriptKill(from: &reader)
+            let killed = handlers.services.replicas.elements.map {
+                $0.programs.killScripts(of: kill.user)
+            }
+            let outcome = ScriptKill.Outcome(number: kill.number, didKill: killed.contains(true))
+            connection.send(.scriptKillOutcome) { outcome.encode(into: &$0) }
         case (.hubInput, .router):
             guard let session else { return }
             handlers.hub.receive(try HubInput(from: &reader), from: session)
@@ -126,6 +140,17 @@ final class InboundConnection: RPCConnectionDelegate {
         default:
             throw DatabaseError(
                 .malformed, "protocol error: a node does not accept \(kind) messages")
+        }
+    }
+
+    private func sendReplies(_ request: PieceRequest, on connection: RPCConnection) {
+        let (context, id) = (handlers.services.context, request.transfer)
+        if request.indexes.isEmpty { context.heldReplies.remove(id) }
+        for index in request.indexes {
+            context.heldReplies.piece(index, of: id, at: context.now).withUnsafeBytes { content in
+                let piece = Piece(transfer: id, index: index, content: content)
+                connection.send(.piece) { piece.encode(into: &$0) }
+            }
         }
     }
 

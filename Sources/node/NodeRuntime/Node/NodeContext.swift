@@ -23,6 +23,8 @@ final class NodeContext {
     var random: SeededRandom
     @exclusivity(unchecked) var times: RequestTimes
     @exclusivity(unchecked) var shares = TurnShares()
+    let pieceBudget = PieceBudget()
+    var heldReplies = HeldReplies()
     var isStopping = false
     /// The node is about to stop, so its leaders accept no more requests.
     @exclusivity(unchecked) var refusesRequests = false

@@ -298,6 +298,7 @@ final class NodeServer: LoopService {
 
     private func everySecond() {
         diskSupervisor.maintain(resuming: maintenance.tombstones)
+        context.heldReplies.expire(at: now)
         for replica in replicas.elements {
             replica.writes.expire()
             if replica.disk.isSpent, replica.holdsDroppedTable {

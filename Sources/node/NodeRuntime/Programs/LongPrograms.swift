@@ -24,6 +24,8 @@ final class LongPrograms {
         var hasStarted: Bool { ticket.hasStarted }
         var outcome: WorkerEvaluation.Outcome? { ticket.outcome }
 
+        func kill() { ticket.kill() }
+
         /// Leaves the effects to the large commit that has them, which would otherwise copy them at its first change.
         func dropEffects() { ticket.dropEffects() }
     }
@@ -31,6 +33,7 @@ final class LongPrograms {
     /// A program whose effects are on their way through the log. It keeps its claim to memory until its shard is free.
     private struct Commit {
         let ticket: ProgramWorkers.Ticket
+        let job: UInt64
         let shard: ShardID
         let waiter: Waiter
         /// The entry after which its hold ends; nil once it has. A large commit then still has a hold of its own.
@@ -47,6 +50,8 @@ final class LongPrograms {
     }
 
     var committingWaiters: [Waiter] { committing.map(\.waiter) }
+
+    func isCommitting(_ job: UInt64) -> Bool { committing.contains { $0.job == job } }
 
     /// Queues the job for a worker unless it is queued, and returns whether it has one.
     func hasWorker(for job: inout ProgramJob) -> Bool {
@@ -74,6 +79,7 @@ final class LongPrograms {
         throws(DatabaseError)
     {
         try workers.start(job.run!.ticket, job.program, makeView: makeView)
+        if job.isKilled { job.run!.kill() }
     }
 
     /// Runs `body`, which logs the job's output, as if the job did not hold its shard.
@@ -98,7 +104,7 @@ final class LongPrograms {
         workers.discardOutcome(of: run.ticket)
         committing.append(
             Commit(
-                ticket: run.ticket, shard: job.shard, waiter: job.waiter,
+                ticket: run.ticket, job: job.id, shard: job.shard, waiter: job.waiter,
                 heldThrough: writes.lastQueuedEntry))
         releaseCommitted()
     }

@@ -41,6 +41,7 @@ final class LuaEngine: ScriptEngine {
         within budget: ProgramBudget, call: (UnsafeRawBufferPointer, RESPVersion) -> Bytes?
     ) -> ScriptOutcome {
         defer { budget.endScript() }
+        interpreter.replyBytesMax = budget.replyBytesMax
         let outcome = interpreter.run(
             source, keys: keys, arguments: arguments, version: version, seed: seed,
             allowance: { allowance(using: $0, of: budget) }, call: call)

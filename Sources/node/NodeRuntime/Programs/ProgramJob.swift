@@ -18,7 +18,7 @@ struct ProgramJob {
     let shard: ShardID
     let epoch: Epoch
     let number: RequestNumber?
-    let program: Program
+    var program: Program
     let transaction: EnclosingTransaction?
     let waiter: Waiter
     let seed: UInt64
@@ -26,6 +26,10 @@ struct ProgramJob {
     let admitted: Instant
     var deadline: Instant
     var size = Size.short
+    /// Set if its commands come in pieces.
+    var incoming: IncomingProgram?
+    /// Whether SCRIPT KILL has found it, which also ends the scripts of its later evaluations.
+    var isKilled = false
     var run: LongPrograms.Run?
     /// Whether it is long or has waited for a hold. Its router is then told to go on waiting.
     var isDelayed = false
@@ -45,5 +49,15 @@ struct ProgramJob {
     /// The CPU time of all attempts.
     var cpuTime = Nanoseconds.zero
 
-    var byteCount: Int { program.byteCount + (transaction?.byteCount ?? 0) + 256 }
+    /// A random number that identifies it among the programs of all nodes.
+    var id: UInt64 { seed }
+
+    /// Its size without the pieces, which `PieceBudget` counts.
+    var byteCount: Int { program.inlineByteCount + (transaction?.byteCount ?? 0) + 256 }
+
+    /// Whether SCRIPT KILL ends it: it is long, has a script and is not yet evaluated. `user` is nil for all users.
+    func isKillable(for user: String?) -> Bool {
+        size != .short && !program.scripts.isEmpty && run?.outcome == nil
+            && (user == nil || user == program.user)
+    }
 }

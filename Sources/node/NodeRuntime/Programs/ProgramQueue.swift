@@ -2,10 +2,12 @@ import EventLoop
 import KVBase
 import LeaderCommands
 import NodeCore
+import RPC
 import ReplicationCore
 import SecurityCore
 import ShardCore
 import ValueCore
+import WireProtocol
 
 /// Evaluates a leader's programs at the end of a turn, and logs their effects. A program must see the state at its
 /// place in the log. The effects of earlier programs are known (`ProgramLog`), but the results of ordinary writes and
@@ -75,7 +77,7 @@ final class ProgramQueue {
         let flow = ProgramFlow(
             user: user.withUTF8 { stableHash(UnsafeRawBufferPointer($0)) }, shard: operation.shard)
         let now = context.now
-        let job = ProgramJob(
+        var job = ProgramJob(
             code: operation.code, shard: operation.shard, epoch: operation.epoch,
             number: operation.number, program: program, transaction: transaction, waiter: waiter,
             seed: context.random.next(), flow: flow, admitted: now,
@@ -83,6 +85,19 @@ final class ProgramQueue {
         guard jobBytes <= Self.bytesMax || isWithinShare(job) else { throw writes.queueIsFull() }
         guard transaction == nil || job.program.isTransaction else {
             throw DatabaseError(.invalidRequest, "protocol error: a pipeline within a transaction")
+        }
+        if let size = program.transfer {
+            guard context.formatVersion >= .largeCommits, transaction == nil, job.code != .wait
+            else {
+                throw DatabaseError(.invalidRequest, "protocol error: a program must fit a frame")
+            }
+            job.size = .long
+            job.incoming = IncomingProgram(
+                size,
+                transfer: PieceRequest.transfer(
+                    ofProgram: UInt32(truncatingIfNeeded: waiter.token), in: raft.store.group),
+                claim: try context.pieceBudget.claim(size.byteCount, for: flow.user))
+            requestPieces(of: &job)
         }
         jobs.append(job)
         jobBytes += job.byteCount
@@ -98,6 +113,38 @@ final class ProgramQueue {
         }
         return users.admits(job.byteCount, for: job.flow.user, limit: Self.bytesMax)
             || shards.admits(job.byteCount, for: job.shard, limit: Self.bytesMax)
+    }
+
+    /// Adds a piece to the commands of the program that asked for it, unless that has ended.
+    func receive(_ piece: Piece, from session: RouterSession) {
+        guard
+            let index = jobs.firstIndex(where: {
+                $0.incoming?.transfer == piece.transfer && intake.sessions[$0.waiter] === session
+            })
+        else { return }
+        receive(piece, for: &jobs[index])
+    }
+
+    private func receive(_ piece: Piece, for job: inout ProgramJob) {
+        job.incoming!.receive(piece, into: &job.program)
+        job.deadline = context.now + ShardCopies.operationWait
+        requestPieces(of: &job)
+        if job.incoming!.isComplete || job.incoming!.hasFailed { raft.markDirty() }
+    }
+
+    private func requestPieces(of job: inout ProgramJob) {
+        guard let request = job.incoming!.takeRequest() else { return }
+        intake.sessions[job.waiter]?.connection.send(.pieceRequest) { request.encode(into: &$0) }
+    }
+
+    /// Ends the long scripts of a user, or of all users for nil. Returns whether there were any.
+    func killScripts(of user: String?) -> Bool {
+        let found = jobs.indices.filter { jobs[$0].isKillable(for: user) }
+        for index in found {
+            jobs[index].isKilled = true
+            jobs[index].run?.kill()
+        }
+        return !found.isEmpty
     }
 
     /// Cancels the evaluations under a hold that an applied command has made void.
@@ -195,6 +242,10 @@ final class ProgramQueue {
         guard let session = intake.sessions[job.waiter] else { return true }
         if job.code == .wait, waits.endIfCancelled(job) { return true }
         do throws(DatabaseError) {
+            if let incoming = job.incoming, !incoming.isComplete || incoming.hasFailed {
+                guard !incoming.hasFailed, context.now < job.deadline else { throw Self.incomplete }
+                return false
+            }
             if job.run?.hasStarted == true {
                 return try finishRun(&job, isStateKnown: isStateKnown)
             }
@@ -253,6 +304,8 @@ final class ProgramQueue {
 
     private static let late = DatabaseError(
         .unavailable, "the command waited too long for earlier writes, the disk or a moving shard")
+    private static let incomplete = DatabaseError(
+        .unavailable, "the router has not sent all commands of a large program")
     private static let busy = DatabaseError(
         .overloaded,
         "the command waited too long for long scripts, transactions or a moving shard; nothing was"
@@ -329,6 +382,7 @@ final class ProgramQueue {
         let attempt = try result.get()
         if !exchange(&run.isCounted, with: true) {
             learn(from: attempt, cpuTime: cpuTime, of: &job, in: owned)
+            if let pieces = attempt.summary?.replyPieces { try holdReplies(pieces, of: job) }
         }
         if let output = attempt.output, run.holdsShard {
             // It gives up its own hold, or two transactions could wait for each other.
@@ -350,6 +404,17 @@ final class ProgramQueue {
         long.endRun(of: &job)
         raft.markDirty()
         return false
+    }
+
+    /// Keeps the replies until the router has fetched them. Throws if they do not fit, before anything is logged.
+    private func holdReplies(_ pieces: [Bytes], of job: ProgramJob) throws(DatabaseError) {
+        let id = job.id
+        context.heldReplies.remove(id)
+        let claim = try context.pieceBudget.claim(
+            pieces.reduce(0) { $0 + $1.count }, for: job.flow.user)
+        context.heldReplies.hold(pieces, as: id, claim: claim, at: context.now) { [weak long] in
+            long?.isCommitting(id) == true
+        }
     }
 
     /// Charges an evaluation, and records what the job needs before its next one.

@@ -18,6 +18,8 @@ struct ProgramSummary: Sendable {
 
     /// The encoded result.
     let result: Bytes
+    /// The replies, if they exceed a frame and are not in `result`.
+    let replyPieces: [Bytes]?
     let replyBytes: Int
     /// What the effects count as for quotas.
     let writtenBytes: Int
@@ -27,12 +29,14 @@ struct ProgramSummary: Sendable {
     /// The calls of each command, with their duration in place of the CPU time.
     private(set) var lines: [CommandCosts.Line] = []
 
-    /// Returns nil unless the output is large. `sentBytes` is the size of the program.
-    init?(_ output: ProgramRunner.Output, sentBytes: Int) {
+    /// Returns nil unless the output is large. `sentBytes` is the size of the program. `replyID` names the pieces of
+    /// its replies, if it may have such.
+    init?(_ output: ProgramRunner.Output, sentBytes: Int, replyID: UInt64? = nil) {
         let runs = output.runs
-        guard max(runs.count, output.effects.count, output.result.messages.count) > Self.threshold
-        else { return nil }
-        result = output.result.encode()
+        let divided = replyID.flatMap { ReplyTransfer.divide(output.result, as: $0) }
+        let count = max(runs.count, output.effects.count, output.result.messages.count)
+        guard divided != nil || count > Self.threshold else { return nil }
+        (result, replyPieces) = (divided?.result ?? output.result.encode(), divided?.pieces)
         replyBytes = output.result.replies.reduce(0) { $0 + $1.count }
         writtenBytes = ProgramCharges.bytes(for: output.effects, sentBytes: sentBytes)
         duration = runs.reduce(.zero) { $0 + $1.duration }

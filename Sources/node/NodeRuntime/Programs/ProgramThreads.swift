@@ -15,6 +15,7 @@ final class LoopThread: ProgramThread {
     private var simulatedTime = Nanoseconds.zero
 
     var isCancelled: Bool { false }
+    var isKilled: Bool { false }
 
     func extendShare() -> Bool { false }
 
@@ -27,7 +28,7 @@ final class LoopThread: ProgramThread {
 
 /// One evaluation on a worker thread, with an interpreter of its own. It measures the thread's CPU time.
 ///
-/// `@unchecked`: other threads use only `cancel`, and `takeOutcome` once `evaluate` has returned.
+/// `@unchecked`: other threads use only `cancel` and `kill`, and `takeOutcome` once `evaluate` has returned.
 final class WorkerEvaluation: ProgramThread, @unchecked Sendable {
     typealias Outcome = (attempt: Result<ProgramAttempt, DatabaseError>, cpuTime: Nanoseconds)
 
@@ -40,6 +41,7 @@ final class WorkerEvaluation: ProgramThread, @unchecked Sendable {
     private let engine = LuaEngine()
     private let isSimulated = Host.virtual != nil
     private let cancelled = Atomic(false)
+    private let killed = Atomic(false)
     private var view: ShardView?
     private var outcome: Outcome?
     private var cpuTime = Nanoseconds.zero
@@ -56,6 +58,7 @@ final class WorkerEvaluation: ProgramThread, @unchecked Sendable {
     }
 
     var isCancelled: Bool { cancelled.load(ordering: .relaxed) }
+    var isKilled: Bool { killed.load(ordering: .relaxed) }
 
     func extendShare() -> Bool { enlarge() }
 
@@ -74,7 +77,11 @@ final class WorkerEvaluation: ProgramThread, @unchecked Sendable {
         let attempt = Result { () throws(DatabaseError) in
             var attempt = try view.evaluate(program, scripts: engine)
             attempt.summary = attempt.output.flatMap {
-                ProgramSummary($0, sentBytes: program.byteCount)
+                ProgramSummary($0, sentBytes: program.byteCount, replyID: view.replyID)
+            }
+            if view.logsReplies, let id = view.replyID, let pieces = attempt.summary?.replyPieces {
+                attempt.output?.effects.insert(
+                    contentsOf: LoggedReplyPiece.effects(for: pieces, of: id), at: 0)
             }
             return attempt
         }
@@ -84,6 +91,12 @@ final class WorkerEvaluation: ProgramThread, @unchecked Sendable {
 
     func cancel() {
         cancelled.store(true, ordering: .relaxed)
+        engine.interrupt()
+    }
+
+    /// Makes the running script, or the next one, fail.
+    func kill() {
+        killed.store(true, ordering: .relaxed)
         engine.interrupt()
     }
 

@@ -24,6 +24,8 @@ final class ProgramWorkers {
 
         var hasStarted: Bool { evaluation != nil || outcome != nil }
 
+        func kill() { evaluation?.kill() }
+
         func dropEffects() {
             guard var attempt = try? outcome?.attempt.get() else { return }
             attempt.output?.effects = []

@@ -53,6 +53,10 @@ final class ShardView: ProgramHost {
     let allowsLargeEffects: Bool
     let lackOfSpace: DatabaseError?
     let budget: ProgramBudget
+    /// The number under which the node holds replies that exceed a frame; nil if the program returns none.
+    let replyID: UInt64?
+    /// Whether a successor must have such replies too, because the program cannot be repeated.
+    let logsReplies: Bool
 
     /// Nil for a worker, whose shard has no unapplied writes that concern the program.
     private let replica: Replica?
@@ -100,6 +104,8 @@ final class ShardView: ProgramHost {
         allowsLargeFields = formatVersion >= .largeFields
         allowsConsumerGroups = formatVersion >= .consumerGroups
         allowsLargeEffects = formatVersion >= .largeCommits && job.transaction == nil
+        replyID = allowsLargeEffects && job.code != .wait ? job.id : nil
+        logsReplies = job.code.isWrite
         lackOfSpace = raft.disk.lackOfSpace
         // Each attempt has the same seed, or a retry could need other records than were fetched.
         generator = SeededRandom(seed: job.seed)

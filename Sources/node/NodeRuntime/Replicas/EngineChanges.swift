@@ -80,6 +80,8 @@ final class EngineChanges {
     @exclusivity(unchecked) var settled: [RequestNumber] = []
     var commands: [Applied] = []
     @exclusivity(unchecked) var endedCommits: [EndedCommit] = []
+    /// The pieces of replies that large commits have applied.
+    @exclusivity(unchecked) var replyPieces: [(id: UInt64, index: UInt32, content: Bytes)] = []
     /// Whether a command asks for the digest of a shard as this batch leaves it.
     @exclusivity(unchecked) var asksForDigest = false
 
@@ -119,6 +121,7 @@ final class EngineChanges {
         previousBytes = 0
         commands.removeAll()
         if !endedCommits.isEmpty { endedCommits = [] }
+        if !replyPieces.isEmpty { replyPieces = [] }
         ingested.removeAll()
         (changedState, movedCursor, changedSweeps) = (false, false, false)
         (entersCatalog, asksForDigest, endsSpan) = (false, false, false)

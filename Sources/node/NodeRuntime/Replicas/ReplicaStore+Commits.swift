@@ -1,6 +1,7 @@
 // Applies the steps of large commits to the open batch. Every replica gets the same outcomes.
 
 import KVBase
+import LeaderCommands
 import NodeCore
 import ShardCore
 import ValueCore
@@ -79,6 +80,12 @@ extension ReplicaStore {
             var reader = ByteReader(bytes)
             while !reader.isAtEnd {
                 let effect = try ClientOperation(from: &reader)
+                if let (transfer, index) = LoggedReplyPiece.parse(effect.key) {
+                    // The content follows the flags of a value without an expiry time.
+                    let content = UnsafeRawBufferPointer(rebasing: effect.value.dropFirst())
+                    changes.replyPieces.append((transfer, index, Bytes(content)))
+                    continue
+                }
                 try key.set(id, owned, effect.key)
                 try apply(effect, in: owned, decision.sequencer, nil)
             }

@@ -424,6 +424,9 @@ final class WritePipeline {
         }
         clock.observe(store.state.floor)
         for number in changes.settled { settledWrites.record(number) }
+        for (id, index, content) in changes.replyPieces {
+            context.heldReplies.didApply(content, index: index, of: id, at: applied)
+        }
         for (waiter, table, bytes) in changes.rewrites {
             costs.surcharge(bytes: bytes, to: table, for: waiter)
         }

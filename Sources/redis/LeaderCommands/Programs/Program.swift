@@ -38,6 +38,7 @@ public struct Program: Sendable {
         case channelRules = 30
         case reportsShardingObstacles = 31
         case registration = 35
+        case transfer = 40
     }
 
     public var version: RESPVersion
@@ -70,15 +71,21 @@ public struct Program: Sendable {
     public var registration: UInt64?
     /// The commands, encoded in RESP.
     public var commands: Bytes = []
+    /// The size of the commands, if they exceed a frame. The leader then fetches them into `pieces`, which may end
+    /// within a command, and `commands` is empty. Needs `FormatVersion.largeCommits`.
+    public var transfer: TransferSize?
+    public var pieces: [Bytes] = []
     public var scripts = ProgramScripts()
 
     public init(version: RESPVersion) { self.version = version }
 
     /// The size of the commands and their scripts.
-    public var byteCount: Int { commands.count + scripts.byteCount }
+    public var byteCount: Int { inlineByteCount + (transfer?.byteCount ?? 0) }
+    /// The size of those that travel in the request.
+    public var inlineByteCount: Int { commands.count + scripts.byteCount }
 
     public func encode() -> Bytes {
-        var writer = ByteWriter(reserving: byteCount + 64)
+        var writer = ByteWriter(reserving: inlineByteCount + 64)
         writer.write(version.rawValue)
         writer.write(isTransaction)
         writer.write(largeHashes.rawValue)
@@ -100,6 +107,10 @@ public struct Program: Sendable {
         if let registration {
             writer.write(Field.registration.rawValue)
             writer.write(registration)
+        }
+        if let transfer {
+            writer.write(Field.transfer.rawValue)
+            transfer.encode(into: &writer)
         }
         if !scripts.isEmpty {
             writer.write(Field.scripts.rawValue)
@@ -141,6 +152,7 @@ public struct Program: Sendable {
         while !reader.isAtEnd {
             switch try reader.readEnum(Field.self) {
             case .registration: registration = try reader.readUInt64()
+            case .transfer: transfer = try TransferSize(from: &reader)
             case .scripts: scripts = try ProgramScripts(from: &reader)
             case .convertsHashes: convertsHashes = true
             case .user: user = try reader.readString()

@@ -6,6 +6,8 @@ public protocol ProgramThread: AnyObject {
     func readTime() -> Nanoseconds
     /// Whether the result is no longer wanted.
     var isCancelled: Bool { get }
+    /// Whether SCRIPT KILL has ended the program's scripts.
+    var isKilled: Bool { get }
     /// Asks for more than the program's share. True if it may continue here, up to its limits.
     func extendShare() -> Bool
 }
@@ -19,6 +21,8 @@ public final class ProgramBudget {
     public enum Resource { case time, memory }
 
     private static let yielded = DatabaseError(.unavailable, "the evaluation was interrupted")
+    static let killed = DatabaseError(
+        .refused, "Script killed by user with SCRIPT KILL... nothing was applied")
     /// How many small steps share one look at the clock.
     private static let stepsPerCheck = 8
     private static let smallStepBytes = 4 << 10
@@ -26,6 +30,8 @@ public final class ProgramBudget {
     @exclusivity(unchecked) public private(set) var hasYielded = false
     /// The reason to discard the current command, script or transaction.
     @exclusivity(unchecked) private(set) var failure: DatabaseError?
+    /// The limit on the replies of a command, script or transaction.
+    @exclusivity(unchecked) public internal(set) var replyBytesMax = Limits.programBytesMax
     /// The size of the records that the evaluation has read or written.
     @exclusivity(unchecked) var recordBytes = 0
 
@@ -72,6 +78,8 @@ public final class ProgramBudget {
         (spent, uncheckedSteps) = (thread.readTime() - began, 0)
         if thread.isCancelled || spent > yieldsAfter {
             (hasYielded, failure) = (true, Self.yielded)
+        } else if scriptBytes != nil, thread.isKilled {
+            failure = Self.killed
         } else if spent > share.cpuTime {
             didExceed(.time)
         } else if memoryBytes > share.memoryBytes {
@@ -98,6 +106,10 @@ public final class ProgramBudget {
         guard failure == nil else { return }
         let limit: String
         switch resource {
+        // The interpreter reports an interruption as a lack of time.
+        case .time where scriptBytes != nil && thread.isKilled:
+            failure = Self.killed
+            return
         case .time where share.cpuTime == limits.cpuTime && !thread.isCancelled:
             limit = "\(limits.cpuTime.count / 1_000_000) ms of CPU time (setting program.time)"
         case .memory where share.memoryBytes == limits.memoryBytes:

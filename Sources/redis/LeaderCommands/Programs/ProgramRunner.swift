@@ -25,11 +25,6 @@ public struct ProgramRunner {
     private static let pipelineBytesMax = 256 << 10
     private static let pipelineTimeMax = Nanoseconds.milliseconds(4)
 
-    private static let repliesTooLarge = DatabaseError(
-        .tooLarge,
-        "reply too large: at most \(Limits.programBytesMax >> 20) MiB are returned at once;"
-            + " nothing was applied")
-
     private static let lacksPagedHash = DatabaseError(
         .refused, "no hash of the transaction has pages")
 
@@ -70,13 +65,19 @@ public struct ProgramRunner {
             store: workspace, version: program.version,
             largeHashes: program.largeHashes, isDivisible: !program.isTransaction)
         scripts = ScriptRunner(engine, program, host, workspace)
+        if host.allowsLargeEffects { host.budget.replyBytesMax = TransferSize.bytesMax }
+        evaluation.replyBytesMax = host.budget.replyBytesMax
     }
 
     private mutating func runPipeline() throws(DatabaseError) {
-        try CommandReader.forEach(in: program.commands) { command in
+        try CommandReader.forEach(in: program) { command in
             let start = workspace.beginUnit()
             var (reply, error) = evaluate(command)
             let retryBytes = evaluation.wait?.retry?.reduce(0) { $0 + $1.count + 4 } ?? 0
+            // Only replies travel in pieces.
+            if retryBytes > Limits.programBytesMax {
+                workspace.fail(.replyTooLarge(limit: Limits.programBytesMax))
+            }
             checkLimits(replyBytes: reply.count + retryBytes)
             if workspace.failure != nil || host.isObstructed {
                 workspace.rollBack(to: start)
@@ -122,14 +123,14 @@ public struct ProgramRunner {
                 output.result.ending = .conflict
                 return
             }
-            try CommandReader.forEach(in: program.commands) { command in
+            try CommandReader.forEach(in: program) { command in
                 let (reply, error) = evaluate(command)
                 // The router then converts the hash, or plans the transaction.
                 if let error, error.code == .tooLarge, program.convertsHashes {
                     workspace.fail(error)
                 }
                 append(reply, to: command)
-                if replyBytes > Limits.programBytesMax { workspace.fail(Self.repliesTooLarge) }
+                checkSize(replyBytes: replyBytes)
                 // A command with invalid arguments reaches no record, and would never look at the clock.
                 try? workspace.budget.reserve(0)
                 return workspace.failure == nil
@@ -151,10 +152,27 @@ public struct ProgramRunner {
         }
     }
 
-    private func checkLimits(replyBytes: Int) {
-        if replyBytes + scripts.messageBytes > Limits.programBytesMax {
-            workspace.fail(Self.repliesTooLarge)
+    private func checkSize(replyBytes: Int) {
+        let total = replyBytes + scripts.messageBytes
+        guard total > Limits.programBytesMax else { return }
+        let (budget, limit) = (workspace.budget, workspace.budget.replyBytesMax)
+        if total > limit {
+            workspace.fail(
+                DatabaseError(
+                    .tooLarge,
+                    "reply too large: at most \(limit >> 20) MiB are returned at once; nothing was"
+                        + " applied"))
+        } else if scripts.messageBytes > ReplyTransfer.messageBytesMax {
+            workspace.fail(.messagesTooLarge)
+        } else {
+            // This also makes the event loop yield, since only workers cut replies into pieces.
+            try? budget.reserve(total)
+            budget.endCommand()
         }
+    }
+
+    private func checkLimits(replyBytes: Int) {
+        checkSize(replyBytes: replyBytes)
         if workspace.hasGrown, let lack = host.lackOfSpace {
             workspace.fail(DatabaseError(lack.code, lack.message))
         }
@@ -194,6 +212,12 @@ public struct ProgramRunner {
     ) {
         (evaluation.wait, evaluation.largeHash) = (nil, nil)
         let (began, definition) = (host.elapsed, LeaderCommands.findIncludingRecords(command))
+        if !program.isTransaction, program.largeHashes != .paged {
+            // The router reads a larger hash of database 0 in parts, like a table.
+            evaluation.replyBytesMax =
+                definition?.spec.group == .hash
+                ? Limits.programBytesMax : workspace.budget.replyBytesMax
+        }
         let result =
             definition.map { evaluation.run($0, command, in: workspace) }
             ?? (reply: scripts.evaluate(command), error: nil)
@@ -212,7 +236,9 @@ public struct ProgramRunner {
         guard let failure = workspace.failure, failure.table == nil,
             failure != Self.lacksPagedHash, !host.isObstructed
         else { return runs.removeSubrange(first...) }
-        let isLimit = failure != Workspace.otherShard && failure.code != host.lackOfSpace?.code
+        let isLimit =
+            failure != Workspace.otherShard && failure != ProgramBudget.killed
+            && failure.code != host.lackOfSpace?.code
         for index in first..<runs.count { runs[index].outcome = isLimit ? .aborted : .failed }
     }
 }
@@ -259,18 +285,25 @@ extension RESPWriter {
 
 extension CommandReader {
     /// Calls `body` with each command while it returns true.
-    fileprivate static func forEach(in commands: Bytes, _ body: (ParsedCommand) -> Bool)
+    fileprivate static func forEach(in program: Program, _ body: (ParsedCommand) -> Bool)
         throws(DatabaseError)
     {
         var reader = CommandReader()
-        var isValid = true
-        try commands.withRawBytes { (bytes) throws(DatabaseError) in
-            try reader.receive(bytes) { command in
-                if case .command(let command) = command { return body(command) }
-                isValid = false
-                return false
+        var (isValid, continues) = (true, true)
+        func read(_ commands: Bytes) throws(DatabaseError) {
+            try commands.withRawBytes { (bytes) throws(DatabaseError) in
+                try reader.receive(bytes) { command in
+                    if case .command(let command) = command {
+                        continues = body(command)
+                    } else {
+                        (isValid, continues) = (false, false)
+                    }
+                    return continues
+                }
             }
         }
+        try read(program.commands)
+        for piece in program.pieces where continues { try read(piece) }
         guard isValid else {
             throw DatabaseError(.malformed, "protocol error: a program has an oversized command")
         }

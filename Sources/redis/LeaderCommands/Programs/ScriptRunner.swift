@@ -179,7 +179,7 @@ final class ScriptRunner {
         -> Bytes
     {
         (evaluation.reply.version, evaluation.repliesToScript) = (version, isForScript)
-        evaluation.reservedReplyBytes = 0
+        (evaluation.reservedReplyBytes, evaluation.replyBytesMax) = (0, host.budget.replyBytesMax)
         defer { workspace.budget.endCommand() }
         do {
             try listing.run(definition, command, evaluation)
@@ -241,7 +241,7 @@ final class ScriptRunner {
                     channel: command.bytes(1), payload: command.bytes(2), isSharded: isSharded))
             messageBytes += command.byteCount + 16
             // Fails the workspace before the messages take much memory.
-            if messageBytes > Limits.programBytesMax { workspace.fail(.replyTooLarge) }
+            if messageBytes > Limits.programBytesMax { workspace.fail(.messagesTooLarge) }
             // The receivers are not known until the commit.
             return RESPWriter.encode { $0.integer(0) }
         }

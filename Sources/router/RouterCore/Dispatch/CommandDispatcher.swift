@@ -100,6 +100,7 @@ final class CommandDispatcher {
     @inline(__always)
     private func isEvaluated(_ command: ParsedCommand, _ id: CommandID) -> Bool {
         if evaluation.isRequired(id) { return true }
+        if id.traits.isMultiKey, evaluation.needsProgram(command, id) { return true }
         guard
             executors.existing.programs?.isEmpty == false || transaction.isPlanning
                 || pipeline.deferred.needsEvaluation

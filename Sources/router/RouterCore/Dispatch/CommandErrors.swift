@@ -1,6 +1,7 @@
 // Errors that several commands or executors share.
 
 import KVBase
+import LeaderCommands
 import RedisCommands
 
 extension DatabaseError {
@@ -63,7 +64,7 @@ extension DatabaseError {
     static let tooManyQueuedCommands = DatabaseError(
         .tooLarge,
         "transaction too large: a transaction has at most \(ClientTransaction.commandsMax) commands and"
-            + " \(Limits.programBytesMax >> 20) MiB: \(sendLess)")
+            + " \(TransferSize.bytesMax >> 20) MiB: \(sendLess)")
 
     private static let sendLess =
         "send less at once, or without MULTI (redis-py: pipeline(transaction=False))"

@@ -27,7 +27,7 @@ final class OperationSender {
     func submit(
         _ code: OperationCode, _ flags: OperationFlags, _ expected: Sequencer?,
         _ route: ClusterMap.Route, _ key: UnsafeRawBufferPointer,
-        _ value: UnsafeRawBufferPointer, _ destination: Destination
+        _ value: UnsafeRawBufferPointer, _ destination: Destination, piecesBytes: Int = 0
     ) {
         // A longer key would make the node close the connection, which all clients share.
         guard key.count <= Limits.keyBytesMax else {
@@ -52,7 +52,8 @@ final class OperationSender {
         {
             return pipeline.respond(destination, late)
         }
-        usage.charge(route, isWrite: code.isWrite, key.count + value.count, destination)
+        let byteCount = key.count + value.count + piecesBytes
+        usage.charge(route, isWrite: code.isWrite, byteCount, destination)
         let error = router.core.submit(
             code, flags: flags, expected: expected, route: route, key: key, value: value,
             for: destination, now: router.now)

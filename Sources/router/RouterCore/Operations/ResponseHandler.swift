@@ -39,7 +39,8 @@ final class ResponseHandler: PipelineDelegate {
         invariant(destination.client == pipeline.client)
         guard pipeline.isWaiting(for: destination) else { return }
         dividedBlock(waitingFor: destination)?.attributeResponse(to: destination)
-        usage.charge(sent: response.payload.count, destination)
+        let fetchedBytes = router.fetchedReplies?.byteCount ?? 0
+        usage.charge(sent: response.payload.count + fetchedBytes, destination)
         if response.holders == .leader { hasUnconfirmedWrite = true }
         handle(destination, response)
     }
@@ -55,6 +56,7 @@ final class ResponseHandler: PipelineDelegate {
 
     private func handle(_ destination: Destination, _ response: OperationResponse) {
         if destination.part == ProgramSender.part {
+            router.outgoing.remove(destination)
             let existing = executors.existing
             if let programs = existing.programs, programs.isWaiting(for: destination) {
                 return programs.receive(destination, response)
@@ -253,6 +255,7 @@ final class ResponseHandler: PipelineDelegate {
             dividedBlock(waitingFor: pipeline.destination(pipeline.replies.ring.head, 0)) == nil,
             "a part may have been applied")
         collector.reset()
+        router.outgoing.removeAll(of: pipeline.client)
         executors.reset()
     }
 

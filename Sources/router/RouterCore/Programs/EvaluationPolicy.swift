@@ -112,6 +112,24 @@ final class EvaluationPolicy {
                 && router.core.map.table(of: keyspace.database) != nil
     }
 
+    /// Whether the command is an MSET within one shard or slot that may exceed a plan, and is atomic only as a program.
+    func needsProgram(_ command: ParsedCommand, _ id: CommandID) -> Bool {
+        // A plan takes less than 64 bytes for each key, besides the key and its value.
+        let keyCount = command.count / 2
+        guard id.traits.operationClass == .put, !command.count.isMultiple(of: 2),
+            keyCount > Limits.atomicOperationsMax
+                || command.byteCount + 64 * keyCount > Limits.atomicBytesMax,
+            !transaction.isPlanning, router.formatVersion >= .largeCommits,
+            router.core.map.table(of: keyspace.database) != nil
+        else { return false }
+        guard keyspace.isSharded else {
+            return router.core.map.isUndivided(keyspace.database)
+                && id.spec.allKeys(of: command) { !keyspace.isTable($0) }
+        }
+        let slot = HashSlot.of(command[1])
+        return id.spec.allKeys(of: command) { HashSlot.of($0) == slot }
+    }
+
     // MARK: Transactions
 
     /// Returns why the leader must evaluate the transaction's commands; nil if the router plans them instead.

@@ -7,8 +7,9 @@ struct ProgramBatch {
     /// The most bytes of pipelined commands in one program, unless the first alone is larger. Others wait for the next.
     static let pipelineBytesMax = 256 << 10
 
-    /// The commands, encoded in RESP.
+    /// The commands, encoded in RESP. If they exceed a frame, they are in `pieces` instead.
     private(set) var commands: Bytes = []
+    private(set) var pieces = Pieces()
     private(set) var scripts = ProgramScripts()
     private(set) var count = 0
     /// The program writes or reads at a quorum, so it must pass through the log.
@@ -16,18 +17,22 @@ struct ProgramBatch {
     private(set) var needsRules = false
     private(set) var needsAllReplicas = false
 
-    /// Takes all commands of a transaction, but stops early once they exceed the size limit of a program.
-    init(transaction queue: ArraySlice<QueuedCommand>) {
-        for command in queue where byteCount <= Limits.programBytesMax { append(command) }
-    }
+    private let allowsPieces: Bool
+
+    /// Creates an empty batch for a transaction.
+    init(allowsPieces: Bool) { self.allowsPieces = allowsPieces }
 
     /// Takes the first command of the queue, and those after it as long as they fit and `mayJoin` accepts them. One
     /// that needs all replicas (`ACKS ALL`) goes alone, since a missing replica fails its whole program.
-    init(pipeline queue: ArraySlice<QueuedCommand>, mayJoin: (QueuedCommand) -> Bool) {
+    init(
+        pipeline queue: ArraySlice<QueuedCommand>, allowsPieces: Bool,
+        mayJoin: (QueuedCommand) -> Bool
+    ) {
+        self.allowsPieces = allowsPieces
         for command in queue {
             guard
                 count == 0
-                    || !needsAllReplicas && !command.needsAllReplicas
+                    || pieces.isEmpty && !needsAllReplicas && !command.needsAllReplicas
                         && byteCount + addedBytes(of: command) <= Self.pipelineBytesMax
                         && mayJoin(command)
             else { break }
@@ -44,9 +49,18 @@ struct ProgramBatch {
         return command.byteCount + script.byteCount
     }
 
-    private mutating func append(_ command: QueuedCommand) {
-        command.encode(into: &commands)
+    /// Adds a command, unless the batch already exceeds what a frame can carry of it.
+    mutating func append(_ command: QueuedCommand) {
+        guard byteCount <= Limits.programBytesMax else { return }
         if let script = command.script { scripts.insert(script) }
+        if allowsPieces, !pieces.isEmpty || byteCount + command.byteCount > Limits.programBytesMax {
+            pieces.append(exchange(&commands, with: []))
+            var encoded: Bytes = []
+            command.encode(into: &encoded)
+            pieces.append(encoded)
+        } else {
+            command.encode(into: &commands)
+        }
         count += 1
         isLogged = isLogged || command.isWrite || command.needsQuorum
         needsRules = needsRules || command.needsRules

@@ -1,8 +1,10 @@
 // The commands that the leader evaluates.
 
+import KVBase
 import LeaderCommands
 import RESP
 import RedisCommands
+import SecurityCore
 
 extension CommandTable {
     static let programCommands: [CommandDefinition] =
@@ -18,9 +20,17 @@ extension CommandTable {
             CommandDefinition(ScriptCommands.flush, .scriptFlush),
             CommandDefinition(
                 name: "script|kill", arity: 2, group: .scripting, access: .nothing,
-                summary: "no effect: a script ends at its limit, long before it could be killed"
-            ) { session, _ in
-                session.pipeline.reply { $0.error("NOTBUSY", "No scripts in execution right now.") }
+                summary: "end the long scripts of this user, or of all users if it is an admin"
+            ) { session, command in
+                let (router, connection) = (session.router, session.connection)
+                // In Redis, no script runs beside a transaction.
+                guard router.formatVersion >= .longPrograms, !session.transaction.isPlanning else {
+                    return session.pipeline.reply { $0.write(.notBusy) }
+                }
+                let slot = session.pipeline.openSlot(CommandTable.find(command)!)
+                router.killScripts(
+                    of: connection.has(.admin) ? nil : connection.userName,
+                    for: session.pipeline.destination(slot, 0))
             },
         ]
 }

@@ -128,6 +128,7 @@ final class ProgramExecutor {
         }
         guard
             queued.byteCount <= Limits.programBytesMax
+                || programSender.allowsPieces && (timeout == nil || evaluator.isPlanning)
                 || !evaluator.isPlanning && lanes.main.mayDivide(id)
         else {
             throw ProgramSender.tooLarge

@@ -102,7 +102,9 @@ final class ProgramLane {
                 runOnTables(dispatch)
             } else if divided != nil {
                 sendPart(destination)
-            } else if queue.first!.byteCount > Limits.programBytesMax {
+            } else if queue.first!.byteCount > Limits.programBytesMax,
+                !programSender.allowsPieces || mayDivide(pipeline.commandID(slot))
+            {
                 divideFirst(after: ProgramSender.tooLarge)
             } else {
                 sendProgram(destination)
@@ -116,7 +118,7 @@ final class ProgramLane {
 
     private func sendProgram(_ destination: Destination) {
         var route = programSender.route(of: queue.first!.key)
-        let batch = ProgramBatch(pipeline: queue) {
+        let batch = ProgramBatch(pipeline: queue, allowsPieces: programSender.allowsPieces) {
             $0.denial == nil && !isAbandoned($0.slot)
                 && programSender.route(of: $0.key)?.location.shard == route?.location.shard
         }
@@ -126,16 +128,18 @@ final class ProgramLane {
             blocked!.prepare(&program, key: key, in: keyspace.database, at: route.location)
         }
         if batch.needsAllReplicas { route?.acks = .all }
-        submit(program, isLogged: batch.isLogged, to: route, destination)
+        let pieces = batch.pieces.isEmpty ? nil : batch.pieces
+        submit(program, pieces: pieces, isLogged: batch.isLogged, to: route, destination)
         if isAbandoned(destination.slot) { recallProgram() }
     }
 
     private func submit(
-        _ program: consuming Program, isLogged: Bool, to route: ClusterMap.Route?,
-        _ destination: Destination
+        _ program: consuming Program, pieces: Pieces? = nil, isLogged: Bool,
+        to route: ClusterMap.Route?, _ destination: Destination
     ) {
         do {
-            try programSender.submit(program, isLogged: isLogged, to: route, destination)
+            try programSender.submit(
+                program, pieces: pieces, isLogged: isLogged, to: route, destination)
         } catch {
             fail(error)
         }
@@ -240,7 +244,7 @@ final class ProgramLane {
                 return retry(destination, after: response.databaseError!)
             }
             if let error = response.databaseError { throw error }
-            let result = try ProgramResult(response.payload)
+            let result = try programSender.result(in: response.payload)
             guard
                 result.replies.count <= sentCount!
                     || divided != nil

@@ -19,8 +19,9 @@ final class ProgramSender {
 
     static let tooLarge = DatabaseError(
         .tooLarge,
-        "command too large: a command or transaction on collections, or a script with its"
-            + " arguments, can have at most \(Limits.programBytesMax >> 20) MiB")
+        "command too large: at most \(Limits.programBytesMax >> 20) MiB are allowed for a blocking"
+            + " command, for the scripts and watched keys of a transaction, or below cluster format"
+            + " version 7")
     static let usesTable = DatabaseError(
         .wrongKind,
         "a key is a table, which collection commands, scripts and transactions with them cannot"
@@ -57,6 +58,9 @@ final class ProgramSender {
     /// Whether the results of programs ask this router to convert large hashes to tables.
     var convertsHashes: Bool { evaluation.convertsInPrograms }
 
+    /// Whether the commands of a program may exceed a frame.
+    var allowsPieces: Bool { router.formatVersion >= .largeCommits }
+
     /// Returns the route of a key. Commands without a key go to the shard that stores the scripts.
     func route(of key: Bytes?) -> ClusterMap.Route? {
         (key ?? ReservedKey.script([])).withUnsafeBytes { keyspace.keyRoute($0) }
@@ -65,6 +69,7 @@ final class ProgramSender {
     func program(of batch: ProgramBatch) -> Program {
         var program = Program(version: pipeline.version)
         (program.commands, program.scripts) = (batch.commands, batch.scripts)
+        if !batch.pieces.isEmpty { program.transfer = batch.pieces.size }
         program.convertsHashes = convertsHashes
         if batch.needsRules { connection.prepareScripts(of: &program) }
         return program
@@ -85,15 +90,29 @@ final class ProgramSender {
     }
 
     func submit(
-        _ program: consuming Program, isLogged: Bool, to route: ClusterMap.Route?,
-        of database: DatabaseID? = nil, _ destination: Destination
+        _ program: consuming Program, pieces: Pieces? = nil, isLogged: Bool,
+        to route: ClusterMap.Route?, of database: DatabaseID? = nil, _ destination: Destination
     ) throws(DatabaseError) {
         guard let route else { throw .keyspaceMissing }
         let code: OperationCode = program.blocking != nil ? .wait : isLogged ? .execute : .query
-        try encode(program, for: database).withUnsafeBytes {
-            sender.submit(code, [], nil, route, .noBytes, $0, destination)
+        let piecesBytes = program.transfer?.byteCount ?? 0
+        guard piecesBytes <= TransferSize.bytesMax else { throw .tooManyQueuedCommands }
+        let encoded = try encode(program, for: database)
+        if let pieces { try router.outgoing.add(pieces, of: connection.user, for: destination) }
+        encoded.withUnsafeBytes {
+            sender.submit(code, [], nil, route, .noBytes, $0, destination, piecesBytes: piecesBytes)
         }
     }
+
+    /// Decodes the response that is being handled, and adds the replies that came in pieces.
+    func result(in payload: UnsafeRawBufferPointer) throws(DatabaseError) -> ProgramResult {
+        var result = try ProgramResult(payload)
+        if let fetched = router.fetchedReplies.take() { result.replies = fetched.replies }
+        return result
+    }
+
+    /// Call when EXEC has planned its last command.
+    func forgetLookups() { scripts.forgetLookups() }
 
     func mayRetry(_ destination: Destination) -> Bool {
         let extended = router.core.clients[Int(destination.client)].extendedAt

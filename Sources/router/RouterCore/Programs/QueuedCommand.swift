@@ -107,6 +107,14 @@ struct QueuedCommand {
             bytes += inlined.head
             CommandEncoder.append(argument: inlined.source, to: &bytes)
         }
-        bytes += encoded
+        // An empty array takes the memory over, which saves the copy of a large command.
+        if bytes.isEmpty, encoded.count > Limits.valueBytesMax {
+            bytes = encoded
+        } else {
+            bytes += encoded
+        }
     }
+
+    /// Frees the encoding, once a batch has it that is kept for retries.
+    mutating func dropEncoding() { (encoded, inlined, script) = ([], nil, nil) }
 }

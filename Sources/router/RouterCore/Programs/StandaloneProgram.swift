@@ -66,7 +66,7 @@ final class StandaloneProgram {
         if response.error == .staleEpoch { return pipeline.startOver() }
         do throws(DatabaseError) {
             if let error = response.databaseError { throw error }
-            let result = try ProgramResult(response.payload)
+            let result = try programSender.result(in: response.payload)
             switch result.ending {
             case .finished where result.replies.count == 1: end(.success(result.replies[0]))
             case .failed(let error): throw error

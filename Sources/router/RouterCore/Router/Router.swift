@@ -1,4 +1,5 @@
 import KVBase
+import LeaderCommands
 import RedisCommands
 import SecurityCore
 import ShardCore
@@ -39,7 +40,7 @@ public final class Router {
 
     /// Routes operations to groups. Accesses cannot overlap: only `flush` calls out, and `RouterHost.send` does not call back.
     @exclusivity(unchecked) public internal(set) var core: RequestRouter
-    @exclusivity(unchecked) private var effects = RouterEffects()
+    @exclusivity(unchecked) var effects = RouterEffects()
     public internal(set) var quorum: QuorumRouter
     var quorumEffects = QuorumEffects()
     var isRequestingNumber = false
@@ -57,6 +58,11 @@ public final class Router {
     private(set) lazy var keyCounter = KeyCounter(router: self)
 
     let waits = WaitRegistry()
+    @exclusivity(unchecked) var outgoing = OutgoingPrograms()
+    var incoming = IncomingReplies()
+    /// While the response to a program is handled: its replies, if they came in pieces, and the size of those.
+    @exclusivity(unchecked) var fetchedReplies: (replies: [Bytes], byteCount: Int)?
+    var kills = ScriptKills()
     var cursors: CursorTable
     /// The source of randomness for RANDOMKEY and HRANDFIELD.
     var generator: SeededRandom
@@ -189,6 +195,8 @@ public final class Router {
             statistics.abandonedRequests += session.requestsWaiting(over: Self.clientTimeoutMin)
         }
         core.closeClient(session.pipeline.client)
+        outgoing.removeAll(of: session.pipeline.client)
+        kills.removeAll(of: session.pipeline.client)
         waits.cancel(session.pipeline.client, core.map)
         if quorum.pendingOperations > 0 { quorum.closeClient(session.pipeline.client) }
         subscribers.removeAll(of: session.pipeline.client)
@@ -213,7 +221,8 @@ public final class Router {
     public func nodeDidClose(_ node: NodeID, wasRefused: Bool, hasFinished: Bool = false) {
         tick()
         let wasOpen = core.isOpen(node)
-        core.nodeDidClose(node, hasFinished: hasFinished, now: now, into: &effects)
+        let owesReplies = cancelFetches(from: node)
+        core.nodeDidClose(node, hasFinished: hasFinished && !owesReplies, now: now, into: &effects)
         waits.nodeDidClose(node)
         quorum.nodeDidClose(node, now: now, core.map, into: &quorumEffects)
         hub.nodeDidClose(node, hasFinished: hasFinished)
@@ -228,6 +237,11 @@ public final class Router {
         var reader = ByteReader(body)
         while !reader.isAtEnd {
             let response = try Response(from: &reader)
+            if response.payload.first == ReplyTransfer.tag,
+                try fetchesReplies(of: response, from: node)
+            {
+                continue
+            }
             var hint: (term: Term, node: NodeID)?
             if response.error == .notLeader {
                 var payload = ByteReader(response.payload)
@@ -239,7 +253,7 @@ public final class Router {
                 from: node, token: response.token, error: response.error,
                 holders: response.flags.holders, hint: hint,
                 claimant: OperationResponse(response).claimant, now: now, into: &effects)
-            deliver(response, verdict, from: node)
+            deliver(OperationResponse(response), verdict, from: node)
         }
     }
 
@@ -304,10 +318,6 @@ public final class Router {
             let response = try Response(from: &reader)
             let headByteCount = Int(try reader.readUInt8())
             let hasPrevious = headByteCount > 0
-            resolutions.append(
-                WriteResolution(
-                    token: response.token, serial: serial, error: response.error,
-                    hasPrevious: hasPrevious))
             var previous = response
             if hasPrevious {
                 previous.error = nil
@@ -315,6 +325,15 @@ public final class Router {
                 previous.flags = previous.sequencer == .zero ? [] : .found
                 previous.payload = try reader.readSlice()
             }
+            if response.payload.first == ReplyTransfer.tag,
+                try fetchesReplies(of: response, from: node, resolution: (serial, group, term))
+            {
+                continue
+            }
+            resolutions.append(
+                WriteResolution(
+                    token: response.token, serial: serial, error: response.error,
+                    hasPrevious: hasPrevious))
             responses.append((response, previous, headByteCount))
         }
         let verdicts = core.receive(
@@ -326,22 +345,22 @@ public final class Router {
                     reply.payload = UnsafeRawBufferPointer(
                         rebasing: reply.payload.dropFirst(response.headByteCount))
                 }
-                deliver(reply, read, from: node)
+                deliver(OperationResponse(reply), read, from: node)
             }
-            deliver(response.write, verdict.write, from: node)
+            deliver(OperationResponse(response.write), verdict.write, from: node)
         }
     }
 
-    private func deliver(_ response: Response, _ verdict: ResponseVerdict, from node: NodeID) {
+    func deliver(_ response: OperationResponse, _ verdict: ResponseVerdict, from node: NodeID) {
         guard case .deliver(let destination, let code, let submitted) = verdict else { return }
         observe(code, took: now - submitted)
         answering = (node, submitted)
         defer { answering = nil }
         if let session = clients[destination.client] {
-            session.responses.receiveFromNode(destination, OperationResponse(response))
+            session.responses.receiveFromNode(destination, response)
         } else {
             // It ignores the response if an earlier one has ended the client.
-            keyCounter.receive(destination, OperationResponse(response))
+            keyCounter.receive(destination, response)
         }
     }
 

@@ -26,6 +26,8 @@ public protocol RouterHost: AnyObject {
     func send(_ waits: [WaitCancellation], to node: NodeID)
     func send(_ requests: [QuorumRequest], to node: NodeID)
     func send(_ input: HubInput, toHub node: NodeID)
+    /// Sends one frame. `body` must not access the router.
+    func send(_ kind: FrameKind, to node: NodeID, _ body: (inout ByteWriter) -> Void)
     /// Connects to the map's new nodes, and disconnects from removed ones.
     func mapDidChange()
 

@@ -276,6 +276,8 @@ public final class ClientSession {
             try single.receive(bytes) { admit($0, isAdmitted: isAdmitted) }
         }
         pipeline.deferred.endRun()
+        // A large transaction goes on planning in later turns.
+        guard executors.existing.evaluator?.isPlanning != true else { return }
         if pipeline.deferred.isEmpty || pipeline.mode == .working {
             executors.existing.scripts?.forgetLookups()
         }

@@ -231,6 +231,17 @@ final class Pipeline {
         count(
             commandID(slot).traits.operationClass, isError ? .invalidRequest : nil, slot: slot,
             about: subject)
+        if reply.count > Limits.programBytesMax, !isError, replies.ring.isHead(slot),
+            replies.delivery == .on
+        {
+            // The transport takes the reply over, since a copy would hold up the event loop.
+            for bytes in [replies.takeReady(), reply] {
+                router.statistics.sentBytes += UInt64(bytes.count)
+                connection.profile.sentBytes += UInt64(bytes.count)
+                send(bytes)
+            }
+            return finish(slot) { _ in }
+        }
         finish(slot) { writer in
             reply.withUnsafeBytes { writer.append(encoded: $0) }
         }

@@ -1,4 +1,5 @@
 import KVBase
+import LeaderCommands
 import RESP
 import ShardCore
 
@@ -6,14 +7,17 @@ import ShardCore
 ///
 /// Commands are queued, then planned, then sent as one request. EXEC may plan and send several times.
 final class ClientTransaction {
-    /// The most commands in a transaction that runs as a program. It bounds the time for which EXEC holds the router's
-    /// event loop.
+    /// The most commands in a transaction that runs as a program. It bounds the reply slots of EXEC, and the time for which
+    /// it holds the router's event loop.
     static let commandsMax = 1 << 18
 
     /// True from MULTI until EXEC has its result.
     @exclusivity(unchecked) private(set) var isOpen = false
-    /// The queued commands, encoded.
+    /// The commands that the checks before EXEC read, encoded: the first `headByteCount` bytes of those that were queued,
+    /// and then one of each kind in `overflow`.
     @exclusivity(unchecked) private(set) var commands: Bytes = []
+    @exclusivity(unchecked) private(set) var headByteCount = 0
+    @exclusivity(unchecked) private(set) var overflow = TransactionOverflow()
     @exclusivity(unchecked) private(set) var count = 0
     /// A command was refused, so EXEC is too.
     @exclusivity(unchecked) private(set) var isRefused = false
@@ -32,7 +36,9 @@ final class ClientTransaction {
 
     /// The size of the queued commands and watched keys, which counts against the router's input budget.
     var bufferedBytes: Int {
-        watched.reduce(commands.count) { $0 + $1.name.count + MemoryLayout<WatchedKey>.stride }
+        watched.reduce(commands.count + overflow.byteCount) {
+            $0 + $1.name.count + MemoryLayout<WatchedKey>.stride
+        }
     }
 
     /// Ends the transaction and all watches.
@@ -41,6 +47,7 @@ final class ClientTransaction {
         (isOpen, commands, count, isRefused, evaluationFailure) = (false, [], 0, false, nil)
         (steps, tables, charges) = ([], TableRequests(), TransactionCharges())
         (watched, failedWatches, exceedsPlan) = ([], FailedWatches(), false)
+        (headByteCount, overflow) = (0, TransactionOverflow())
     }
 
     // MARK: Queueing
@@ -54,25 +61,32 @@ final class ClientTransaction {
 
     /// Queues a command, or throws if the transaction would be too large. A refused transaction discards the command.
     /// `mayExceedPlan` means that the cluster runs large transactions as programs.
-    func append(_ command: ParsedCommand, mayExceedPlan: Bool) throws(DatabaseError) {
+    func append(
+        _ command: ParsedCommand, mayExceedPlan: Bool, namesTable: @autoclosure () -> Bool = false
+    ) throws(DatabaseError) {
         invariant(isOpen && !isPlanning)
         if isRefused { return }
-        let byteCount = commands.count + command.byteCount
+        let byteCount = headByteCount + overflow.byteCount + command.byteCount
         if count >= Limits.atomicOperationsMax || byteCount > Limits.atomicBytesMax {
             guard mayExceedPlan else { throw .transactionTooLarge }
-            guard count < Self.commandsMax, byteCount <= Limits.programBytesMax else {
+            guard count < Self.commandsMax, byteCount <= TransferSize.bytesMax else {
                 throw .tooManyQueuedCommands
             }
             exceedsPlan = true
         }
         count += 1
-        command.encode(into: &commands)
+        if overflow.isEmpty, byteCount <= Limits.programBytesMax {
+            command.encode(into: &commands)
+            headByteCount = commands.count
+        } else if overflow.append(command, CommandTable.find(command)!, namesTable: namesTable()) {
+            command.encode(into: &commands)
+        }
     }
 
     /// Makes EXEC fail, because a command was refused. It has no effect outside a transaction.
     func refuse() {
         isRefused = isOpen
-        commands = []
+        (commands, headByteCount, overflow) = ([], 0, TransactionOverflow())
     }
 
     // MARK: Watching
@@ -148,6 +162,11 @@ final class ClientTransaction {
     func updateBytes(of name: UnsafeRawBufferPointer) -> Int { draft?.updateBytes(of: name) ?? 0 }
 
     func setEvaluationFailure(_ failure: EvaluationFailure?) { evaluationFailure = failure }
+
+    /// Interrupts planning at the end of a turn. `resumePlan` takes the result.
+    func suspendPlan() -> TransactionPlan { draft.take()! }
+
+    func resumePlan(_ plan: TransactionPlan) { draft = plan }
 
     func cancelPlan() { draft = nil }
 

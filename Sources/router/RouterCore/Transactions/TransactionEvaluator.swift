@@ -16,6 +16,8 @@ final class TransactionEvaluator {
         let need: EvaluationPolicy.Need
         /// The user's account when the commands' permissions were checked. If it has changed, EXEC starts over.
         let account: Account?
+        /// The encoded commands.
+        var batch: ProgramBatch
         var stage = Stage.planning
         var commands: [QueuedCommand] = []
         /// The tables that `commands` name.
@@ -28,6 +30,10 @@ final class TransactionEvaluator {
 
         var slots: [UInt32] { commands.map(\.slot) + [slot] }
     }
+
+    /// How much of the replies to a large transaction is written in one turn.
+    private static let turnReplyBytes = 512 << 10
+    private static let turnRepliesMax = 1_024
 
     private let router: Router
     private let connection: Connection
@@ -68,10 +74,14 @@ final class TransactionEvaluator {
     /// Starts to collect a transaction's commands for a program. Call before they run. `slot` is the reply slot of
     /// EXEC.
     func begin(_ slot: UInt32, _ need: EvaluationPolicy.Need) {
-        pending = Pending(slot: slot, need: need, account: connection.account)
+        pending = Pending(
+            slot: slot, need: need, account: connection.account,
+            batch: ProgramBatch(allowsPieces: programSender.allowsPieces))
     }
 
-    func append(_ command: QueuedCommand, naming tables: [Bytes]) {
+    func append(_ command: consuming QueuedCommand, naming tables: [Bytes]) {
+        pending!.batch.append(command)
+        command.dropEncoding()
         pending!.commands.append(command)
         pending!.tableNames.formUnion(tables)
     }
@@ -81,6 +91,9 @@ final class TransactionEvaluator {
         pending!.messages.append(
             (slot, command.bytes(1), command.bytes(2), id == .shardPublish))
     }
+
+    /// Call when a transaction that was planned over several turns has no more commands to plan.
+    func forgetLookups() { programSender.forgetLookups() }
 
     func endPlanning(_ plan: TransactionPlan) {
         if plan.route != nil { pending!.plan = plan }
@@ -102,7 +115,7 @@ final class TransactionEvaluator {
     }
 
     private func send(_ pending: Pending) throws(DatabaseError) {
-        let batch = ProgramBatch(transaction: pending.commands[...])
+        let batch = pending.batch
         guard batch.count == pending.commands.count else { throw ProgramSender.tooLarge }
         var program = programSender.program(of: batch)
         program.isTransaction = true
@@ -122,9 +135,11 @@ final class TransactionEvaluator {
         guard var plan = pending.plan else {
             let slot = pending.commands.first?.slot ?? pending.slot
             return try programSender.submit(
-                program, isLogged: batch.isLogged || !program.watched.isEmpty, to: route,
+                program, pieces: batch.pieces.isEmpty ? nil : batch.pieces,
+                isLogged: batch.isLogged || !program.watched.isEmpty, to: route,
                 pipeline.destination(slot, ProgramSender.part))
         }
+        guard batch.pieces.isEmpty else { throw .transactionTooLarge }
         let destination = pipeline.destination(pending.slot, ProgramSender.part)
         let encoded = try programSender.encode(program)
         // The key serves only to name the program's place in an error.
@@ -169,9 +184,10 @@ final class TransactionEvaluator {
             var responses = hasPlan ? try response.parts() : [response]
             guard let last = responses.popLast() else { throw ProgramSender.invalidReplyCount }
             if hasPlan { charge(.response(bytes: last.payload.count)) }
-            let result = try ProgramResult(last.payload)
+            let isLarge = router.fetchedReplies != nil || !pending!.batch.pieces.isEmpty
+            let result = try programSender.result(in: last.payload)
             switch result.ending {
-            case .finished: try commit(result, planned: responses, to: receiver)
+            case .finished: try commit(result, isLarge: isLarge, planned: responses, to: receiver)
             case .conflict: pipeline.abortTransaction(nil)
             // The leader refuses a transaction that has no paged hash, or spans shards. Either may have changed since.
             case .failed(let error): didFail(error, isFinal: error.code != .refused)
@@ -184,7 +200,7 @@ final class TransactionEvaluator {
     }
 
     private func commit(
-        _ result: ProgramResult, planned responses: [OperationResponse],
+        _ result: ProgramResult, isLarge: Bool, planned responses: [OperationResponse],
         to receiver: some ResponseReceiver
     )
         throws(DatabaseError)
@@ -202,8 +218,24 @@ final class TransactionEvaluator {
                 slot: message.slot)
         }
         programSender.didCommit(result)
-        for (command, reply) in zip(pending.commands, result.replies) {
-            programSender.finish(command, with: reply, chargedSlot: pending.commands.first?.slot)
+        finish(pending.commands, with: result.replies, from: 0, isLarge: isLarge)
+    }
+
+    /// Writes the replies from the command at `start` on. Those of a large transaction take several turns.
+    private func finish(
+        _ commands: [QueuedCommand], with replies: [Bytes], from start: Int, isLarge: Bool
+    ) {
+        var byteCount = 0
+        for index in start..<commands.count {
+            if isLarge, byteCount > Self.turnReplyBytes || index - start == Self.turnRepliesMax {
+                let next = pipeline.destination(commands[index].slot, 0)
+                return pipeline.schedule(after: .milliseconds(1), for: next) { [unowned self] in
+                    finish(commands, with: replies, from: index, isLarge: true)
+                }
+            }
+            byteCount += replies[index].count
+            programSender.finish(
+                commands[index], with: replies[index], chargedSlot: commands[0].slot)
         }
     }
 

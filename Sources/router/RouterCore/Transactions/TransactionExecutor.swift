@@ -22,7 +22,9 @@ extension CommandTable {
             summary: "run the queued commands atomically", afterMulti: .run,
             traits: CommandTraits(handler: .transaction)
         ) { session, command in
-            session.executors.transactions.execute(command) { session.execute($0) }
+            session.executors.transactions.execute(command) { [unowned session] in
+                session.execute($0)
+            }
         },
         .init(
             name: "discard", arity: 1, group: .transactions, access: .nothing,
@@ -121,7 +123,9 @@ final class TransactionExecutor {
             refuse(.needsFormatVersion2)
         case .queue:
             do {
-                try transaction.append(command, mayExceedPlan: mayHave(.longPrograms))
+                try transaction.append(
+                    command, mayExceedPlan: mayHave(.longPrograms),
+                    namesTable: !keyspace.tableNames(in: command, id).isEmpty)
                 pipeline.reply { $0.simple("QUEUED") }
             } catch {
                 refuse(error)
@@ -154,7 +158,7 @@ final class TransactionExecutor {
     }
 
     /// Runs EXEC. `run` executes each queued command, whose operations then go into the plan.
-    func execute(_ command: ParsedCommand, running run: (ParsedCommand) -> Void) {
+    func execute(_ command: ParsedCommand, running run: @escaping (ParsedCommand) -> Void) {
         guard transaction.isOpen else {
             return pipeline.reply(DatabaseError(.invalidRequest, "EXEC without MULTI"))
         }
@@ -178,6 +182,9 @@ final class TransactionExecutor {
         guard databases.admitsTransaction() else { return }
         let need = evaluation.need(of: transaction.commands)
         let isEvaluated = need != nil
+        guard isEvaluated || transaction.overflow.isEmpty else {
+            return pipeline.reject(.transactionTooLarge)
+        }
         guard !isEvaluated || router.formatVersion >= .programs else {
             return pipeline.reject(ProgramExecutor.needsFormatVersion6)
         }
@@ -195,26 +202,61 @@ final class TransactionExecutor {
         let slot = pipeline.openSlot(.exec)
         transaction.beginPlan(watches, foundHash: pipeline.isHashFound)
         if let need { evaluator.begin(slot, need) }
-        let commands = transaction.commands
+        guard plan(transaction.commands, byteCount: transaction.headByteCount, run) else { return }
+        guard transaction.overflow.isEmpty else {
+            return planLater(transaction.overflow.chunks[...], need, slot: slot, run)
+        }
+        let plan = transaction.endPlan()!
+        if !isEvaluated, plan.obstacle == .tooLarge, switchesToProgram() {
+            pipeline.dropSlots()
+            return run(command)
+        }
+        send(plan, need, slot: slot)
+    }
+
+    /// Plans the first `byteCount` bytes of `commands`. Returns false if planning has ended, because EXEC has failed or a
+    /// command waits for a table.
+    private func plan(_ commands: Bytes, byteCount: Int, _ run: (ParsedCommand) -> Void) -> Bool {
         do throws(DatabaseError) {
             try commands.withRawBytes { (bytes) throws(DatabaseError) in
                 var reader = CommandReader()
-                try reader.receive(bytes) { command in
-                    if case .command(let command) = command { run(command) }
+                try reader.receive(UnsafeRawBufferPointer(rebasing: bytes[..<byteCount])) {
+                    if case .command(let command) = $0 { run(command) }
                     return transaction.isPlanning
                 }
             }
         } catch {
-            return pipeline.abortTransaction(error)
+            pipeline.abortTransaction(error)
         }
-        // Without a plan, a command waits for a table.
-        guard let plan = transaction.endPlan() else { return }
+        return transaction.isPlanning
+    }
+
+    /// Plans one chunk in each of the following turns, and then sends the transaction. In between, EXEC is in the same
+    /// state as while it waits for a response.
+    private func planLater(
+        _ chunks: ArraySlice<Bytes>, _ need: EvaluationPolicy.Need?, slot: UInt32,
+        _ run: @escaping (ParsedCommand) -> Void
+    ) {
+        // What this run of EXEC has learned about the map holds for all its turns.
+        let (draft, deferred) = (transaction.suspendPlan(), pipeline.deferred)
+        pipeline.schedule(after: .milliseconds(1), for: pipeline.destination(slot, 0)) {
+            [unowned self] in
+            transaction.resumePlan(draft)
+            pipeline.deferred = deferred
+            defer { pipeline.deferred.endRun() }
+            guard plan(chunks.first!, byteCount: chunks.first!.count, run) else { return }
+            guard chunks.count == 1 else {
+                return planLater(chunks.dropFirst(), need, slot: slot, run)
+            }
+            evaluator.forgetLookups()
+            send(transaction.endPlan()!, need, slot: slot)
+        }
+    }
+
+    private func send(_ plan: TransactionPlan, _ need: EvaluationPolicy.Need?, slot: UInt32) {
+        let isEvaluated = need != nil
         if need == .required, plan.route != nil {
             return pipeline.abortTransaction(ProgramSender.usesTable)
-        }
-        if !isEvaluated, plan.obstacle == .tooLarge, switchesToProgram() {
-            pipeline.dropSlots()
-            return run(command)
         }
         let isDivisible = !isEvaluated && plan.isDivisible(in: router.core.map)
         if isDivisible, !plan.isComplete { return pipeline.abortTransaction(.transactionTooLarge) }

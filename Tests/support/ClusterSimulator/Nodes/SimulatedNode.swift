@@ -151,6 +151,9 @@ public final class SimulatedNode {
         server?.replicas.elements.filter(\.isRaftGroup).map(ReplicaSummary.init) ?? []
     }
 
+    /// The memory that is reserved for programs and replies in pieces. Zero at rest.
+    public var pieceBytes: Int { server?.context.pieceBudget.claimedBytes ?? 0 }
+
     /// The number of stored parts of large commits, in all replicas. Zero at rest.
     public var commitPartCount: Int {
         var count = 0

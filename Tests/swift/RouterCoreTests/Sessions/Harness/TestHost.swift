@@ -218,6 +218,17 @@ final class TestHost: RouterHost {
         timers.append((now + delay, body))
     }
 
+    /// Its nodes run no scripts, and fetch no pieces.
+    func send(_ kind: FrameKind, to node: NodeID, _ body: (inout ByteWriter) -> Void) {
+        #expect(kind == .scriptKill)
+        var request = ByteWriter()
+        body(&request)
+        let outcome = request.bytes.prefix(8) + [0]
+        schedule(after: .zero) { [unowned self] in
+            outcome.withUnsafeBytes { try! router.receiveKillOutcome(from: node, $0) }
+        }
+    }
+
     func send(_ requests: UnsafeRawBufferPointer, to node: NodeID) {
         sentFrames.append(Bytes(requests))
         var reader = ByteReader(requests)

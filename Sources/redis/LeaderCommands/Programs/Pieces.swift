@@ -1,0 +1,111 @@
+// Commands and replies that exceed a frame travel in pieces, which their receiver fetches
+// (docs/internals/programs.md#large-programs-and-replies). Format version 7.
+
+import KVBase
+
+/// The size of a transfer, which the program or result announces in place of the content.
+public struct TransferSize: Equatable, Sendable {
+    /// The limit on a program's commands, and also on its replies: 128 MiB of values, and room for their framing.
+    public static let bytesMax = 160 << 20
+    /// A piece of this size fits a part of a large commit.
+    static let pieceBytesMax = 120 << 10
+
+    public private(set) var pieceCount: UInt32 = 0
+    public private(set) var byteCount = 0
+
+    public init() {}
+
+    mutating func addPiece(of bytes: Int) {
+        pieceCount += 1
+        byteCount += bytes
+    }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.write(pieceCount)
+        writer.write(UInt32(byteCount))
+    }
+
+    init(from reader: inout ByteReader) throws(DatabaseError) {
+        (pieceCount, byteCount) = (try reader.readUInt32(), Int(try reader.readUInt32()))
+        // The replies of a pipeline may exceed the limit by those of the commands before the last.
+        guard pieceCount > 0, pieceCount <= byteCount, byteCount <= Self.bytesMax + (1 << 20) else {
+            throw DatabaseError(.malformed, "protocol error: invalid size of a transfer")
+        }
+    }
+}
+
+/// Cuts a sequence of bytes into pieces. It copies small additions, and shares the memory of large ones.
+public struct Pieces: Sendable {
+    private var closed: [ArraySlice<UInt8>] = []
+    private var open: Bytes = []
+    private var closedSize = TransferSize()
+
+    public init() {}
+
+    public var isEmpty: Bool { closed.isEmpty && open.isEmpty }
+
+    public var size: TransferSize {
+        var size = closedSize
+        if !open.isEmpty { size.addPiece(of: open.count) }
+        return size
+    }
+
+    /// Empty beyond the last piece.
+    public subscript(index: UInt32) -> ArraySlice<UInt8> {
+        index < closed.count ? closed[Int(index)] : index == closed.count ? open[...] : []
+    }
+
+    public mutating func append(_ bytes: Bytes) {
+        var rest = bytes[...]
+        while !rest.isEmpty {
+            let room = TransferSize.pieceBytesMax - open.count
+            let (taken, isFull) = (rest.prefix(room), rest.count >= room)
+            rest = rest.dropFirst(room)
+            if open.isEmpty, isFull {
+                close(taken)
+            } else {
+                if open.isEmpty { open.reserveCapacity(room) }
+                open += taken
+                if isFull { close(exchange(&open, with: [])[...]) }
+            }
+        }
+    }
+
+    private mutating func close(_ piece: ArraySlice<UInt8>) {
+        closed.append(piece)
+        closedSize.addPiece(of: piece.count)
+    }
+}
+
+/// Decides which pieces of a transfer to ask for, and checks those that arrive. Few are in flight at a time, so that
+/// other requests on the connection wait little.
+public struct PieceFetch: Sendable {
+    static let window: UInt32 = 8
+
+    public let size: TransferSize
+    private var requestedCount: UInt32 = 0
+    private var received = TransferSize()
+
+    public init(_ size: TransferSize) { self.size = size }
+
+    public var isComplete: Bool { received == size }
+
+    /// Returns the pieces to ask for now; nil for none.
+    public mutating func takeRequest() -> Range<UInt32>? {
+        let end = min(size.pieceCount, received.pieceCount + Self.window)
+        guard requestedCount < end, requestedCount - received.pieceCount <= Self.window / 2 else {
+            return nil
+        }
+        return exchange(&requestedCount, with: end)..<end
+    }
+
+    /// Returns false if the transfer has failed: the sender lacks the piece, or it does not fit what was announced.
+    public mutating func accept(_ index: UInt32, byteCount: Int) -> Bool {
+        guard index == received.pieceCount, index < requestedCount, byteCount > 0 else {
+            return false
+        }
+        received.addPiece(of: byteCount)
+        return received.pieceCount < size.pieceCount
+            ? received.byteCount < size.byteCount : isComplete
+    }
+}

@@ -1,0 +1,106 @@
+// The replies of a program that exceed a frame. Their pieces hold each reply after its length in 4 bytes.
+
+import KVBase
+import ShardCore
+import ValueCore
+
+/// What a result has in place of its replies, which the router must fetch from the node that responded.
+public struct ReplyTransfer: Equatable, Sendable {
+    /// The first byte of such a result, which no `ProgramResult.Ending` has.
+    public static let tag: UInt8 = 5
+    /// The most bytes of published messages beside replies in pieces. The pieces therefore exceed
+    /// `Limits.programWriteBytesMax`, and are logged only in a large commit.
+    static let messageBytesMax = Limits.programBytesMax - Limits.programWriteBytesMax
+
+    public let id: UInt64
+    public let size: TransferSize
+
+    /// Takes the replies out of a result, and returns their pieces and the rest, encoded. Nil if the result fits a frame.
+    public static func divide(_ result: ProgramResult, as id: UInt64) -> (
+        pieces: [Bytes], result: Bytes
+    )? {
+        let replyBytes = result.replies.reduce(0) { $0 + $1.count + 4 }
+        let messageBytes = result.messages.reduce(0) {
+            $0 + $1.channel.count + $1.payload.count + 9
+        }
+        guard replyBytes > Limits.programWriteBytesMax,
+            replyBytes + messageBytes > Limits.programBytesMax
+        else { return nil }
+        var (pieces, rest) = (Pieces(), result)
+        for reply in exchange(&rest.replies, with: []) {
+            pieces.append(withUnsafeBytes(of: UInt32(reply.count).littleEndian) { Bytes($0) })
+            pieces.append(reply)
+        }
+        var writer = ByteWriter()
+        writer.write(tag)
+        writer.write(id)
+        pieces.size.encode(into: &writer)
+        writer.writeRaw(rest.encode())
+        return ((0..<pieces.size.pieceCount).map { Bytes(pieces[$0]) }, writer.take())
+    }
+
+    /// Reads the start of a result that begins with `tag`. An ordinary result without replies follows.
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
+        _ = try reader.readUInt8()
+        (id, size) = (try reader.readUInt64(), try TransferSize(from: &reader))
+    }
+}
+
+/// Puts replies together as their pieces arrive, so that no step copies more than a piece.
+public struct ReplyAssembler: Sendable {
+    public private(set) var replies: [Bytes] = []
+    /// The bytes of the next reply or, while `length` is nil, of its length.
+    private var partial: Bytes = []
+    private var length: Int?
+
+    public init() {}
+
+    /// Whether the pieces so far end with a whole reply.
+    public var isAtBoundary: Bool { length == nil && partial.isEmpty }
+
+    /// Returns false if the piece is invalid.
+    public mutating func append(_ piece: UnsafeRawBufferPointer) -> Bool {
+        var offset = 0
+        while true {
+            let taken = min((length ?? 4) - partial.count, piece.count - offset)
+            partial += UnsafeRawBufferPointer(rebasing: piece[offset..<offset + taken])
+            offset += taken
+            guard partial.count == length ?? 4 else { return true }
+            if length.take() != nil {
+                replies.append(exchange(&partial, with: []))
+                continue
+            }
+            let next = partial.withUnsafeBytes {
+                Int(UInt32(littleEndian: $0.loadUnaligned(as: UInt32.self)))
+            }
+            guard next <= TransferSize.bytesMax else { return false }
+            (length, partial) = (next, [])
+            partial.reserveCapacity(next)
+        }
+    }
+}
+
+/// Lets the pieces of replies pass through a large commit like effects, so that a successor of the leader has them too.
+/// Replicas recognize their keys, and keep them in memory instead of as records.
+public enum LoggedReplyPiece {
+    private static let prefix = ReservedKey.prefix + Bytes("reply".utf8)
+
+    /// The effects for the pieces, the last one first, since a large commit logs its effects from the end.
+    public static func effects(for pieces: [Bytes], of id: UInt64) -> [ProgramEffect] {
+        pieces.indices.reversed().map { index in
+            var key = ByteWriter()
+            key.writeRaw(prefix)
+            key.write(id)
+            key.write(UInt32(index))
+            return ProgramEffect(
+                key: HashedBytes(key.take()), value: NewValue(content: pieces[index]))
+        }
+    }
+
+    /// Nil for the key of a record.
+    public static func parse(_ key: UnsafeRawBufferPointer) -> (id: UInt64, index: UInt32)? {
+        guard key.count == prefix.count + 12, key.starts(with: prefix) else { return nil }
+        var reader = ByteReader(UnsafeRawBufferPointer(rebasing: key[prefix.count...]))
+        return try? (reader.readUInt64(), reader.readUInt32())
+    }
+}

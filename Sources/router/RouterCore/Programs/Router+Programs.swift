@@ -1,0 +1,183 @@
+// Connects `OutgoingPrograms`, `IncomingReplies` and `ScriptKills` to the nodes and the sessions.
+
+import KVBase
+import LeaderCommands
+import RESP
+import RedisCommands
+import ShardCore
+import WireProtocol
+
+extension Router {
+    // MARK: Programs in pieces
+
+    /// A leader asks for commands of a program. It gets empty pieces if no client waits for that any more.
+    public func receivePieceRequest(from node: NodeID, _ body: UnsafeRawBufferPointer)
+        throws(DatabaseError)
+    {
+        tick()
+        var reader = ByteReader(body)
+        let request = try PieceRequest(from: &reader)
+        let token = PieceRequest.program(of: request.transfer).token
+        let destination = core.destination(of: token, sentTo: node)
+        if let destination { core.extendDeadlines(of: destination.client, now: now) }
+        let pieces = destination.flatMap { outgoing[$0] } ?? Pieces()
+        for index in request.indexes {
+            pieces[index].withUnsafeBytes { content in
+                let piece = Piece(transfer: request.transfer, index: index, content: content)
+                host.send(.piece, to: node) { piece.encode(into: &$0) }
+            }
+        }
+    }
+
+    // MARK: Replies in pieces
+
+    /// Sets a response aside, and returns true, if it announces replies in pieces that a client waits for. `resolution`
+    /// is set if it is a successor's report on the write with that serial.
+    func fetchesReplies(
+        of response: Response, from node: NodeID,
+        resolution: (serial: UInt32, group: GroupID, term: Term)? = nil
+    ) throws(DatabaseError) -> Bool {
+        guard response.error == nil, response.token < core.operations.count else { return false }
+        let operation = core.operations[Int(response.token)]
+        guard operation.code.isProgram, operation.state != .free,
+            resolution == nil || resolution?.serial == UInt32(truncatingIfNeeded: operation.serial)
+        else { return false }
+        var reader = ByteReader(response.payload)
+        let transfer = try ReplyTransfer(from: &reader)
+        guard operation.isInFlight else {
+            release(transfer, at: node)
+            return false
+        }
+        let announcement = IncomingReplies.Announcement(
+            node: node, token: response.token, serial: operation.serial,
+            client: operation.destination.client, user: operation.user,
+            reportedBy: resolution.map { ($0.group, $0.term) }, flags: response.flags,
+            sequencer: response.sequencer, transfer: transfer,
+            result: Bytes(try reader.readRaw(reader.remaining)))
+        // Reports repeat until the write has ended, but a response must end its operation.
+        if !incoming.add(announcement), resolution == nil { end((announcement, nil)) }
+        requestPieces()
+        return true
+    }
+
+    public func receivePiece(from node: NodeID, _ body: UnsafeRawBufferPointer)
+        throws(DatabaseError)
+    {
+        tick()
+        var reader = ByteReader(body)
+        let piece = try Piece(from: &reader)
+        for client in incoming.clients(advancedBy: piece, from: node) {
+            core.extendDeadlines(of: client, now: now)
+        }
+        let ending = incoming.receive(piece, from: node) { announcement in
+            let operation = core.operations[Int(announcement.token)]
+            return operation.isInFlight && operation.serial == announcement.serial
+        }
+        if let ending {
+            release(ending.announcement.transfer, at: node)
+            end(ending)
+        }
+        requestPieces()
+    }
+
+    /// Call before `RequestRouter` learns that the connection has ended. Returns whether the node owed replies, in which
+    /// case it has executed programs that are still in flight.
+    func cancelFetches(from node: NodeID) -> Bool {
+        guard !incoming.isEmpty else { return false }
+        let owesReplies = incoming.announcements.contains { $0.node == node }
+        incoming.nodeDidClose(node)
+        requestPieces()
+        return owesReplies
+    }
+
+    private func requestPieces() {
+        for (node, request) in incoming.takeRequests() {
+            host.send(.pieceRequest, to: node) { request.encode(into: &$0) }
+        }
+    }
+
+    private func release(_ transfer: ReplyTransfer, at node: NodeID) {
+        let request = PieceRequest(transfer: transfer.id, indexes: 0..<0)
+        host.send(.pieceRequest, to: node) { request.encode(into: &$0) }
+    }
+
+    /// Handles the response that was set aside. Without its replies, the outcome counts as unknown.
+    private func end(_ ending: IncomingReplies.Ending) {
+        let (held, node) = (ending.announcement, ending.announcement.node)
+        let error: ErrorCode? = ending.replies == nil ? .unknownOutcome : nil
+        let verdict: ResponseVerdict
+        if let (group, term) = held.reportedBy {
+            let resolution = WriteResolution(
+                token: held.token, serial: UInt32(truncatingIfNeeded: held.serial), error: error,
+                hasPrevious: false)
+            verdict =
+                core.receive(
+                    [resolution], from: node, of: group, in: term, now: now, into: &effects)[
+                    0
+                ].write
+        } else {
+            verdict = core.receive(
+                from: node, token: held.token, error: error, holders: held.flags.holders, now: now,
+                into: &effects)
+        }
+        fetchedReplies = ending.replies.map { ($0, held.transfer.size.byteCount) }
+        defer { fetchedReplies = nil }
+        let payload = error == nil ? held.result : Bytes("the node has lost the reply".utf8)
+        payload.withUnsafeBytes {
+            deliver(
+                OperationResponse(
+                    error: error, flags: held.flags, sequencer: held.sequencer, payload: $0),
+                verdict, from: node)
+        }
+    }
+
+    // MARK: SCRIPT KILL
+
+    /// Asks all leaders to end the long scripts of a user, or of all users for nil, and replies to `destination`.
+    func killScripts(of user: String?, for destination: Destination) {
+        let leaders = Set(core.map.groups.elements.compactMap { core.map.leader(of: $0.id)?.node })
+        let nodes = leaders.filter { core.isOpen($0) }
+        guard !nodes.isEmpty else {
+            return finishKill(destination, leaders.isEmpty ? .notBusy : .unknown)
+        }
+        let kill = ScriptKill(number: kills.begin(asking: nodes, for: destination), user: user)
+        for node in nodes.sorted() { host.send(.scriptKill, to: node) { kill.encode(into: &$0) } }
+        host.schedule(after: core.tuning.requestDeadline) { [weak self] in
+            guard let self, let destination = kills.cancel(kill.number) else { return }
+            tick()
+            finishKill(destination, .unknown)
+        }
+    }
+
+    public func receiveKillOutcome(from node: NodeID, _ body: UnsafeRawBufferPointer)
+        throws(DatabaseError)
+    {
+        tick()
+        var reader = ByteReader(body)
+        guard let end = kills.receive(try ScriptKill.Outcome(from: &reader), from: node) else {
+            return
+        }
+        finishKill(end.destination, end.verdict)
+    }
+
+    private func finishKill(_ destination: Destination, _ verdict: ScriptKills.Verdict) {
+        guard let pipeline = clients[destination.client]?.pipeline,
+            pipeline.isWaiting(for: destination)
+        else { return }
+        pipeline.finish(destination.slot) { $0.write(verdict) }
+    }
+}
+
+extension RESPWriter {
+    mutating func write(_ verdict: ScriptKills.Verdict) {
+        switch verdict {
+        case .killed: ok()
+        case .notBusy: error("NOTBUSY", "No scripts in execution right now.")
+        case .unknown:
+            error(
+                DatabaseError(
+                    .unavailable, "a node has not responded, and may be running a script; try again"
+                ))
+        }
+    }
+}

@@ -1,0 +1,55 @@
+import KVBase
+import RESP
+import RedisCommands
+import ShardCore
+
+/// The commands of a transaction beyond its first `Limits.programBytesMax`, in chunks that EXEC plans in one turn each.
+struct TransactionOverflow {
+    /// What the checks before EXEC can tell apart about a command.
+    private struct Kind: Hashable {
+        let id: UInt16
+        let namesTable: Bool
+        let hasOtherSlot: Bool
+    }
+
+    private static let chunkBytes = 512 << 10
+    private static let chunkCommandsMax = 1_024
+
+    private(set) var chunks: [Bytes] = []
+    private(set) var byteCount = 0
+    private var lastChunkCount = 0
+    private var kinds: Set<Kind> = []
+    private var firstSlot: UInt16?
+
+    var isEmpty: Bool { chunks.isEmpty }
+
+    /// Adds a command, and returns whether it is the first of its kind. Those stand for all others in the checks before
+    /// EXEC, which would otherwise read the whole transaction in one turn.
+    mutating func append(_ command: ParsedCommand, _ id: CommandID, namesTable: Bool) -> Bool {
+        if isEmpty || lastChunkCount == Self.chunkCommandsMax
+            || chunks.last!.count + command.byteCount > Self.chunkBytes
+        {
+            chunks.append([])
+            lastChunkCount = 0
+        }
+        let (last, before) = (chunks.count - 1, chunks.last!.count)
+        if before == 0 { chunks[last].reserveCapacity(command.byteCount + 16 * command.count) }
+        command.encode(into: &chunks[last])
+        lastChunkCount += 1
+        byteCount += chunks[last].count - before
+        var hasOtherSlot = false
+        // Channels have no slots.
+        for position in id.spec.keyPositions(of: command) where id.spec.group != .pubsub {
+            let slot = HashSlot.of(command[position])
+            if firstSlot == nil {
+                firstSlot = slot
+                // An earlier command of this kind may have had no key.
+                kinds = []
+            }
+            hasOtherSlot = hasOtherSlot || slot != firstSlot
+        }
+        return kinds.insert(
+            Kind(id: id.rawValue, namesTable: namesTable, hasOtherSlot: hasOtherSlot)
+        ).inserted
+    }
+}
