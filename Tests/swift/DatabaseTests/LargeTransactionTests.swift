@@ -72,6 +72,20 @@ import Testing
         try cluster.expect("SELECT 2, DBSIZE", "OK 9")
     }
 
+    /// The router plans and answers it in several turns, and the command on the table comes in the last. It is also
+    /// the first to use plain keys.
+    @Test func manySmallCommandsKeepTheirOrder() throws {
+        let cluster = try SimulatedCluster.start(
+            ClusterConfiguration(controllerSettings: ["groups.initial": "1"]))
+        defer { cluster.shutDown() }
+        try cluster.say("HSET t f v")
+        let commands = Array(repeating: ["INCR", "n"], count: 10_000) + [["HGET", "t", "f"]]
+        let reply = try exec(commands, database: 0, on: cluster)
+        let replies = try #require(reply.elements, "\(reply)").map(\.brief)
+        let isInOrder = replies == (1...10_000).map { "\($0)" } + ["v"]
+        #expect(isInOrder)
+    }
+
     /// A limit of programs fails it as a whole.
     @Test(arguments: [0, 2]) func aLargeMSETIsOneProgram(database: Int) throws {
         let cluster = try SimulatedCluster.start()

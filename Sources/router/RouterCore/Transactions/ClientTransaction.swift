@@ -14,7 +14,7 @@ final class ClientTransaction {
     /// True from MULTI until EXEC has its result.
     @exclusivity(unchecked) private(set) var isOpen = false
     /// The commands that the checks before EXEC read, encoded: the first `headByteCount` bytes of those that were queued,
-    /// and then one of each kind in `overflow`.
+    /// and then those that stand for `overflow`.
     @exclusivity(unchecked) private(set) var commands: Bytes = []
     @exclusivity(unchecked) private(set) var headByteCount = 0
     @exclusivity(unchecked) private(set) var overflow = TransactionOverflow()
@@ -75,7 +75,9 @@ final class ClientTransaction {
             exceedsPlan = true
         }
         count += 1
-        if overflow.isEmpty, byteCount <= Limits.programBytesMax {
+        if overflow.isEmpty, count <= TransactionOverflow.headCommandsMax,
+            byteCount <= Limits.programBytesMax
+        {
             command.encode(into: &commands)
             headByteCount = commands.count
         } else if overflow.append(command, CommandTable.find(command)!, namesTable: namesTable()) {

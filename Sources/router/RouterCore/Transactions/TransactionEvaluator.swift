@@ -184,7 +184,7 @@ final class TransactionEvaluator {
             var responses = hasPlan ? try response.parts() : [response]
             guard let last = responses.popLast() else { throw ProgramSender.invalidReplyCount }
             if hasPlan { charge(.response(bytes: last.payload.count)) }
-            let isLarge = router.fetchedReplies != nil || !pending!.batch.pieces.isEmpty
+            let isLarge = router.fetchedReplies != nil || !transaction.overflow.isEmpty
             let result = try programSender.result(in: last.payload)
             switch result.ending {
             case .finished: try commit(result, isLarge: isLarge, planned: responses, to: receiver)

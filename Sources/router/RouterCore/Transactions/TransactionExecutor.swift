@@ -183,6 +183,10 @@ final class TransactionExecutor {
         let need = evaluation.need(of: transaction.commands)
         let isEvaluated = need != nil
         guard isEvaluated || transaction.overflow.isEmpty else {
+            // Commands on plain keys form a program only once their database exists.
+            guard router.core.map.table(of: keyspace.database) != nil else {
+                return tableWaiter.awaitKeyspace(command)
+            }
             return pipeline.reject(.transactionTooLarge)
         }
         guard !isEvaluated || router.formatVersion >= .programs else {

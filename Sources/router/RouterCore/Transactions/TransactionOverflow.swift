@@ -3,15 +3,16 @@ import RESP
 import RedisCommands
 import ShardCore
 
-/// The commands of a transaction beyond its first `Limits.programBytesMax`, in chunks that EXEC plans in one turn each.
+/// The commands of a transaction beyond `headCommandsMax` or `Limits.programBytesMax`, in chunks that EXEC plans in
+/// one turn each.
 struct TransactionOverflow {
     /// What the checks before EXEC can tell apart about a command.
     private struct Kind: Hashable {
         let id: UInt16
-        let namesTable: Bool
         let hasOtherSlot: Bool
     }
 
+    static let headCommandsMax = 2 * Limits.atomicOperationsMax
     private static let chunkBytes = 512 << 10
     private static let chunkCommandsMax = 1_024
 
@@ -23,8 +24,8 @@ struct TransactionOverflow {
 
     var isEmpty: Bool { chunks.isEmpty }
 
-    /// Adds a command, and returns whether it is the first of its kind. Those stand for all others in the checks before
-    /// EXEC, which would otherwise read the whole transaction in one turn.
+    /// Adds a command, and returns whether it is the first of its kind or names a table. Those stand for all others in the
+    /// checks before EXEC, which would otherwise read the whole transaction in one turn.
     mutating func append(_ command: ParsedCommand, _ id: CommandID, namesTable: Bool) -> Bool {
         if isEmpty || lastChunkCount == Self.chunkCommandsMax
             || chunks.last!.count + command.byteCount > Self.chunkBytes
@@ -48,8 +49,7 @@ struct TransactionOverflow {
             }
             hasOtherSlot = hasOtherSlot || slot != firstSlot
         }
-        return kinds.insert(
-            Kind(id: id.rawValue, namesTable: namesTable, hasOtherSlot: hasOtherSlot)
-        ).inserted
+        return namesTable
+            || kinds.insert(Kind(id: id.rawValue, hasOtherSlot: hasOtherSlot)).inserted
     }
 }
