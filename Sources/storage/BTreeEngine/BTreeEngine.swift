@@ -94,7 +94,7 @@ final class TreeStore: BaseStore, @unchecked Sendable {
 
     // MARK: Writing
 
-    func write(_ writes: FrozenWrites, waitsForSpace: Bool) throws(DatabaseError) {
+    func write(_ writes: FrozenWrites) throws(DatabaseError) {
         try tree.write(writes)
     }
 

@@ -29,6 +29,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
     private let pacedFiles: PacedFiles?
     private let sampler: StatisticsSampler?
     private let readOptions: OpaquePointer
+    private let flushRetries = FlushRetries()
     private let isEnding = Atomic<Bool>(false)
     /// The RocksDB sequence number of the last table file that deleted a range.
     let lastRangeDeletion = Atomic<UInt64>(0)
@@ -130,13 +131,30 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         writes.memoryBytes >= options.tableBytesMax
     }
 
-    func write(_ writes: FrozenWrites, waitsForSpace: Bool) throws(DatabaseError) {
+    var deletesRangesInOneWrite: Bool { true }
+
+    func write(_ writes: FrozenWrites) throws(DatabaseError) {
+        try flushRetries.attempt(writes.size, in: path) { () throws(DatabaseError) in
+            try flush(writes)
+        }
+    }
+
+    /// The space that a large flush leaves unless it deletes a range: enough to log a drop and to flush it.
+    private static let dropBytes = 512 << 10
+
+    private func flush(_ writes: FrozenWrites) throws(DatabaseError) {
         awaitCompaction(before: writes.size.memoryBytes)
         try deferCompactionsIfSlicesAreExpected()
         let deleted = Array(writes.deleted.ranges).filter(mayHaveRecords)
         let records = RecentCursor([writes], from: UnsafeRawBufferPointer(start: nil, count: 0))
-        guard let file = try makeTable(of: records, deleting: deleted, waitsForSpace: waitsForSpace)
-        else { return }
+        guard let file = try makeTable(of: records, deleting: deleted) else { return }
+        if deleted.isEmpty, writes.size.byteCount > Self.dropBytes,
+            FileSystemSize.lacks(Self.dropBytes, at: path)
+        {
+            unlink(file)
+            throw DatabaseError(
+                StorageFault.full, "write to \(path): \(String(cString: strerror(ENOSPC)))")
+        }
         func ingest() throws(DatabaseError) {
             try waitingForResources { () throws(DatabaseError) in
                 try ingestFile(file, hidesFromSnapshots: true)
@@ -180,10 +198,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
     func write(_ slice: Slice) throws(DatabaseError) {
         try deferCompactionsIfSlicesAreExpected()
         let deleted = Self.join(slice.cleared, across: { _ in false }).filter(mayHaveRecords)
-        guard
-            let file = try makeTable(
-                of: SliceCursor(slice), deleting: deleted, waitsForSpace: false)
-        else { return }
+        guard let file = try makeTable(of: SliceCursor(slice), deleting: deleted) else { return }
         // Hiding a file takes a sequence number, and RocksDB rewrites each file of the last level that has one.
         let hides = hasOldSnapshot
         try waitingForResources { () throws(DatabaseError) in
@@ -205,7 +220,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
 
     /// Returns the path of a synced table file; nil if there is nothing to write.
     private func makeTable(
-        of records: some ChangeCursor, deleting deleted: [KeyRange], waitsForSpace: Bool
+        of records: some ChangeCursor, deleting deleted: [KeyRange]
     ) throws(DatabaseError) -> String? {
         while records.isValid, records.isInDeletedRange { records.next() }
         guard records.isValid || !deleted.isEmpty else { return nil }
@@ -214,9 +229,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         // Never written over: it may be a second name of a file that RocksDB has.
         unlink(file)
         do throws(DatabaseError) {
-            try waitingForResources(waitsForSpace) { () throws(DatabaseError) in
-                try writeTable(records, deleted, file)
-            }
+            try writeTable(records, deleted, file)
         } catch {
             // Delete the file to free its space.
             unlink(file)
@@ -296,10 +309,8 @@ final class LSMStore: BaseStore, @unchecked Sendable {
 
     /// Makes the writes of `body` wait for disk space and descriptors. Any change to the manifest
     /// needs this, because RocksDB would treat such a lack as permanent.
-    func waitingForResources<Failure>(
-        _ waits: Bool = true, _ body: () throws(Failure) -> Void
-    ) throws(Failure) {
-        rangekeeper_patience_has_thread(waits ? 1 : 0)
+    func waitingForResources<Failure>(_ body: () throws(Failure) -> Void) throws(Failure) {
+        rangekeeper_patience_has_thread(1)
         defer { rangekeeper_patience_has_thread(0) }
         try body()
     }

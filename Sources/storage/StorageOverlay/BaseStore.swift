@@ -49,9 +49,12 @@ public protocol BaseStore: BaseReader {
     /// owner's.
     func withOtherReader(_ body: (any BaseReader) -> Void) throws(DatabaseError)
 
-    /// Makes the changes durable atomically. They may be written again after a transient fault. `waitsForSpace` is
-    /// false on the engine's owner thread, where a full disk must fail the write instead of blocking it.
-    func write(_ writes: FrozenWrites, waitsForSpace: Bool) throws(DatabaseError)
+    /// Makes the changes durable atomically. They may be written again after a transient fault. A write that does
+    /// not fit on the disk fails instead of waiting, because the log or a deletion may need the space that it took.
+    func write(_ writes: FrozenWrites) throws(DatabaseError)
+
+    /// Whether one write can delete ranges of any size at little cost.
+    var deletesRangesInOneWrite: Bool { get }
 
     /// Does the slow preparation for writing a slice, before the lock is taken that blocks checkpoints.
     func prepare(for slice: Slice)
@@ -87,6 +90,7 @@ public protocol BaseStore: BaseReader {
 }
 
 extension BaseStore {
+    public var deletesRangesInOneWrite: Bool { false }
     public func prepare(for slice: Slice) {}
     public func firstPart(toClear ranges: [KeyRange]) -> [KeyRange]? { nil }
     public func estimatedBytes(in ranges: [KeyRange]) -> [UInt64]? { nil }

@@ -39,14 +39,19 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
         /// The first permanent failure of a checkpoint.
         var failure: DatabaseError?
         var stalls = StallClock()
-        /// The number of closed layers that have been flushed since the engine was opened.
+        /// The number of layers that have been closed since the engine was opened.
+        var closedCount = 0
+        /// How many of them have been flushed. A merged layer counts as all of its parts.
         var writtenCount = 0
         var appliedChanges: UInt64 = 0
 
         var memoryBytes: Int { recent.memoryBytes }
         var closed: RecentLayers.Closed { recent.closed }
 
-        mutating func closeActive() { recent = recent.closingActive() }
+        mutating func closeActive() {
+            if !recent.active.isEmpty { closedCount += 1 }
+            recent = recent.closingActive()
+        }
     }
 
     private let base: any BaseStore
@@ -109,7 +114,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
                 let done: Void? = try checkpointing.withLockIfAvailable {
                     (_) throws(DatabaseError) in
                     layers.withLock { if $0.closed.isEmpty { $0.closeActive() } }
-                    _ = try writeClosed(waitsForSpace: false)
+                    _ = try writeClosed()
                 }
                 if done == nil { usleep(Self.pauseMicroseconds) }
             }
@@ -124,9 +129,9 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     public final func checkpoint() throws(DatabaseError) {
         try checkpointing.withLock { (_) throws(DatabaseError) in
             // Write the leftovers first, so the newest changes stay together while space is short.
-            var bytes = try writeClosed(waitsForSpace: true)
+            var bytes = try writeClosed()
             layers.withLock { $0.closeActive() }
-            bytes += try writeClosed(waitsForSpace: true)
+            bytes += try writeClosed()
             try base.didCheckpoint(bytes: bytes)
         }
     }
@@ -134,11 +139,11 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     public final func prepareCheckpoint() -> PreparedCheckpoint {
         let end = layers.withLock { layers in
             layers.closeActive()
-            return layers.writtenCount + layers.closed.count
+            return layers.closedCount
         }
         return { [self] () throws(DatabaseError) in
             try checkpointing.withLock { (_) throws(DatabaseError) in
-                try base.didCheckpoint(bytes: try writeClosed(waitsForSpace: true, until: end))
+                try base.didCheckpoint(bytes: try writeClosed(until: end))
             }
         }
     }
@@ -146,18 +151,17 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     /// Flushes the layers that are closed now, oldest first, and returns their key and value bytes.
     /// After an error the rest stays readable. Layers closed meanwhile wait for the next
     /// checkpoint, so that this one ends. It stops early once `Layers.writtenCount` reaches `end`.
-    private func writeClosed(waitsForSpace: Bool, until end: Int = .max) throws(DatabaseError)
-        -> Int
-    {
+    private func writeClosed(until end: Int = .max) throws(DatabaseError) -> Int {
         let found: Result<Int, DatabaseError> = layers.withLock { layers in
-            layers.failure.map { .failure($0) }
-                ?? .success(min(layers.closed.count, max(0, end - layers.writtenCount)))
+            layers.failure.map { .failure($0) } ?? .success(min(layers.closedCount, end))
         }
+        let end = try found.get()
         var bytes = 0
-        for _ in 0..<(try found.get()) {
+        while layers.withLock({ $0.writtenCount }) < end {
+            omitDeletedRecords()
             let writes = layers.withLock { $0.closed.last!.writes.freeze() }
             do throws(DatabaseError) {
-                try base.write(writes, waitsForSpace: waitsForSpace)
+                try base.write(writes)
             } catch {
                 let isPassing = error.fault?.isTransient == true
                 layers.withLock { layers in
@@ -170,7 +174,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
             // Its memory is freed after the lock is released.
             let written = layers.withLock { layers in
                 layers.lacksSpace = false
-                layers.writtenCount += 1
+                layers.writtenCount = layers.closedCount - (layers.closed.count - 1)
                 defer { if layers.memoryBytes <= bounds.heldUpBytes { layers.stalls.end() } }
                 return exchange(&layers.recent, with: layers.recent.droppingOldest())
             }
@@ -178,6 +182,24 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
             bytes += writes.size.byteCount
         }
         return bytes
+    }
+
+    /// After a flush has found no space, merges the layers up to the newest range deletion. The records of a dropped
+    /// table would otherwise have to be written before the deletion that frees its space.
+    private func omitDeletedRecords() {
+        guard base.deletesRangesInOneWrite else { return }
+        let oldest: [FrozenWrites] = layers.withLock { layers in
+            guard layers.lacksSpace else { return [] }
+            if layers.recent.active.deletesRanges { layers.closeActive() }
+            return layers.closed.drop { !$0.writes.deletesRanges }.map { $0.writes.freeze() }
+        }
+        guard oldest.count > 1 else { return }
+        let merged = RecentWrites(merging: oldest)
+        // Their memory is freed after the lock is released.
+        let replaced = layers.withLock { layers in
+            exchange(&layers.recent, with: layers.recent.replacingOldest(oldest.count, by: merged))
+        }
+        withExtendedLifetime(replaced) {}
     }
 
     private var lacksSpace: Bool { base.lacksSpace || layers.withLock { $0.lacksSpace } }

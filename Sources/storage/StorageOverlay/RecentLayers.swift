@@ -26,6 +26,11 @@ final class RecentLayers: @unchecked Sendable {
         RecentLayers(active: active, closed: closed.dropLast())
     }
 
+    /// Returns the layers with `merged` in place of the `count` oldest, whose changes it must hold.
+    func replacingOldest(_ count: Int, by merged: RecentWrites) -> RecentLayers {
+        RecentLayers(active: active, closed: closed.dropLast(count) + [(merged, merged.size)])
+    }
+
     func prefetch(_ key: HashedKey) {
         active.prefetch(key)
         for layer in closed { layer.writes.prefetch(key) }

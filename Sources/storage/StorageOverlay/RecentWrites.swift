@@ -74,9 +74,30 @@ public final class RecentWrites: @unchecked Sendable {
 
     public init() { slots = Self.makeSlots(Self.slotsMin) }
 
+    /// Creates a memtable with the combined effect of `layers`, which are given newest first. It has no records that a
+    /// later range deletion covers.
+    convenience init(merging layers: [FrozenWrites]) {
+        self.init()
+        for range in layers.flatMap(\.deleted.ranges) {
+            order += 1
+            deleted.insert(range, order: order)
+        }
+        let records = RecentCursor(layers, from: UnsafeRawBufferPointer(start: nil, count: 0))
+        while records.isValid {
+            if !records.isInDeletedRange {
+                order += 1
+                add(records.key, records.value)
+            }
+            records.next()
+        }
+        insertAdded()
+    }
+
     deinit { slots.deallocate() }
 
     public var isEmpty: Bool { keys == 0 && deleted.isEmpty }
+
+    var deletesRanges: Bool { !deleted.isEmpty }
 
     public var size: RecentSize {
         RecentSize(

@@ -17,6 +17,8 @@ import Testing
         _ = space.update(total: total, free: 20 << 20)
         #expect(space.canReachDrop(through: entries, commit: LogIndex(15)))
         #expect(!space.canReachDrop(through: entries, commit: LogIndex(25)))
+        _ = space.update(total: total, free: 20 << 20, unflushed: 48 << 20)
+        #expect(space.canReachDrop(through: entries, commit: LogIndex(15)))
         _ = space.update(total: total, free: 4 << 20)
         #expect(!space.canReachDrop(through: entries, commit: LogIndex(1)))
     }

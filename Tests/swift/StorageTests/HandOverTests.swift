@@ -207,7 +207,7 @@ private final class GatedStore: BaseStore {
 
     let gate = Mutex(State())
 
-    func write(_ writes: FrozenWrites, waitsForSpace: Bool) throws(DatabaseError) { try write() }
+    func write(_ writes: FrozenWrites) throws(DatabaseError) { try write() }
     func write(_ slice: Slice) throws(DatabaseError) { try write() }
 
     private func write() throws(DatabaseError) {

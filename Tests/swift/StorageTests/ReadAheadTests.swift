@@ -407,8 +407,8 @@ private final class SlowStore: SlowReader, BaseStore, @unchecked Sendable {
         try store.withOtherReader { body(SlowReader($0, on: disk, behind: gate)) }
     }
 
-    func write(_ writes: FrozenWrites, waitsForSpace: Bool) throws(DatabaseError) {
-        try store.write(writes, waitsForSpace: waitsForSpace)
+    func write(_ writes: FrozenWrites) throws(DatabaseError) {
+        try store.write(writes)
     }
 
     func write(_ slice: Slice) throws(DatabaseError) { try store.write(slice) }

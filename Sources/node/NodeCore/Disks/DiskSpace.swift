@@ -76,7 +76,8 @@ public struct DiskSpace: Sendable {
         let free = free - min(free, unflushed)
         let dropReserve = Self.dropReserveBytes(of: total)
         loggedBytesMax = Int(max(free, dropReserve) / 16) + 1
-        isExhausted = free < dropReserve / 2
+        // Unflushed records do not count, because those of the dropped table need not be written.
+        isExhausted = self.free < dropReserve / 2
         let floor = Self.floor(of: total)
         let reserve = Self.reserveBytes(of: total)
         // The margin keeps `isFull` from changing with every compaction.

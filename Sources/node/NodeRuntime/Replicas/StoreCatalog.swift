@@ -101,6 +101,10 @@ final class RemovedReplica {
         batch.delete(StorageLayout.catalogKey(group, replica))
         batch.delete(StorageLayout.owedKey(group, replica))
         putTombstone(leaving: garbage, in: &batch)
+        // The tombstone's checkpoint may lack the space to write the replica's unflushed records first.
+        if disk.isSpent, engineKind == .lsm {
+            for range in garbage { batch.delete(range) }
+        }
         try engine.apply(batch)
     }
 

@@ -84,7 +84,7 @@ final class SimulatedStore: BaseStore, @unchecked Sendable {
     // MARK: Writing
 
     /// Cannot wait for space: `SimulatedDisk` stalls the checkpoint thread of a full disk instead.
-    func write(_ writes: FrozenWrites, waitsForSpace: Bool) throws(DatabaseError) {
+    func write(_ writes: FrozenWrites) throws(DatabaseError) {
         if device.isBroken, let error = device.error { throw error }
         guard writesLeft > 0 else { return }
         writesLeft -= 1
