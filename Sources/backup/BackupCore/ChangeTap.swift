@@ -100,7 +100,9 @@ public struct ChangeTap: Sendable {
 
     /// Registers a replica that has applied everything up to `position`.
     public mutating func begin(_ group: GroupID, at position: LogPosition) {
-        var held = groups[group] ?? beginning(of: group, from: position)
+        // If the group's replica was removed, this is a new replica of it.
+        var held =
+            groups[group].flatMap { $0.isGone ? nil : $0 } ?? beginning(of: group, from: position)
         // The changes that the last process spooled may reach further than its engine.
         if position.isAfter(held.end) { held.begin(at: position) }
         groups.set(held, for: group)

@@ -112,14 +112,15 @@ extension ClusterRecords {
         }?.record
     }
 
-    /// Whether an operation on replicas is stalled: it is paused, its group has no leader, its target is down, or there
-    /// is no target. A stalled operation does not block others.
+    /// Whether an operation on replicas is stalled: it is paused, its group has no leader, its target is down, there
+    /// is no target, or it waits for the data backup. A stalled operation does not block others.
     func isHeldUp(_ status: OperationStatus) -> Bool {
         let record = status.record
         if operations.isHeldBack(record) { return true }
         if record.kind.bringsReplica {
             guard let group = groups[record.group], !group.record.isRaftGroup else {
                 return leaderView(of: record) == nil || nodes[record.new.node]?.health == .down
+                    || BackupWait.delays(record, in: self)
             }
             return !serves(group)
         }

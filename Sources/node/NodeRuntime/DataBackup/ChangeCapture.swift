@@ -2,6 +2,7 @@ import BackupCore
 import EventLoop
 import KVBase
 import ReplicationCore
+import ShardCore
 import StorageAPI
 
 /// Collects the changes that replicas apply, and delivers them to the uploader. It exists when the node has a backup
@@ -16,6 +17,8 @@ final class ChangeCapture {
     private let loop: EventLoop
     private var noted: [EngineChanges.RecordedChange] = []
     private var parts: [AppliedChanges.Part] = []
+    /// The groups that have installed a snapshot which the uploader's report does not reflect yet.
+    private var unreported: [GroupID] = []
     private var minute: UInt64 = 0
     private let completions: Completions
     private(set) lazy var checkpointGate = CheckpointGate(loop) { [unowned self] ends, completion in
@@ -61,6 +64,25 @@ final class ChangeCapture {
             checkpointGate.didApplyShardCommand(in: run.group, through: last.index)
         }
         if changes.batch.retainedByteCount >= Self.deliveryBytes { deliver() }
+    }
+
+    /// Records that a replica has skipped the changes up to `position` by installing a snapshot.
+    func didInstallSnapshot(of group: GroupID, at position: LogPosition) {
+        deliver()
+        unreported.append(group)
+        uploader.begin(group, at: position, via: completions) { [unowned self] in
+            unreported.removeFirst()
+        }
+    }
+
+    /// The backup's status for a heartbeat. It lists a group as lacking from the moment of its snapshot, because the
+    /// controller removes the old replica of a replacement if the new one seems to have all changes.
+    var report: BackupReport {
+        var report = uploader.current.report
+        for group in unreported where !report.lacking.contains(group) {
+            report.lacking.append(group)
+        }
+        return report
     }
 
     /// Stops capturing a removed replica, after delivering its last changes.

@@ -154,6 +154,21 @@ final class ChangeUploader: Sendable {
         edit { $0.tap.beginFirstCapture(group, at: position) }
     }
 
+    /// Continues a group after a snapshot at `position`, and calls back once `current` shows what it now lacks.
+    func begin(
+        _ group: GroupID, at position: LogPosition, via completions: Completions,
+        then completion: @escaping () -> Void
+    ) {
+        completions.run(
+            on: thread,
+            { [self] in
+                state.withLock { state in
+                    state.tap.begin(group, at: position)
+                    look(&state)
+                }
+            }, then: completion)
+    }
+
     func forget(_ group: GroupID) { edit { $0.tap.forget(group) } }
 
     /// Sets how many shards of each group need a backup page. An unlisted group has not been examined, and counts as 1.

@@ -101,6 +101,7 @@ extension GroupReplica: SnapshotSending, SnapshotReceiving {
                 event: .snapshotInstalled)
             raft.markDirty()
         }
+        services.backup.capture?.didInstallSnapshot(of: backedUpGroup, at: position)
     }
 
     /// Switches to the empty store `id`, makes it durable, calls `completion`, then tells the core.

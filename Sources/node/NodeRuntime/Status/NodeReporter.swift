@@ -66,7 +66,7 @@ final class NodeReporter {
             silentFollowers: services.replicas.elements.flatMap {
                 $0.raft.silentFollowers(now: context.now)
             },
-            datedAhead: datedAhead, backup: services.backup.capture?.uploader.current.report)
+            datedAhead: datedAhead, backup: services.backup.capture?.report)
     }
 
     /// The groups led here whose sequencer time is further in the future than clocks may differ, the furthest first.
@@ -189,7 +189,7 @@ final class NodeReporter {
         let failures = context.transport.checksumFailures
         context.metrics.networkChecksumFailures.increment(
             by: failures - min(failures, context.metrics.networkChecksumFailures.value))
-        snapshot.backup = services.backup.capture?.uploader.current.report
+        snapshot.backup = services.backup.capture?.report
         snapshot.load = loadReporter.latest
         snapshot.groups = NodeStatus.busiest(loadReporter.groupTotals, by: loadReporter.latest)
         snapshot.keysSkipped = services.intake.costs.load.keysSkipped

@@ -35,6 +35,7 @@ struct ReplicaReplacement: OperationMachine {
 
     let step: Step
     private var watch = NewReplicaWatch()
+    private var backupWait = BackupWait()
     /// When the new replica is next told which members to copy from.
     private var sendSourcesAt = Instant.origin
 
@@ -268,6 +269,15 @@ struct ReplicaReplacement: OperationMachine {
                     "only \(live) of the \(voters.count) voters in the new configuration are live")
             ]
         }
+        switch backupWait.review(record, in: cluster, now: now) {
+        case .proceed: break
+        case .wait(let reason): return actions + [.measure(.idle), .note(reason)]
+        case .giveUp(let warning):
+            actions.append(
+                .log(
+                    "operation \(record.id) continues: \(warning)", .plain(.operationProgress),
+                    nodes: [record.old.node], group: record.group))
+        }
         return actions + [.proceed(record, to: .swapping)]
     }
 
@@ -298,7 +308,7 @@ struct ReplicaReplacement: OperationMachine {
     private mutating func hold(
         _ operation: OperationSnapshot, on drivers: [NodeID], _ cluster: some ClusterState
     ) -> [OperationAction] {
-        watch = NewReplicaWatch()
+        (watch, backupWait) = (NewReplicaWatch(), BackupWait())
         guard cluster.formatVersion >= .bulkTransfers, step != .createReplica, !drivers.isEmpty,
             operation.isHoldDue
         else { return [.measure(.idle)] }

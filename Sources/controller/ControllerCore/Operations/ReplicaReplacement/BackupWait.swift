@@ -1,0 +1,92 @@
+import KVBase
+import ShardCore
+
+/// Delays the swap of a replacement while the old replica is the last one with changes that the data backup lacks.
+///
+/// A replica that begins with a snapshot has only the changes after it. Removing the last one that has the earlier
+/// changes would leave a gap in the backup. The wait ends once the backup has reached the snapshot of another replica.
+struct BackupWait: Sendable {
+    enum Verdict {
+        case proceed
+        /// The swap must wait, for the reason that the operation's note is to show.
+        case wait(String)
+        /// The swap proceeds at the cost of a gap, which this text reports.
+        case giveUp(String)
+    }
+
+    /// How long a backup that does not catch up may delay a replacement.
+    static let patience = Nanoseconds.seconds(300)
+
+    private var since: Instant?
+
+    /// Decides on the swap. Call it once the new replica has caught up.
+    mutating func review(
+        _ record: OperationRecord, in cluster: some ReplacementCluster, now: Instant
+    ) -> Verdict {
+        guard Self.isNeeded(by: record, in: cluster),
+            let backup = cluster.nodes[record.old.node]?.backup
+        else { return .proceed }
+        var waited = now - (since ?? now)
+        since = since ?? now
+        // An outage counts from its start, so that a drain does not wait anew for each group.
+        if !backup.problem.isEmpty,
+            let upload = backup.assignments.first(where: { $0.group == record.group })
+        {
+            waited = max(waited, upload.lag)
+        }
+        let changes =
+            "changes of group \(record.group) that only \(cluster.name(record.old.node)) has"
+        let cause = backup.problem.isEmpty ? "" : ": \(backup.problem)"
+        guard waited < Self.patience else {
+            return .giveUp(
+                "the data backup may have a gap, because it did not store \(changes) within "
+                    + "\(Self.patience.count / 1_000_000_000) s\(cause)")
+        }
+        let left = (Self.patience.count - waited.count) / 1_000_000_000
+        return .wait("waits up to \(left) s for the data backup to store \(changes)\(cause)")
+    }
+
+    /// Whether the swap would lose changes that the backup lacks, and may wait for that reason.
+    private static func isNeeded(by record: OperationRecord, in cluster: some ReplacementCluster)
+        -> Bool
+    {
+        guard record.kind == .replaceReplica, record.step == .catchingUp, !record.isRepair,
+            cluster.nodes[record.new.node]?.backup != nil,
+            let group = cluster.groups[record.group], group.record.isRaftGroup,
+            !needsRepair(group, in: cluster)
+        else { return false }
+        let new = cluster.groups.joiningReplicas[record.new.replica]
+        let members = Array(zip(group.record.placements, group.reports)) + [(record.new, new)]
+        let holders = members.filter { hasAllChanges($0.1, on: $0.0.node, in: cluster) }
+        return holders.map(\.0.replica) == [record.old.replica]
+    }
+
+    /// Whether the operation waits for nothing but the backup. Unlike `isNeeded`, it is false during the copy.
+    static func delays(_ record: OperationRecord, in cluster: some ReplacementCluster) -> Bool {
+        hasLog(cluster.groups.joiningReplicas[record.new.replica])
+            && isNeeded(by: record, in: cluster)
+    }
+
+    /// A group has one operation at a time, so its repair would have to wait too.
+    private static func needsRepair(_ group: GroupStatus, in cluster: some ReplacementCluster)
+        -> Bool
+    {
+        group.lacking > 0 || cluster.pendingRepairs.contains { $0.group == group.record.id }
+            || group.record.placements.contains { cluster.nodes[$0.node]?.health == .down }
+            || group.reports.contains { $0?.state == .failed }
+    }
+
+    /// Whether a replica has all changes that are not uploaded. Its node cannot report a lack before the snapshot.
+    private static func hasAllChanges(
+        _ report: ReplicaReport?, on node: NodeID, in cluster: some ClusterState
+    ) -> Bool {
+        guard let report, hasLog(report), let backup = cluster.nodes[node]?.backup else {
+            return false
+        }
+        return !backup.lacking.contains(report.group)
+    }
+
+    private static func hasLog(_ report: ReplicaReport?) -> Bool {
+        report.map { $0.state == .active && $0.applied != .none } ?? false
+    }
+}
