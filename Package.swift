@@ -225,7 +225,7 @@ package.targets += [
             "RedisCommands",
         ]),
     part("redis/LuaScripts", ["KVBase", "RESP", "CLua"]),
-    core("redis/PubSubCore", ["KVBase"]),
+    core("redis/PubSubCore", ["KVBase", "SecurityCore"]),
 ]
 
 // Certificates, users and permissions.
@@ -274,7 +274,10 @@ package.targets += [
 package.targets += [
     core(
         "node/NodeCore",
-        ["KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "ValueCore", "BackupCore"]),
+        [
+            "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "ValueCore", "BackupCore",
+            "SecurityCore",
+        ]),
     shell(
         "node/NodeRuntime",
         [
@@ -567,7 +570,7 @@ package.targets += tests([
     ],
     "DatabaseTests": [
         "KVBase", "ShardCore", "ControllerCore", "AdminAPI", "RESP", "SimulatedHosts",
-        "ClusterSimulator",
+        "ClusterSimulator", "Cryptography",
     ],
     "SimulationTests": ["KVBase", "SimulationKit"],
     "ClusterScenarioTests": [

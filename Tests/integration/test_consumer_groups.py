@@ -10,8 +10,8 @@ from test_key_transfer import backed_up, keys, now
 from test_redis_import import load, redis_server
 
 KEYS, GROUPS, CONSUMERS = ["{s}1", "{s}2"], ["g", "group"], ["a", "ab", "b" * 150]
-#: Fields that depend on the clock, or on how Redis stores a stream.
-VARYING = (b"idle", b"seen-time", b"radix-tree-keys", b"radix-tree-nodes")
+#: Fields that depend on the clock, or on how Redis stores a stream. Redis 7.0 only estimates the lag.
+VARYING = (b"idle", b"seen-time", b"lag", b"radix-tree-keys", b"radix-tree-nodes")
 ODD_WORDS = ["$", ">", "-", "+", "(1", "x", "-1", "0", "COUNT", "FORCE", "IDLE", "STREAMS", "NOACK", "18446744073709551615"]
 
 
@@ -95,6 +95,18 @@ def draw_commands(generator, count):
             place = generator.randrange(3, len(words))
             words[place:place + generator.randint(0, 1)] = choose([[], [choose(ODD_WORDS)]])
         yield words
+        if words[:2] == ["XINFO", "GROUPS"]:
+            yield ["XRANGE", key, "-", "+"]
+
+
+def check_lags(groups, entries):
+    """Compares a reply to XINFO GROUPS with the entries of its stream."""
+    def parse(text):
+        return [int(part) for part in text.split(b"-")]
+
+    for group in groups[1:]:
+        fields = dict(zip(group[1::2], group[2::2], strict=True))
+        assert fields[b"lag"] == b":%d" % sum(parse(entry[1]) > parse(fields[b"last-delivered-id"]) for entry in entries[1:])
 
 
 @pytest.mark.parametrize("seed,protocol", [(1, 2), (2, 3)])
@@ -107,6 +119,8 @@ def test_random_commands_get_the_replies_of_redis(cluster, port, seed, protocol)
     expected, found = (converse(one, setup + commands)[len(setup):] for one in (port, router))
     for number, words in enumerate(commands):
         assert without_times(found[number]) == without_times(expected[number]), (number, " ".join(words))
+        if words[:2] == ["XINFO", "GROUPS"] and isinstance(found[number], list):
+            check_lags(found[number], expected[number + 1])
     assert sum(isinstance(reply, list) for reply in found) > 1_000
 
 
@@ -115,6 +129,9 @@ def groups(client, key):
     found = {}
     for group in client.xinfo_groups(key):
         name = group["name"]
+        # Redis 7.0 does not know it after a deletion.
+        if group["lag"] is None:
+            group["lag"] = len(client.xrange(key, b"(" + group["last-delivered-id"]))
         found[name] = (
             group, [(one["name"], one["pending"]) for one in client.xinfo_consumers(key, name)],
             [(one["message_id"], one["consumer"], one["times_delivered"], one["time_since_delivered"] // 600_000)

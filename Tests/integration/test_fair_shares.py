@@ -1,12 +1,17 @@
 """Quotas charge CPU time, and a full router divides its connections between users."""
 
+import os
+import signal
+import time
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 import redis
 from conftest import Cluster, running, wait_for
 from test_quotas import is_refused, kvctl, metric
 
-# It runs for milliseconds, and then fails.
-EXPENSIVE = "for i = 1, 1000000 do end return redis.call('nosuch')"
+# It runs for tens of milliseconds, and then fails.
+EXPENSIVE = "for i = 1, 10000000 do end return redis.call('nosuch')"
 
 
 @pytest.fixture(scope="module")
@@ -35,6 +40,27 @@ def test_a_failed_script_pays_for_its_cpu_time(cluster):
         used, surcharged = (metric(cluster, name, "reports", "requests") for name in ("used_total", "surcharges_total"))
         assert used == surcharged + 1
         kvctl(cluster, "quota remove --user reports")
+
+
+def test_ordinary_commands_cost_one_request_on_a_node_that_is_often_preempted(cluster):
+    commands = [("EVAL", "for i = 1, 300000 do end return redis.call('incr', KEYS[1])", 1, "n:1"), ("RPUSH", "l:1", "a"),
+                ("ZADD", "z:1", 1, "x" * 5_000), ("APPEND", "s:1", "x" * 500), ("SETBIT", "b:1", 80_000, 1)] * 40
+    with log_in(cluster, "shop") as client, ThreadPoolExecutor() as pool:
+        client.set("n:1", 0)
+        kvctl(cluster, "quota set --user shop --requests 100000 --bytes 100MiB")
+        wait_for(lambda: metric(cluster, "limit", "shop", "requests"))
+        leader = cluster.pid(cluster.group_of("_keys")["leader"])
+        work = pool.submit(lambda: [client.execute_command(*command) for command in commands])
+        # A script that is stopped outlasts its slice of the loop, and runs again on a worker.
+        while not work.done():
+            for number in (signal.SIGSTOP, signal.SIGCONT):
+                os.kill(leader, number)
+                time.sleep(0.003)
+        work.result()
+    wait_for(lambda: metric(cluster, "used_total", "shop", "requests") >= len(commands))
+    assert metric(cluster, "used_total", "shop", "requests") == len(commands)
+    assert [metric(cluster, "surcharges_total", "shop", resource) for resource in ("requests", "bytes")] == [0, 0]
+    kvctl(cluster, "quota remove --user shop")
 
 
 def test_a_user_connects_although_another_has_all_connections(cluster):

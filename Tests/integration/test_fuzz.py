@@ -29,6 +29,7 @@ REGISTER, REGISTERED, HEARTBEAT, COMMANDS, OUTCOMES = 7, 8, 9, 10, 11
 ADMIN_REQUEST, ADMIN_RESPONSE, LEADER_NOTICE = 14, 15, 20
 EXECUTE, QUERY, STORE, RESULT, WAIT = 10, 11, 12, 13, 14
 HUB_INPUT = 70
+WAIT_CANCELLATIONS, SHARDING_REPORTS = 68, 80
 MOST = 0xFFFF_FFFF_FFFF_FFFF
 
 
@@ -120,6 +121,28 @@ def program_and_hub_bodies(group, term, shard, epoch):
                 b"\x03\0" + wire.blob("*"), b"\x04\0" + names, b"\x05"]
     yield HUB_INPUT, struct.pack("<BQIQII", 0, 1, group, term, shard, epoch) + wire.sequence(requests)
     yield HUB_INPUT, b"\x01" + wire.sequence([struct.pack("<I", 1)])
+    yield from version_7_bodies(group, term, shard, epoch, requests)
+
+
+def version_7_bodies(group, term, shard, epoch, hub_requests):
+    """The optional fields of programs, registered waits, and the steps by which a router joins the hub."""
+    digest = b"a" * 40
+    scripts = b"\x14" + wire.sequence([wire.blob(digest) + wire.blob("return redis.call('keys', '*')")])
+    scoped_rules = wire.sequence([wire.blob(b"\x03\x01*") + b"\x80", wire.blob(b"\x03*") + b"\x90"])
+    fields = scripts + b"\x01\x02" + wire.blob("shop") + b"\x1e" + scoped_rules + b"\x1f"
+    commands = b"EVALSHA %s 0|SCRIPT LOAD return|XGROUP CREATE x:2 g 0 MKSTREAM|XREADGROUP GROUP g c STREAMS x:2 >" % digest
+    for code, value in ((EXECUTE, program(commands) + fields),
+                        (WAIT, program(b"BLPOP l:2 1", blocks=True) + struct.pack("<BQ", 35, 1))):
+        yield wire.REQUESTS, operation(group, shard, code, key=b"", value=value, epoch=epoch)
+    yield WAIT_CANCELLATIONS, struct.pack("<IQIQ", group, 1, group, 2)
+    seat = struct.pack("<IQII", group, term, shard, epoch)
+    report = (struct.pack("<QBBB", 1, 1, 1, 1) + seat + struct.pack("<Q", 1) + wire.sequence([struct.pack("<Q", 1)])
+              + wire.sequence([struct.pack("<QQ", 1, 1)]) + b"\0")
+    users = wire.sequence([struct.pack("<I", 1) + wire.blob("shop")])
+    for step, requests in ((b"\0", []), (b"\x01", hub_requests[:3]), (b"\x02" + report, []), (b"\x03", hub_requests)):
+        yield HUB_INPUT, struct.pack("<BQQQ", 2, 1, 0, 0) + step + users + struct.pack("<Q", 1) + seat + wire.sequence(requests)
+    yield HUB_INPUT, struct.pack("<BQ", 3, 1)
+    yield HUB_INPUT, b"\x04"
 
 
 def registration(name, node=0):
@@ -146,6 +169,9 @@ def controller_bodies():
     yield wire.CLIENT_HEAT, wire.blob("cart") + wire.sequence([struct.pack("<IIIQQ", 1, 5, 5, MOST, MOST)])
     yield QUOTA_USAGE, b"\x01" + wire.blob("shop") + struct.pack("<6Q", *[1 << 40] * 6)
     yield telemetry.TELEMETRY, telemetry.message(2, [telemetry.report(2, {telemetry.TRAFFIC: telemetry.traffic([5, 1])})])
+    aborts = wire.sequence([struct.pack("<I", 1) + wire.blob("transaction") + telemetry.numbers(3, 1)])
+    yield telemetry.TELEMETRY, telemetry.message(2, [telemetry.report(2, {telemetry.ABORTS: aborts})])
+    yield SHARDING_REPORTS, struct.pack("<BIQ", 0, 1, MOST) + wire.sequence([wire.blob("mget") + struct.pack("<Q", MOST)])
     yield wire.WATCH_MAP, struct.pack("<Q", 0)
     yield wire.WATCH_MAP, struct.pack("<Q", MOST)
     yield wire.TABLE_REQUEST, (

@@ -93,8 +93,8 @@ public struct Controller: Sendable {
         case .nodeStops(let connection): liveness.recordShutdown(on: connection, &records, &outbox)
         case .connectionClosed(let connection):
             liveness.connectionClosed(connection, &records, &outbox)
-        case .tableRequest(let request, let body):
-            TableCatalog.handle(request, body, &flushes, &records, &outbox)
+        case .tableRequest(let request, let body, let user):
+            TableCatalog.handle(request, body, of: user, &flushes, &records, &outbox)
         case .operationRequest(let request, let body): handle(request, body)
         case .transactionLinks(let links): ColocationChanges.observe(links, &records, &outbox)
         case .backupEnded(let id, let result):
@@ -222,7 +222,7 @@ public struct Controller: Sendable {
 
     private mutating func refuse(_ event: ControllerEvent) {
         switch event {
-        case .tableRequest(let request, _): outbox.emit(.response(request, .notActive))
+        case .tableRequest(let request, _, _): outbox.emit(.response(request, .notActive))
         case .operationRequest(let request, _):
             outbox.emit(.operationResponse(request, .failure(.notActive)))
         case .certificateRequest(let request, _), .securityRequest(let request, _):

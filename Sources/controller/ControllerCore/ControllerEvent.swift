@@ -51,7 +51,8 @@ public enum ControllerEvent: Sendable {
     /// The node shuts down cleanly. `connectionClosed` follows.
     case nodeStops(ConnectionID)
     case connectionClosed(ConnectionID)
-    case tableRequest(RequestID, TableRequest)
+    /// `user` is that of the client for which a router asks.
+    case tableRequest(RequestID, TableRequest, user: String? = nil)
     case operationRequest(RequestID, OperationRequest)
     /// A router reports tables that transactions have used together.
     case transactionLinks([TransactionLink])

@@ -113,6 +113,7 @@ extension FindingCode {
     /// Whether a finding with this code calls for attention now, even as a notice.
     fileprivate var isIncident: Bool {
         Self.loads.contains(self) || self == .operationStuck || self == .certificateExpiring
+            || self == .commandsAborted
     }
 }
 

@@ -134,8 +134,8 @@ public struct RequestNumber: Hashable, Sendable {
 /// A zero-copy view of the encoding shared by client operations and all other commands in a group's
 /// log. Does not validate the code, and checks lengths only against the buffer.
 ///
-/// Layout, little-endian: group 4, shard 4, epoch 4, code 1, flags 1, flags of a migrating record
-/// 1, more flags 1, key length 4, value length 4, request number 16 (router 8, serial 4, leader's
+/// Layout, little-endian: group 4, shard 4, epoch 4, code 1, flags 1, flags of a migrating record or
+/// else a `UserTag` 1, more flags 1, key length 4, value length 4, request number 16 (router 8, serial 4, leader's
 /// term 4; when numbered), expected sequencer 16 (when conditional), key, value.
 public struct OperationEncoding {
     public static let headerByteCount = 24
@@ -237,11 +237,11 @@ extension ByteWriter {
     public mutating func writeOperation(
         group: GroupID, shard: ShardID, epoch: Epoch, code: OperationCode,
         flags: OperationFlags = [], number: RequestNumber? = nil, expected: Sequencer? = nil,
-        key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer
+        user: UserTag = .untagged, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer
     ) {
         writeOperationEncoding(
             group: group, shard: shard, epoch: epoch, code: code.rawValue, flags: flags,
-            number: number, expected: expected, key: key, value: value)
+            recordFlags: user.rawValue, number: number, expected: expected, key: key, value: value)
     }
 
     /// Appends an operation or log command in the layout of `OperationEncoding`.

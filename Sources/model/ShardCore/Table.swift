@@ -118,6 +118,9 @@ public struct Table: Hashable, Sendable, ByteCodable {
     /// is created when a router first asks for it, and clients cannot name it.
     public static let keyspace = "_keys"
 
+    /// The most tables that a cluster can have: the limit, its reserve for users within their share, and the databases.
+    public static let countMax = Limits.tablesMax + Limits.tablesMax / 2 + DatabaseID.count
+
     public var id: TableID
     public var name: String
     public var partitioning: Partitioning
@@ -140,6 +143,9 @@ public struct Table: Hashable, Sendable, ByteCodable {
     public var colocation: Colocation?
     /// Which part of a `MULTI` block is atomic in this table. Format version 7.
     public var transactionScope = TransactionScope.block
+    /// A hash of the name of the user whose share of `Limits.tablesMax` the table takes. It is 0 for operators and the
+    /// default user, and below format version 7.
+    public var creator: UInt64 = 0
 
     /// The bit that is set in the encoded state if options follow, which release 0.1 does not have.
     private static let optionsFlag: UInt8 = 128
@@ -166,7 +172,7 @@ public struct Table: Hashable, Sendable, ByteCodable {
         partitioning.encode(into: &writer)
         writer.write(engine.rawValue)
         writer.write(replicas)
-        let hasVersion7Options = colocation != nil || transactionScope != .block
+        let hasVersion7Options = colocation != nil || transactionScope != .block || creator != 0
         let hasVersion6Options = isConvertedHash || renamedAt != 0 || hasVersion7Options
         guard acks != .majority || quorum != nil || hasVersion6Options else {
             return writer.write(state.rawValue)
@@ -182,6 +188,7 @@ public struct Table: Hashable, Sendable, ByteCodable {
             options.write(transactionScope.rawValue)
             options.write(colocation != nil)
             colocation?.encode(into: &options)
+            if creator != 0 { options.write(creator) }
         }
         writer.write(options.take())
     }
@@ -210,5 +217,6 @@ public struct Table: Hashable, Sendable, ByteCodable {
         guard !options.isAtEnd else { return }
         transactionScope = try options.readEnum()
         if try options.readBool() { colocation = try Colocation(from: &options) }
+        if !options.isAtEnd { creator = try options.readUInt64() }
     }
 }

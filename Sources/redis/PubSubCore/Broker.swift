@@ -176,11 +176,7 @@ struct Broker: Sendable {
         let byteCount = publication.frameByteCount
         for subscriber in receivers {
             let user = subscriptions.user(of: subscriber) ?? ""
-            if unsentBytes <= PubSubLimits.routerBacklogBytesMax
-                || PubSubLimits.isWithinShare(
-                    own: backlog.byteCount(of: user) + byteCount, total: unsentBytes + byteCount,
-                    limit: PubSubLimits.routerBacklogBytesMax)
-            {
+            if backlog.admits(byteCount, for: user, unsentBytes: unsentBytes) {
                 users.insert(user)
                 count += 1
             } else {

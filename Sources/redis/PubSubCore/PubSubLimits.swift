@@ -11,7 +11,7 @@ public enum PubSubLimits {
     /// The most subscriptions of one client connection, and the most names in one result.
     public static let namesMax = 65_536
 
-    // Users share the following limits, by the rule of `isWithinShare`.
+    // Users share the following limits, by the rule of `FairShares.admits`.
 
     /// The most subscriptions in the whole cluster. A name counts once for each of its subscribers.
     public static let subscriptionsMax = 250_000
@@ -20,12 +20,6 @@ public enum PubSubLimits {
     public static let patternsMax = 1_024
     /// Unsent bytes on a router's connection above which the hub drops subscriptions.
     public static let routerBacklogBytesMax = 32 << 20
-
-    /// Whether a user may hold `own` of a budget of which all users together hold `total`. The budget is twice `limit`,
-    /// and a user may hold as much as stays free. One user thus gets `limit`, and always leaves room for another.
-    public static func isWithinShare(own: Int, total: Int, limit: Int) -> Bool {
-        own <= 2 * limit - total
-    }
 
     public static func checkName(byteCount: Int) throws(DatabaseError) {
         guard byteCount > nameBytesMax else { return }

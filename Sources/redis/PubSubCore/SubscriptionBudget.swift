@@ -1,20 +1,19 @@
 import KVBase
+import SecurityCore
 
 /// The hub's subscriptions, and the share that each user has of the cluster's limits.
 struct SubscriptionBudget: Sendable {
     typealias Subscriber = SubscriptionIndex.Subscriber
 
-    private struct Usage: Sendable {
-        var count = 0
-        var byteCount = 0
-        /// The number of the user's subscribers to each pattern.
-        var patterns: [Bytes: Int] = [:]
-    }
-
     private(set) var index = SubscriptionIndex()
     /// The user that made each subscriber's first subscription. Below format version 7, all count as one user, nil.
     private var users: [Subscriber: String] = [:]
-    private var usage: [String?: Usage] = [:]
+    /// What each user holds. The user nil has the empty name here.
+    private var counts = FairShares<String>()
+    private var byteCounts = FairShares<String>()
+    private var patternCounts = FairShares<String>()
+    /// The number of each user's subscribers to each pattern.
+    private var patterns: [String: [Bytes: Int]] = [:]
 
     func user(of subscriber: Subscriber) -> String? { users[subscriber] }
 
@@ -57,14 +56,15 @@ struct SubscriptionBudget: Sendable {
     private mutating func charge(
         _ user: String?, _ name: Bytes, _ kind: SubscriptionKind, _ sign: Int
     ) {
-        var own = usage.removeValue(forKey: user) ?? Usage()
-        own.count += sign
-        own.byteCount += sign * name.count
-        if kind == .pattern {
-            let count = own.patterns[name, default: 0] + sign
-            own.patterns[name] = count > 0 ? count : nil
-        }
-        if own.count > 0 { usage[user] = own }
+        let user = user ?? ""
+        counts.add(sign, to: user)
+        byteCounts.add(sign * name.count, to: user)
+        guard kind == .pattern else { return }
+        var own = patterns.removeValue(forKey: user) ?? [:]
+        let (before, count) = (own.count, own[name, default: 0] + sign)
+        own[name] = count > 0 ? count : nil
+        patternCounts.add(own.count - before, to: user)
+        if !own.isEmpty { patterns[user] = own }
     }
 
     private func checkSpace(
@@ -75,10 +75,9 @@ struct SubscriptionBudget: Sendable {
             throw DatabaseError(
                 .tooLarge, "a connection can have at most \(PubSubLimits.namesMax) subscriptions")
         }
-        func fits(_ more: Int, own: Int, total: Int, limit: Int) -> Bool {
-            more == 0
-                || PubSubLimits.isWithinShare(
-                    own: isRestored ? 0 : own + more, total: total + more, limit: limit)
+        func fits(_ more: Int, _ shares: FairShares<String>, used: Int, limit: Int) -> Bool {
+            if isRestored { return used + more <= FairShares<String>.capacity(for: limit) }
+            return more == 0 || shares.admits(more, for: user ?? "", limit: limit, used: used)
         }
         func refusal(_ limit: String) -> DatabaseError {
             DatabaseError(
@@ -86,13 +85,12 @@ struct SubscriptionBudget: Sendable {
                 user.map { "user '\($0)' has used its share of the cluster's \(limit)" }
                     ?? "the cluster can have at most \(limit)")
         }
-        let own = usage[user] ?? Usage()
         guard
             fits(
-                added.count, own: own.count, total: index.count,
+                added.count, counts, used: index.count,
                 limit: PubSubLimits.subscriptionsMax),
             fits(
-                added.reduce(0) { $0 + $1.count }, own: own.byteCount, total: index.byteCount,
+                added.reduce(0) { $0 + $1.count }, byteCounts, used: index.byteCount,
                 limit: PubSubLimits.subscribedBytesMax)
         else {
             throw refusal(
@@ -102,8 +100,8 @@ struct SubscriptionBudget: Sendable {
         guard kind == .pattern else { return }
         guard
             fits(
-                added.count { index.subscriberCount(of: $0, kind) == 0 }, own: own.patterns.count,
-                total: index.patternCount, limit: PubSubLimits.patternsMax)
+                added.count { index.subscriberCount(of: $0, kind) == 0 }, patternCounts,
+                used: index.patternCount, limit: PubSubLimits.patternsMax)
         else { throw refusal("\(PubSubLimits.patternsMax) distinct patterns") }
         for name in added { _ = try GlobPattern(validating: name) }
     }

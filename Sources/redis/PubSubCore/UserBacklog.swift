@@ -1,3 +1,5 @@
+import SecurityCore
+
 /// Attributes the unsent bytes on a router's connection to the users whose subscribers they are for. A message for
 /// several users counts for each of them.
 struct UserBacklog: Sendable {
@@ -7,9 +9,14 @@ struct UserBacklog: Sendable {
     /// The most recent messages, oldest first.
     private var entries: ArraySlice<(users: [String], byteCount: Int)> = []
     private var byteCount = 0
-    private var byteCounts: [String: Int] = [:]
+    private var shares = FairShares<String>()
 
-    func byteCount(of user: String) -> Int { byteCounts[user, default: 0] }
+    /// Whether `byteCount` more bytes may be sent for the user, on a connection with `unsentBytes`.
+    func admits(_ byteCount: Int, for user: String, unsentBytes: Int) -> Bool {
+        let limit = PubSubLimits.routerBacklogBytesMax
+        return unsentBytes <= limit
+            || shares.admits(byteCount, for: user, limit: limit, used: unsentBytes)
+    }
 
     /// Forgets the messages that must have been sent, because later ones account for all unsent bytes.
     mutating func trim(to unsentBytes: Int) {
@@ -31,9 +38,6 @@ struct UserBacklog: Sendable {
 
     private mutating func add(_ change: Int, for users: [String]) {
         byteCount += change
-        for user in users {
-            let count = byteCount(of: user) + change
-            byteCounts[user] = count > 0 ? count : nil
-        }
+        for user in users { shares.add(change, to: user) }
     }
 }

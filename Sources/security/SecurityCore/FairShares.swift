@@ -20,7 +20,25 @@ public struct FairShares<User: Comparable & Sendable>: Sendable {
     }
 
     /// The user that holds the most, or the first of several; nil if nothing is held.
-    public var largest: User? { holdings.max { $0.amount < $1.amount }?.user }
+    public var largest: User? { largest { _ in true } }
+
+    /// Like `largest`, among the users that `isEligible` accepts.
+    @inlinable public func largest(where isEligible: (User) -> Bool) -> User? {
+        var found: (user: User, amount: Int)?
+        for holding in holdings
+        where holding.amount > found?.amount ?? 0 && isEligible(holding.user) {
+            found = holding
+        }
+        return found?.user
+    }
+
+    /// The most that `admits` lets all users hold together: the limit and its reserve.
+    @inlinable public static func capacity(for limit: Int) -> Int { limit + limit / 2 }
+
+    @inlinable public mutating func removeAll() {
+        holdings.removeAll(keepingCapacity: true)
+        sum = 0
+    }
 
     /// Changes what `user` holds. A negative `amount` gives back part of what was added before.
     @inlinable public mutating func add(_ amount: Int, to user: User) {
@@ -36,19 +54,28 @@ public struct FairShares<User: Comparable & Sendable>: Sendable {
 
     /// Whether `user` would hold more than an equal share of an exhausted budget, after `adding` to it.
     public func exceedsShare(_ user: User, adding amount: Int = 0, limit: Int) -> Bool {
-        guard total + amount > limit else { return false }
-        let held = self[user]
-        return held + amount > limit / (holdings.count + (held == 0 ? 1 : 0))
+        total + amount > limit && !isWithinEqualShare(user, adding: amount, limit: limit)
     }
 
     /// Whether `user` may add `amount` to a budget from which nothing can be taken back.
     ///
     /// Beyond `limit`, users within their share draw on a reserve of half the limit. None may hold more than what is
     /// left of the reserve, so some always remains for the next user.
-    @inlinable public func admits(_ amount: Int, for user: User, limit: Int) -> Bool {
-        total + amount <= limit
-            || !exceedsShare(user, adding: amount, limit: limit)
-                && self[user] + amount <= limit + limit / 2 - total
+    ///
+    /// `used` replaces `total` for a budget in which an item that several users hold counts only once.
+    @inlinable public func admits(_ amount: Int, for user: User, limit: Int, used: Int? = nil)
+        -> Bool
+    {
+        let used = used ?? total
+        return used + amount <= limit
+            || isWithinEqualShare(user, adding: amount, limit: limit)
+                && self[user] + amount <= Self.capacity(for: limit) - used
+    }
+
+    @usableFromInline func isWithinEqualShare(_ user: User, adding amount: Int, limit: Int) -> Bool
+    {
+        let held = self[user]
+        return held + amount <= limit / (holdings.count + (held == 0 ? 1 : 0))
     }
 
     @inlinable func position(of user: User) -> Int {

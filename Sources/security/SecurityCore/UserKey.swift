@@ -6,7 +6,10 @@ public struct UserKey: Hashable, Comparable, Sendable {
     /// The user of anonymous clients, and of the router's own requests.
     public static let `default` = UserKey(User.defaultName)
 
-    private let hash: UInt64
+    /// Tables and loaded scripts store it, so the hash function never changes.
+    public let hash: UInt64
+
+    public init(hash: UInt64) { self.hash = hash }
 
     public init(_ name: String) { hash = Bytes(name.utf8).withUnsafeBytes { stableHash($0) } }
 

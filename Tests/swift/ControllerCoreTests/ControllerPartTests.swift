@@ -138,7 +138,8 @@ import Testing
 
     @Test func theCatalogRefusesToDropAnUnknownTable() throws {
         var (parts, flushes) = (try Fixture(), DatabaseFlushes())
-        TableCatalog.handle(RequestID(1), .drop(name: "t"), &flushes, &parts.cluster, &parts.outbox)
+        TableCatalog.handle(
+            RequestID(1), .drop(name: "t"), of: nil, &flushes, &parts.cluster, &parts.outbox)
         _ = parts.commit()
         let refusal = DatabaseError(.tableNotFound, "there is no table named t")
         #expect(parts.outbox.effects.list == [.response(RequestID(1), refusal)])

@@ -26,5 +26,7 @@ import Testing
                 "nil"))
         let finding = try #require(try findings().first)
         #expect(finding.text.contains("_db1") && finding.text.contains("\(digest) (3 times)"))
+        // Any user can cause it, so it must not fail the operator's checks.
+        #expect(finding.severity == "notice")
     }
 }

@@ -7,7 +7,7 @@ import RESP
 import Testing
 
 @Suite struct WrittenBytesTests {
-    /// Commands, and whether they write more than the quota allows. `big` and `list` have about 50 KB.
+    /// Commands, and whether they write more than the quota allows. `big` has 100 KB, and `list` half as much.
     private static let cases: [(script: String, isCharged: Bool)] = [
         ("SETBIT new 400000 1", true), ("SETBIT big 9 1", true), ("BITOP NOT new2 big", true),
         ("SETRANGE new3 50000 x", true), ("APPEND big x", true), ("COPY big new4", true),
@@ -19,6 +19,9 @@ import Testing
         ("EVAL redis.call('expire'|'big'|1000) 0", false),
         ("RPUSH list a, LPOP list, LSET list 500 b, LPUSH list c", false),
         ("DEL new, SET small 1, INCR small, APPEND small 0", false),
+        ("SETRANGE medium 30000 x, APPEND medium x, SETBIT medium 9 1", false),
+        ("MULTI, APPEND medium x, COPY medium medium2, LLEN list, EXEC", false),
+        ("EVAL redis.call('zadd'|'new8'|1|('x'):rep(10000)) 0", false),
     ]
 
     @Test(arguments: ["user default", "table _db1"])
@@ -27,7 +30,7 @@ import Testing
         defer { cluster.shutDown() }
         try cluster.fillList("list", count: 1_000, database: 1)
         let client = cluster.connect()
-        try cluster.expect("SELECT 1, SETRANGE big 50000 x", "OK 50001", on: client)
+        try cluster.expect("SELECT 1, SETRANGE big 100000 x", "OK 100001", on: client)
         let words = subject.split(separator: " ").map(String.init)
         for (number, (script, isCharged)) in Self.cases.enumerated() {
             // A new limit cancels the debt.

@@ -15,6 +15,22 @@ import ValueCore
         client.store.now = Timestamp(milliseconds: client.store.now.milliseconds + milliseconds)
     }
 
+    @Test func theLagIsTheNumberOfEntriesLeftToRead() throws {
+        try client.run("XGROUP CREATE s g 0 MKSTREAM")
+        for id in 1...9 { try client.run("XADD s \(id) f v") }
+        try client.run("XREADGROUP GROUP g ann COUNT 1 NOACK STREAMS s >")
+        let group = "XINFO GROUPS s => *1 *12 name g consumers :1 pending :0 last-delivered-id"
+        try client.expect(
+            """
+            XTRIM s MAXLEN 3 => :6
+            \(group) 1-0 entries-read :1 lag :3
+            XREADGROUP GROUP g ann COUNT 1 NOACK STREAMS s > => *1 *2 s *1 *2 7-0 *2 f v
+            \(group) 7-0 entries-read :2 lag :2
+            XDEL s 8 => :1
+            \(group) 7-0 entries-read :2 lag :1
+            """)
+    }
+
     @Test func onlyIdleEntriesAreListedAndClaimed() throws {
         try client.run("XGROUP CREATE s g 0 MKSTREAM")
         for id in 1...2 {

@@ -45,6 +45,14 @@ import Testing
         #expect(!isValid(old) && isValid(new))
     }
 
+    @Test mutating func anotherUserEvictsOnlyItsOwnWatches() {
+        let token = watch(nonce: 1)
+        for key in 1...UInt64(2 * AbsenceWatches.capacity + 10) {
+            watches.track(key, in: owned, for: UserTag(position: 1))
+        }
+        #expect(isValid(token))
+    }
+
     @Test mutating func evictionInvalidatesTokens() {
         let (token, capacity) = (watch(nonce: 1), UInt64(AbsenceWatches.capacity))
         for key in 1...capacity { watches.track(key, in: owned) }

@@ -186,6 +186,19 @@ private struct QueueModel {
         #expect(queue.unloggedBytes == 5 * operation.count)
     }
 
+    @Test func aFullQueueRefusesOnlyTheUserThatFilledIt() {
+        var queue = RequestQueue()
+        let operation = Bytes(repeating: 1, count: 1 << 20)
+        func write(as position: Int) -> Bool {
+            let waiter = Waiter(slot: 0, generation: 1, token: 1, user: UserTag(position: position))
+            return operation.withUnsafeBytes { queue.write($0, keyHash: nil, waiter) }
+        }
+        #expect((0..<70).count { _ in write(as: 1) } == 64)
+        #expect(write(as: 2) && !write(as: 1))
+        _ = queue.removeUnlogged()
+        #expect(write(as: 1))
+    }
+
     /// A mark is an entry of its own only where nobody writes.
     @Test func marksAreEntriesWithoutOperations() throws {
         var queue = RequestQueue()

@@ -167,6 +167,12 @@ private final class Driver {
                 let partial = try? ByteReader.decode(Bytes(bytes[..<count]), decode)
                 #expect(partial == nil)
             }
+            // Damage gives an error or another value, and never traps.
+            for (index, byte) in bytes.indices.flatMap({ [($0, UInt8(0)), ($0, UInt8.max)] }) {
+                var damaged = bytes
+                damaged[index] = byte
+                _ = try? ByteReader.decode(damaged, decode)
+            }
         }
         let requests: [HubRequest] = [
             .publish(publication("a", isSharded: true)),

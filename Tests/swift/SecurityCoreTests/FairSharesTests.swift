@@ -54,4 +54,11 @@ import Testing
         #expect(shares.largest == "a" && shares.total == 10 && shares["c"] == 0)
         #expect(!shares.exceedsShare("c", adding: 3, limit: 10))
     }
+
+    @Test mutating func anItemThatSeveralUsersHoldCountsOnce() {
+        for user in ["a", "b", "c"] { shares.add(900, to: user) }
+        #expect(shares.admits(100, for: "a", limit: 1_000, used: 900))
+        #expect(!shares.admits(1, for: "a", limit: 1_000, used: 1_000))
+        #expect(shares.admits(250, for: "d", limit: 1_000, used: 1_000))
+    }
 }

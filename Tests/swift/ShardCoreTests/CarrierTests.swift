@@ -13,11 +13,13 @@ import Testing
         return String(repeating: "x", count: count - number.count) + number
     }
 
-    private static let tables = (1...Limits.tablesMax).map { number in
-        Table(
+    private static let tables = (1...Table.countMax).map { number in
+        var table = Table(
             id: TableID(UInt32(number)), name: text(number, Limits.tableNameBytesMax),
             partitioning: .hash(virtualRanges: UInt16(Limits.initialShardsMax)), engine: .lsm,
             replicas: 5, state: .active)
+        table.creator = UInt64(number)
+        return table
     }
 
     private static func node(_ number: Int) -> Node {

@@ -278,7 +278,7 @@ struct Operations: RecordOwner, Sendable {
         }
         finished.sort { (newest[$0] ?? $0, $1) < (newest[$1] ?? $1, $0) }
         let expired =
-            finished.dropLast(Self.finishedMax - 1) + siteRestores.dropLast(Limits.tablesMax)
+            finished.dropLast(Self.finishedMax - 1) + siteRestores.dropLast(Table.countMax)
         // They are deleted in one transaction.
         let surplus = Array(expired.prefix(Self.finishedMax))
         for id in surplus { records.remove(id) }

@@ -5,12 +5,13 @@ import ShardCore
 /// or controller, and which `TableProcedureRunner` carries out.
 enum TableCatalog {
     static func handle(
-        _ request: RequestID, _ body: TableRequest, _ flushes: inout DatabaseFlushes,
+        _ request: RequestID, _ body: TableRequest, of user: String?,
+        _ flushes: inout DatabaseFlushes,
         _ cluster: inout ClusterRecords, _ outbox: inout Outbox
     ) {
         guard outbox.isActive else { return outbox.respond(request, DatabaseError.notActive) }
         let waiter = TableProcedure.Waiter(
-            request: request, deadline: cluster.now + cluster.settings.requestDeadline)
+            request: request, deadline: cluster.now + cluster.settings.requestDeadline, user: user)
         switch body {
         case .create: create(waiter, body, &cluster, &outbox)
         case .drop(let name): drop(waiter, name, &cluster, &outbox)
@@ -55,7 +56,7 @@ enum TableCatalog {
         guard cluster.tables.lingering.table(named: name) == nil else {
             return followLingering(waiter, request, &cluster, &outbox)
         }
-        guard cluster.tables.total < cluster.settings.tablesMax else {
+        guard TableBudget(cluster).admitsTable(named: name, of: waiter.user) else {
             return refuse(
                 waiter, .tooLarge,
                 "a cluster can hold at most \(cluster.settings.tablesMax) tables; drop one first",
@@ -116,6 +117,8 @@ enum TableCatalog {
         takesHash: Bool = false, _ waiter: TableProcedure.Waiter, _ cluster: inout ClusterRecords,
         _ outbox: inout Outbox
     ) {
+        var table = table
+        table.creator = table.database == nil ? TableBudget(cluster).creator(waiter.user) : 0
         let created: [Shard]
         do throws(DatabaseError) {
             created = try ShardAllocator.newShards(
@@ -153,7 +156,7 @@ enum TableCatalog {
                 "the key is not a valid table name, so the hash cannot be converted to a table",
                 &outbox)
         }
-        guard cluster.tables.total < cluster.settings.tablesMax / 2 else {
+        guard TableBudget(cluster).admitsConversion(for: waiter.user) else {
             return refuse(
                 waiter, .tooLarge,
                 "hashes are converted to tables only while there are fewer than "

@@ -20,6 +20,8 @@ struct TableProcedure: Sendable {
     struct Waiter: Sendable {
         var request: RequestID
         var deadline: Instant
+        /// The user of the client that has asked; nil for an operator, or a router's own request.
+        var user: String?
         /// The error to respond with once the table has been removed, such as why its creation was abandoned.
         var refusal: DatabaseError?
     }

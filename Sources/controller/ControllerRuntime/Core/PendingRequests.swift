@@ -4,6 +4,7 @@ import ControllerCore
 import KVBase
 import Metrics
 import RPC
+import SecurityCore
 import ShardCore
 import WireProtocol
 
@@ -11,7 +12,7 @@ import WireProtocol
 final class PendingRequests {
     private enum Requester {
         /// A router's table request. It is repeatable if running it twice has the same effect as running it once.
-        case router(ConnectionID, token: UInt32, isRepeatable: Bool)
+        case router(ConnectionID, token: UInt32, isRepeatable: Bool, user: String?)
         case table(ConnectionID, token: UInt32, created: String?)
         case operation(ConnectionID, token: UInt32)
         case certificate((Result<CertificateGrant?, DatabaseError>) -> Void)
@@ -43,9 +44,7 @@ final class PendingRequests {
         _ request: TableRequest, for origin: RequestOrigin?, token: UInt32,
         of session: ControllerSession
     ) {
-        guard
-            session.requestsWaiting + session.held.count < ControllerSession.requestsWaitingMax
-        else {
+        guard hasRoom(for: origin?.user, in: session) else {
             return session.respond(
                 token, DatabaseError(.overloaded, "too many table requests are pending"))
         }
@@ -57,7 +56,23 @@ final class PendingRequests {
         audit.begin(request, for: origin, token, of: session)
         submit(
             request,
-            for: .router(session.id, token: token, isRepeatable: request.isRepeatable), of: session)
+            for: .router(
+                session.id, token: token, isRepeatable: request.isRepeatable, user: origin?.user),
+            of: session, user: origin?.user)
+    }
+
+    /// The users of a router share its pending requests. Its own requests count as those of one more user.
+    private func hasRoom(for user: String?, in session: ControllerSession) -> Bool {
+        let (count, limit) = (
+            session.requestsWaiting + session.held.count, ControllerSession.requestsWaitingMax
+        )
+        guard count >= limit else { return true }
+        var shares = FairShares<String>()
+        for case .router(session.id, _, _, let other) in waiting.values {
+            shares.add(1, to: other ?? "")
+        }
+        for held in session.held { shares.add(1, to: held.origin?.user ?? "") }
+        return shares.admits(1, for: user ?? "", limit: limit, used: count)
     }
 
     /// Submits the requests that waited until the session had its map.
@@ -75,13 +90,14 @@ final class PendingRequests {
     }
 
     private func submit(
-        _ request: TableRequest, for requester: Requester, of caller: any AdminCaller
+        _ request: TableRequest, for requester: Requester, of caller: any AdminCaller,
+        user: String? = nil
     ) {
         tableRequests.increment()
         caller.requestsWaiting += 1
         let id = add(requester)
         if let controller = core.controller, controller.isActive, !core.isStopping {
-            core.step(.tableRequest(id, request))
+            core.step(.tableRequest(id, request, user: user))
         } else {
             respond(to: id, core.notActiveError)
         }
@@ -127,7 +143,7 @@ final class PendingRequests {
 
     func respond(to request: RequestID, _ error: DatabaseError?) {
         switch waiting.removeValue(forKey: request) {
-        case .router(let id, let token, let isRepeatable):
+        case .router(let id, let token, let isRepeatable, _):
             let error = isRepeatable ? error : uncertain(error)
             audit.finish(error, token, of: id)
             guard let session = sessions[id] else { return }
@@ -144,7 +160,7 @@ final class PendingRequests {
 
     /// Sends a router the cluster-wide unique number that it asked for, which comes from the counter of node IDs.
     func respond(to request: RequestID, number: NodeID) {
-        guard case .router(let id, let token, _) = waiting.removeValue(forKey: request),
+        guard case .router(let id, let token, _, _) = waiting.removeValue(forKey: request),
             let session = sessions[id]
         else { return }
         session.requestsWaiting -= 1

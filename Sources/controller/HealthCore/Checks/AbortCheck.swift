@@ -10,6 +10,8 @@ public enum AbortCheck {
 
     /// Returns a finding for each affected database. `reports` has the series of all nodes, since leaders change.
     /// `tableName` is nil for a dropped table.
+    ///
+    /// It is only a notice, because any user can cause it, and must not be able to fail the operator's health checks.
     public static func findings(_ reports: [AbortedCommand], tableName: (TableID) -> String?)
         -> [Finding]
     {
@@ -27,7 +29,7 @@ public enum AbortCheck {
             }
             let list = repeated.map { "\($0.name) (\($0.count) times)" }.abbreviated(to: namesMax)
             var finding = Finding(
-                .commandsAborted, .impaired, about: [.table(name)],
+                .commandsAborted, .notice, about: [.table(name)],
                 text: "calls on table \(name) keep exceeding a limit, and have no effect: \(list)",
                 advice:
                     "the client's error names the limit; if the work is intended, such as a backlog, raise"

@@ -1,4 +1,6 @@
 import KVBase
+import SecurityCore
+import ShardCore
 
 /// Holds transactions until the records that they need from former owners are logged. One may name thousands of large records,
 /// so only some are requested at a time, and each is logged as it arrives. The transaction with the fewest keys left goes
@@ -53,7 +55,7 @@ public struct WaitingTransactions {
     /// The approximate limit for bytes requested, or logged and not yet applied. The group's other writes wait behind
     /// them.
     static let windowBytes = 16 << 20
-    /// The limit for the total size of waiting transactions.
+    /// The limit for the total size of waiting transactions, which users share.
     static let waitingBytesMax = 256 << 20
     /// The minimum size charged for a fetch or a waiting transaction, which limits them to 256 and 4,096.
     static let weightMin = 64 << 10
@@ -61,7 +63,7 @@ public struct WaitingTransactions {
     private let valueBytesMax: Int
     private var waiting: [Int: Waiting] = [:]
     private var lastNumber = 0
-    private var waitingBytes = 0
+    private var waitingBytes = FairShares<UserTag>()
     /// The numbers of the transactions that have keys left to request, the next one last.
     private var order: [Int] = []
     /// The requests in flight, by token. They outlive their transaction, because their responses still use the window.
@@ -84,7 +86,10 @@ public struct WaitingTransactions {
     public mutating func add(
         _ operation: Bytes, _ waiter: Waiter, needs: [(key: Key, need: Need)], deadline: Instant
     ) -> Bool {
-        guard waitingBytes + Self.weight(operation) <= Self.waitingBytesMax else { return false }
+        guard
+            waitingBytes.admits(
+                Self.weight(operation), for: waiter.user, limit: Self.waitingBytesMax)
+        else { return false }
         let wanted = Self.wanted(of: needs)
         let number = insert(operation, waiter, wanted, deadline)
         if wanted.isEmpty { end(number, \.ready) } else { lineUp(number) }
@@ -108,7 +113,7 @@ public struct WaitingTransactions {
         waiting[lastNumber] = Waiting(
             operation: operation, waiter: waiter, deadline: deadline, unasked: wanted[...],
             unansweredCount: wanted.count)
-        waitingBytes += Self.weight(operation)
+        waitingBytes.add(Self.weight(operation), to: waiter.user)
         return lastNumber
     }
 
@@ -148,7 +153,7 @@ public struct WaitingTransactions {
     private mutating func end(_ number: Int, _ outcome: (Waiting) -> Outcome) {
         guard let ended = waiting.removeValue(forKey: number) else { return }
         if !ended.unasked.isEmpty { order.removeAll { $0 == number } }
-        waitingBytes -= Self.weight(ended.operation)
+        waitingBytes.add(-Self.weight(ended.operation), to: ended.waiter.user)
         outcomes.append(outcome(ended))
     }
 

@@ -1,6 +1,7 @@
 // WATCH of a missing key: a key that was created and deleted again leaves no record to compare.
 
 import KVBase
+import SecurityCore
 import ShardCore
 
 /// Tokens that certify that a key has stayed missing. They exist only in the memory of the leader that issued them.
@@ -10,10 +11,11 @@ import ShardCore
 ///
 /// Keys are identified by the hash of their storage key. A collision can only invalidate a token.
 public struct AbsenceWatches: Sendable {
-    /// A key stays tracked until at least this many other keys have been watched.
+    /// A key stays tracked until at least this many other keys have been watched. Beyond that, the user with the
+    /// most tracked keys loses its oldest.
     public static let capacity = 65_536
 
-    private struct Watch {
+    private struct Watch: Sendable {
         /// Nil until a read finds the key missing, and again once the key is created.
         var token: Sequencer?
         /// The key's shard. It returns from another group, whose writes are not seen here, only with a higher epoch.
@@ -27,54 +29,47 @@ public struct AbsenceWatches: Sendable {
         }
     }
 
-    /// Two generations without a common key. The older one is dropped when the recent one is full.
-    private var recent: [UInt64: Watch] = [:]
-    private var older: [UInt64: Watch] = [:]
+    private var watches = FairCache<UserTag, UInt64, Watch>(limit: 2 * capacity)
 
     public init() {}
 
-    public var isEmpty: Bool { recent.isEmpty }
+    public var isEmpty: Bool { watches.isEmpty }
 
     /// Whether the sequencer is a token for a missing key. Tokens have the maximum time, which no record has.
     public static func isToken(_ sequencer: Sequencer) -> Bool { sequencer.time == .max }
 
     /// Call when the read of a WATCH is admitted, so that writes queued behind it are noticed.
-    public mutating func track(_ key: UInt64, in owned: OwnedShard) {
-        let known = recent.removeValue(forKey: key) ?? older.removeValue(forKey: key)
-        if recent.count >= Self.capacity { (older, recent) = (recent, [:]) }
-        recent[key] =
-            known.flatMap { $0.covers(owned) ? $0 : nil }
-            ?? Watch(shard: owned.shard.id, epoch: owned.lowestEpoch)
+    public mutating func track(_ key: UInt64, in owned: OwnedShard, for user: UserTag = .untagged) {
+        let fresh = Watch(shard: owned.shard.id, epoch: owned.lowestEpoch)
+        watches.update(key) { if !$0.covers(owned) { $0 = fresh } }
+        watches.insert(fresh, for: key, as: user)
     }
 
     /// Returns the token for a key that a WATCH has found missing. It is never valid unless the key is tracked.
     public mutating func token(for key: UInt64, nonce: UInt64) -> Sequencer {
-        if let token = (recent[key] ?? older[key])?.token { return token }
+        if let token = watches[key]?.token { return token }
         let token = Sequencer(
             time: .max, counter: UInt32(nonce >> 32),
             node: NodeID(UInt32(truncatingIfNeeded: nonce)))
-        recent[key]?.token = token
-        older[key]?.token = token
+        watches.update(key) { $0.token = token }
         return token
     }
 
     /// A write that may create the key was queued for the log entry `index`.
     public mutating func didQueueWrite(_ key: UInt64, at index: LogIndex) {
-        recent[key]?.lastWrite = index
-        older[key]?.lastWrite = index
+        watches.update(key) { $0.lastWrite = index }
     }
 
     public mutating func didCreate(_ key: UInt64) {
         guard !isEmpty else { return }
-        recent[key]?.token = nil
-        older[key]?.token = nil
+        watches.update(key) { $0.token = nil }
     }
 
     /// Whether the key has been missing since `token` was issued, and no pending write may create it.
     public func isValid(
         _ token: Sequencer, for key: UInt64, in owned: OwnedShard, isPending: (LogIndex) -> Bool
     ) -> Bool {
-        guard let watch = recent[key] ?? older[key] else { return false }
+        guard let watch = watches[key] else { return false }
         return watch.token == token && watch.covers(owned) && !isPending(watch.lastWrite)
     }
 }

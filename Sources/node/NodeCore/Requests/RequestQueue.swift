@@ -1,5 +1,6 @@
 import KVBase
 import ReplicationCore
+import SecurityCore
 import ShardCore
 
 /// The requests that a leader has admitted but not yet applied, in order of arrival.
@@ -16,7 +17,7 @@ public struct RequestQueue: Sendable {
     /// The most operations in one entry, except for a single larger transaction. Each may read from the disk while it is
     /// applied.
     public static let entryOperationsMax = 256
-    /// Most bytes of writes that wait for the end of a turn.
+    /// Most bytes of writes that wait for the end of a turn, which users share.
     public static let unloggedBytesMax = 64 << 20
     /// The approximate limit for the response bytes of the reads in one batch.
     public static let responseBytesMax = 4 << 20
@@ -184,7 +185,8 @@ public struct RequestQueue: Sendable {
     /// The number of the last batch that writes to any slot.
     private var lastWrite: UInt32?
     /// Bytes of the writes that are in no log yet.
-    public private(set) var unloggedBytes = 0
+    public var unloggedBytes: Int { unloggedShares.total }
+    private var unloggedShares = FairShares<UserTag>()
     /// The sum of `aloneCount` over all batches.
     private var aloneCount = 0
 
@@ -211,7 +213,8 @@ public struct RequestQueue: Sendable {
         _ operation: UnsafeRawBufferPointer, keyHash: UInt64?, _ waiter: Waiter,
         recordBytes: Int = 0, recordCount: Int = 1
     ) -> Bool {
-        guard unloggedBytes + operation.count <= Self.unloggedBytesMax else { return false }
+        guard unloggedShares.admits(operation.count, for: waiter.user, limit: Self.unloggedBytesMax)
+        else { return false }
         if !hasUnlogged
             || batches[batches.count - 1].recordCount + recordCount > Self.entryOperationsMax
             || batches[batches.count - 1].workBytes + operation.count + recordBytes
@@ -226,7 +229,7 @@ public struct RequestQueue: Sendable {
             batches[batches.count - 1].aloneCount += 1
             aloneCount += 1
         }
-        unloggedBytes += operation.count
+        unloggedShares.add(operation.count, to: waiter.user)
         if let keyHash { extendReach(Reach(written: operation.count), in: Self.slot(keyHash)) }
         return true
     }
@@ -248,7 +251,7 @@ public struct RequestQueue: Sendable {
     public mutating func extendEntry(_ operation: UnsafeRawBufferPointer, _ waiter: Waiter) {
         batches[batches.count - 1].append(operation, waiter)
         batches[batches.count - 1].recordCount += 1
-        unloggedBytes += operation.count
+        unloggedShares.add(operation.count, to: waiter.user)
     }
 
     /// Ensures that an entry is logged, an empty one if there are no writes: whatever is written later has a
@@ -393,7 +396,7 @@ public struct RequestQueue: Sendable {
             firstUnlogged += 1
             index = index.next()
         }
-        unloggedBytes = 0
+        unloggedShares.removeAll()
     }
 
     /// Marks as acknowledged, and returns, the writes with leader-only acknowledgement that are on this disk up to
@@ -472,7 +475,7 @@ public struct RequestQueue: Sendable {
         let removed = Array(unlogged)
         for batch in removed { aloneCount -= batch.aloneCount }
         batches.removeSubrange(firstUnlogged...)
-        unloggedBytes = 0
+        unloggedShares.removeAll()
         if hasLogged, !removed.isEmpty { reindexWrites(removed: UInt32(removed.count)) }
         return removed
     }

@@ -15,10 +15,12 @@ public struct Waiter: Sendable {
     public var acks: WriteAcks
     /// Whether the router has the leader's own acknowledgement, and gets a second one when a majority has the write.
     public var isAcknowledged = false
+    /// Whose share of a queue the request takes.
+    public var user: UserTag
 
     public init(
         slot: Int32, generation: UInt32, token: UInt64, received: UInt32 = 0,
-        kind: RequestKind = .get, acks: WriteAcks = .majority
+        kind: RequestKind = .get, acks: WriteAcks = .majority, user: UserTag = .untagged
     ) {
         self.slot = slot
         self.generation = generation
@@ -26,6 +28,7 @@ public struct Waiter: Sendable {
         self.received = received
         self.kind = kind
         self.acks = acks
+        self.user = user
     }
 
     /// The number in `UnconfirmedResponses` of a read that a majority has to confirm, else 0.

@@ -42,10 +42,11 @@ extension ValueUpdate {
 }
 
 extension WriteDecision {
-    /// The bytes that `operation` writes beyond its own, if it appends to a string or overwrites part of one.
+    /// The bytes that `operation` writes beyond its own, if it appends to a string or overwrites part of one. As
+    /// in `ProgramCharges`, rewriting as much as a write to an inline hash does is ordinary, and counts as 0.
     public func rewrittenBytes(by operation: ClientOperation) -> Int {
         guard case .putNew(let value) = effect, value.kind == .string,
-            value.content.count > operation.value.count
+            value.content.count > operation.value.count + Limits.smallHashBytes
         else { return 0 }
         var update: ValueUpdate?
         if operation.code == .update {

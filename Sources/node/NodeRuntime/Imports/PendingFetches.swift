@@ -2,6 +2,7 @@
 
 import KVBase
 import NodeCore
+import SecurityCore
 import ShardCore
 
 /// The fetches in flight, found in constant time by key for each request, and by token for each response.
@@ -28,8 +29,9 @@ struct PendingFetches {
 
     private var fetches: [UInt64: Fetch] = [:]
     private var tokens: [Key: UInt64] = [:]
-    private(set) var operationCount = 0
+    private var operationCounts = FairShares<UserTag>()
 
+    var operationCount: Int { operationCounts.total }
     var isEmpty: Bool { operationCount == 0 }
     var all: [Fetch] { fetches.sortedByKey.map(\.value) }
 
@@ -44,17 +46,21 @@ struct PendingFetches {
         tokens[Key(shard: shard, routedKey: routedKey)]
     }
 
+    func hasRoom(for user: UserTag) -> Bool {
+        operationCounts.admits(1, for: user, limit: ShardCopies.waitingOperationsMax)
+    }
+
     /// Adds a fetch, which must have an operation, and whose key must not be in flight already.
     mutating func insert(_ fetch: Fetch) {
         fetches[fetch.token] = fetch
         tokens[Key(shard: fetch.shard, routedKey: fetch.routedKey)] = fetch.token
-        operationCount += fetch.operations.count
+        for (_, waiter) in fetch.operations { operationCounts.add(1, to: waiter.user) }
     }
 
     /// Adds an operation to the existing fetch with this token.
     mutating func append(_ operation: Bytes, _ waiter: Waiter, to token: UInt64) {
         fetches[token]?.operations.append((operation, waiter))
-        operationCount += 1
+        operationCounts.add(1, to: waiter.user)
     }
 
     mutating func setAsked(_ token: UInt64, to time: Instant) { fetches[token]?.asked = time }
@@ -62,6 +68,6 @@ struct PendingFetches {
     mutating func remove(_ token: UInt64) {
         guard let fetch = fetches.removeValue(forKey: token) else { return }
         tokens[Key(shard: fetch.shard, routedKey: fetch.routedKey)] = nil
-        operationCount -= fetch.operations.count
+        for (_, waiter) in fetch.operations { operationCounts.add(-1, to: waiter.user) }
     }
 }

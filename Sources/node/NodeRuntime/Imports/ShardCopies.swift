@@ -1,5 +1,6 @@
 import KVBase
 import NodeCore
+import SecurityCore
 import ShardCore
 
 /// The requests of a leader that wait for the former owners of importing shards. They end with the leadership, since all
@@ -10,6 +11,7 @@ struct ShardCopies {
     static let responseWait = Nanoseconds.milliseconds(500)
     /// An operation whose record has not arrived in this time fails.
     static let operationWait = Nanoseconds.seconds(3)
+    /// Users share these two limits.
     static let waitingOperationsMax = 10_000
     static let waitingPagesMax = 256
 
@@ -49,6 +51,11 @@ struct ShardCopies {
     /// A counter that selects which replica of the former owner to ask. It advances when one does not answer.
     private(set) var turn = 0
     private var turnBegan = Instant.origin
+
+    func hasRoomForPage(of user: UserTag) -> Bool {
+        pages.reduce(into: FairShares<UserTag>()) { $0.add(1, to: $1.waiter.user) }
+            .admits(1, for: user, limit: Self.waitingPagesMax)
+    }
 
     var isIdle: Bool { pages.isEmpty && fetches.isEmpty && transactions.isEmpty }
 

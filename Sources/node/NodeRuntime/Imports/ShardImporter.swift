@@ -147,7 +147,7 @@ final class ShardImporter {
                 !owned.isNewest(try store.version(of: key.bytes), key.routedKey)
             else { return false }
         }
-        guard copies.fetches.operationCount < ShardCopies.waitingOperationsMax else {
+        guard copies.fetches.hasRoom(for: waiter.user) else {
             throw queueIsFull(
                 "requests are waiting for shard \(operation.shard), which is being copied")
         }
@@ -452,7 +452,7 @@ final class ShardImporter {
             }
         }
         guard !asked.isEmpty else { return false }
-        guard copies.pages.count < ShardCopies.waitingPagesMax else {
+        guard copies.hasRoomForPage(of: waiter.user) else {
             throw queueIsFull("list requests are waiting for shards that are being copied")
         }
         copies.pages.append(

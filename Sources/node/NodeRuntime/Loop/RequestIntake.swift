@@ -132,7 +132,8 @@ final class RequestIntake {
             count += 1
             let waiter = Waiter(
                 slot: session.slot, generation: session.generation, token: UInt64(token),
-                received: received, kind: RequestKind(operation.code), acks: operation.acks)
+                received: received, kind: RequestKind(operation.code), acks: operation.acks,
+                user: operation.user)
             observer?.didAccept(waiter)
             carryOut(operation, waiter, session)
             // These look into nothing yet, and are not worth a look at the clock.

@@ -23,22 +23,19 @@ struct ProgramMeter {
     ) {
         // A blocked command has paid for its attempt, and has no say in how often its wait is renewed.
         guard job.code != .wait else { return }
+        // What fits a slice of the loop is short, whatever the clocks of a busy machine say.
+        guard job.size != .short else { return }
         let requests = ProgramCharges.requests(for: time, commandCount: output?.runs.count ?? 1)
         intake.costs.surcharge(requests: requests, to: owned.shard.table, for: job.waiter)
     }
 
     /// Counts a program once, when it has its final output.
     func count(_ output: ProgramRunner.Output, of job: ProgramJob, in owned: OwnedShard) {
-        let commandBytes = job.program.byteCount / max(1, output.result.replies.count)
-        if let summary = job.summary {
-            countCommands(summary, bytes: commandBytes, of: job, in: owned)
-        } else {
-            countCommands(output, bytes: commandBytes, of: job, in: owned)
-        }
+        countCommands(output, of: job, in: owned)
         let sent = job.summary?.replyBytes ?? output.result.replies.reduce(0) { $0 + $1.count }
         let written =
             job.summary?.writtenBytes
-            ?? ProgramCharges.bytes(for: output.effects, sentBytes: job.program.byteCount)
+            ?? ProgramCharges.bytes(for: output, sentBytes: job.program.byteCount)
         intake.costs.surcharge(bytes: written, to: owned.shard.table, for: job.waiter)
         writes.counter.countResponse(bytes: sent, owned, job.waiter)
         intake.costs.load.add(bytes: sent, to: owned, group: raft.store.group)
@@ -48,47 +45,43 @@ struct ProgramMeter {
         }
     }
 
+    /// Counts each command, or the samples and totals that stand for the commands of a large output.
     private func countCommands(
-        _ summary: ProgramSummary, bytes: Int, of job: ProgramJob, in owned: OwnedShard
+        _ output: ProgramRunner.Output, of job: ProgramJob, in owned: OwnedShard
     ) {
+        let bytes = job.program.byteCount / max(1, output.result.replies.count)
+        // The commands share the CPU time in proportion to their durations, which are cheaper to read.
+        let total = job.summary?.duration ?? output.runs.reduce(.zero) { $0 + $1.duration }
         func cpuTime(for duration: Nanoseconds) -> Nanoseconds {
-            Nanoseconds(job.cpuTime.count.share(duration.count, of: max(1, summary.duration.count)))
+            Nanoseconds(job.cpuTime.count.share(duration.count, of: max(1, total.count)))
+        }
+        func count(_ key: Bytes, times: Int, duration: Nanoseconds) {
+            key.withUnsafeBytes(owned.partitioning.routedKey).withUnsafeBytes {
+                writes.counter.count(
+                    owned, routedKey: $0, isWrite: job.code.isWrite, bytes: bytes, times: times,
+                    job.waiter)
+                intake.costs.load.sample(
+                    $0, of: owned, group: raft.store.group, time: cpuTime(for: duration))
+            }
+        }
+        guard let summary = job.summary else {
+            for (key, run) in zip(output.keys, output.runs) {
+                count(key, times: 1, duration: run.duration)
+            }
+            for run in output.runs {
+                intake.costs.commandCosts.add(
+                    CommandCosts.Call(
+                        name: run.name, outcome: run.outcome, cpuTime: cpuTime(for: run.duration),
+                        duration: run.duration))
+            }
+            return
         }
         for sample in summary.keys {
-            sample.key.withUnsafeBytes(owned.partitioning.routedKey).withUnsafeBytes {
-                writes.counter.count(
-                    owned, routedKey: $0, isWrite: job.code.isWrite, bytes: bytes,
-                    times: sample.commandCount, job.waiter)
-                intake.costs.load.sample(
-                    $0, of: owned, group: raft.store.group, time: cpuTime(for: sample.duration))
-            }
+            count(sample.key, times: sample.commandCount, duration: sample.duration)
         }
         for var line in summary.lines {
             line.cpuTime = cpuTime(for: line.cpuTime)
             intake.costs.commandCosts.add(line)
-        }
-    }
-
-    private func countCommands(
-        _ output: ProgramRunner.Output, bytes: Int, of job: ProgramJob, in owned: OwnedShard
-    ) {
-        for key in output.keys {
-            key.withUnsafeBytes(owned.partitioning.routedKey).withUnsafeBytes {
-                writes.counter.count(
-                    owned, routedKey: $0, isWrite: job.code.isWrite, bytes: bytes, job.waiter)
-            }
-        }
-        // The commands share the CPU time in proportion to their durations, which are cheaper to read.
-        let duration = max(1, output.runs.reduce(0) { $0 + $1.duration.count })
-        for (index, run) in output.runs.enumerated() {
-            let time = Nanoseconds(job.cpuTime.count.share(run.duration.count, of: duration))
-            intake.costs.commandCosts.add(
-                CommandCosts.Call(
-                    name: run.name, outcome: run.outcome, cpuTime: time, duration: run.duration))
-            guard index < output.keys.count else { continue }
-            output.keys[index].withUnsafeBytes(owned.partitioning.routedKey).withUnsafeBytes {
-                intake.costs.load.sample($0, of: owned, group: raft.store.group, time: time)
-            }
         }
     }
 }

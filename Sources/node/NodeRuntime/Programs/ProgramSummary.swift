@@ -38,7 +38,7 @@ struct ProgramSummary: Sendable {
         guard divided != nil || count > Self.threshold else { return nil }
         (result, replyPieces) = (divided?.result ?? output.result.encode(), divided?.pieces)
         replyBytes = output.result.replies.reduce(0) { $0 + $1.count }
-        writtenBytes = ProgramCharges.bytes(for: output.effects, sentBytes: sentBytes)
+        writtenBytes = ProgramCharges.bytes(for: output, sentBytes: sentBytes)
         duration = runs.reduce(.zero) { $0 + $1.duration }
         sampleKeys(of: output)
         var indexes: [String: Int] = [:]

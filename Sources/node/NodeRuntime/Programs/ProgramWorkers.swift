@@ -107,13 +107,16 @@ final class ProgramWorkers {
             idleThreads.append(threads.last!)
         }
         let (id, limits) = (ticket.request.id, limits)
+        let followsSettings = context.formatVersion >= .longPrograms
         var share = limits
         if !ticket.request.isLarge { share.memoryBytes = Self.smallBytes }
         let evaluation = try WorkerEvaluation(
             program, threadClock: threadClock,
             enlarge: { [schedule] in schedule.value.withLock { $0.enlarge(id) } },
             makeView: { (thread) throws(DatabaseError) in
-                try makeView(ProgramBudget(limits, share: share, on: thread))
+                try makeView(
+                    ProgramBudget(
+                        limits, share: share, on: thread, followsSettings: followsSettings))
             })
         ticket.evaluation = evaluation
         context.metrics.longPrograms.increment()

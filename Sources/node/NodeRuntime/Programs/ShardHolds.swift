@@ -1,5 +1,6 @@
 import KVBase
 import NodeCore
+import SecurityCore
 import ShardCore
 import ValueCore
 
@@ -15,11 +16,11 @@ struct ShardHolds {
         /// The requests that have waited for the shard's former owner, and so arrived before `others` on their keys.
         var imported: [Request] = []
         var others: [Request] = []
-        var byteCount = 0
+        var byteCounts = FairShares<UserTag>()
     }
 
-    /// The most bytes that wait for one shard. A router leaves four times as much unanswered at a node, so it can
-    /// still reach other shards.
+    /// The most bytes that wait for one shard, which users share. A router leaves four times as much unanswered at a
+    /// node, so it can still reach other shards.
     static let waitingBytesMax = 16 << 20
     private static let overheadBytes = 64
 
@@ -55,14 +56,18 @@ struct ShardHolds {
     mutating func keep(_ operation: ClientOperation, _ waiter: Waiter) throws(DatabaseError) -> Bool
     {
         guard let shard = try Self.shards(of: operation).first(where: delays) else { return false }
-        guard holds[shard]!.byteCount < Self.waitingBytesMax else {
+        let byteCount = operation.bytes.count + Self.overheadBytes
+        guard
+            holds[shard]!.byteCounts.admits(
+                byteCount, for: waiter.user, limit: Self.waitingBytesMax)
+        else {
             throw DatabaseError(
                 .overloaded,
                 "too many requests wait for a long script or transaction on shard \(shard);"
                     + " nothing was applied")
         }
         var bytes = Bytes(operation.bytes)
-        holds[shard]!.byteCount += bytes.count + Self.overheadBytes
+        holds[shard]!.byteCounts.add(byteCount, to: waiter.user)
         if operation.flags.contains(.previousImported) {
             // The imported record may be outdated or lost when the request is admitted.
             bytes[ClientOperation.flagsOffset] &= ~OperationFlags.previousImported.lowByte

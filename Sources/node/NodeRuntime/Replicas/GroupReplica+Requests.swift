@@ -165,7 +165,7 @@ extension GroupReplica {
     ) throws(DatabaseError) -> Bool {
         let owned = try store.locate(operation)
         if operation.flags.contains(.watches) {
-            store.absenceWatches.track(stableHash(store.key.bytes), in: owned)
+            store.absenceWatches.track(stableHash(store.key.bytes), in: owned, for: waiter.user)
         }
         var isAdmitted = try importer.waitsForFormerOwner(operation, owned, waiter)
         if !isAdmitted { isAdmitted = try enqueue(operation, owned, waiter) }

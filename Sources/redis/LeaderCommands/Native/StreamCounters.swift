@@ -1,8 +1,8 @@
 import CollectionCore
 import KVBase
 
-/// Derives how many entries a consumer group has read and has left, from the counters of its stream. Deletions can
-/// make either unknown, under the same conditions as in Redis 7.0.
+/// Derives how many entries a consumer group has read, from the counters of its stream. Deletions can make that
+/// unknown, under the same conditions as in Redis 7.0.
 struct StreamCounters {
     private let history: StoredStream.History
     private let added: Int64
@@ -26,15 +26,6 @@ struct StreamCounters {
             count = entriesAdded(through: id)
         }
         return GroupProgress(lastDeliveredID: id, entriesRead: count)
-    }
-
-    /// The number of entries that a group has not read yet; nil if it is unknown.
-    func lag(of progress: GroupProgress) -> Int64? {
-        guard added > 0 else { return 0 }
-        if let count = progress.entriesRead, !hasDeletions(from: progress.lastDeliveredID) {
-            return added - count
-        }
-        return entriesAdded(through: progress.lastDeliveredID).map { added - $0 }
     }
 
     /// Whether XDEL has left a gap among the remaining entries, at `id` or later.

@@ -71,12 +71,11 @@ struct StreamInfo {
     }
 
     private func writeGroups() throws(DatabaseError) {
-        let counters = try StreamCounters(stream)
         try write(stream.groups.all()) { (group) throws(DatabaseError) in
             try beginMap(pairs: 6, named: group.name)
             write("consumers", try group.consumerCount())
             write("pending", try group.pendingCount())
-            write(group.progress, counters)
+            try write(group.progress, in: stream)
         }
     }
 
@@ -92,10 +91,9 @@ struct StreamInfo {
     }
 
     private func writeFullGroups(limit: Int) throws(DatabaseError) {
-        let counters = try StreamCounters(stream)
         try write(stream.groups.all()) { (group) throws(DatabaseError) in
             try beginMap(pairs: 7, named: group.name)
-            write(group.progress, counters)
+            try write(group.progress, in: stream)
             try writePending(of: nil, in: group, limit: limit)
             evaluation.reply.bulk("consumers")
             try write(group.consumers()) { (consumer) throws(DatabaseError) in
@@ -144,14 +142,18 @@ struct StreamInfo {
         try evaluation.write(name)
     }
 
-    private func write(_ progress: GroupProgress, _ counters: StreamCounters) {
+    private func write(_ progress: GroupProgress, in stream: StoredStream) throws(DatabaseError) {
         write("last-delivered-id", id: progress.lastDeliveredID)
-        for (name, count) in [
-            ("entries-read", progress.entriesRead), ("lag", counters.lag(of: progress)),
-        ] {
-            evaluation.reply.bulk(name)
-            if let count { evaluation.reply.integer(count) } else { evaluation.reply.null() }
+        evaluation.reply.bulk("entries-read")
+        if let count = progress.entriesRead {
+            evaluation.reply.integer(count)
+        } else {
+            evaluation.reply.null()
         }
+        // Redis derives it from the counters, which trimming and deletions make too high or unknown.
+        write(
+            "lag", stream.count - (try stream.count(below: progress.lastDeliveredID, orEqual: true))
+        )
     }
 
     private func write(_ name: String, _ number: some BinaryInteger) {

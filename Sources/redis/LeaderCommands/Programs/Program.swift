@@ -76,6 +76,8 @@ public struct Program: Sendable {
     public var transfer: TransferSize?
     public var pieces: [Bytes] = []
     public var scripts = ProgramScripts()
+    /// How much longer `commands` would be if each call had its script's source in place of the digest. Not encoded.
+    public var inlinedScriptBytes = 0
 
     public init(version: RESPVersion) { self.version = version }
 
@@ -84,7 +86,11 @@ public struct Program: Sendable {
     /// The size of those that travel in the request.
     public var inlineByteCount: Int { commands.count + scripts.byteCount }
 
-    public func encode() -> Bytes {
+    public func encode() -> Bytes { encodeForQuotas().bytes }
+
+    /// Also returns how many of the bytes quotas do not count: they charge at most the size at format version 6, so that
+    /// an upgrade makes no command cost more.
+    public func encodeForQuotas() -> (bytes: Bytes, unchargedBytes: Int) {
         var writer = ByteWriter(reserving: inlineByteCount + 64)
         writer.write(version.rawValue)
         writer.write(isTransaction)
@@ -104,6 +110,7 @@ public struct Program: Sendable {
             writer.write(blocking.duration.count)
         }
         writer.write(commands)
+        let chargedBytes = writer.count + inlinedScriptBytes
         if let registration {
             writer.write(Field.registration.rawValue)
             writer.write(registration)
@@ -126,7 +133,8 @@ public struct Program: Sendable {
             channelRules.encode(into: &writer)
         }
         if reportsShardingObstacles { writer.write(Field.reportsShardingObstacles.rawValue) }
-        return writer.take()
+        let unchargedBytes = max(0, writer.count - chargedBytes)
+        return (writer.take(), unchargedBytes)
     }
 
     public init(_ bytes: UnsafeRawBufferPointer) throws(DatabaseError) {

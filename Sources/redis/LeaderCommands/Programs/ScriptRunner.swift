@@ -76,7 +76,8 @@ final class ScriptRunner {
                     "the node does not know the command '\(command.text(0).prefix(64))'")
             }
             var reply = RESPWriter(version: program.version)
-            try ScriptStore(workspace: workspace, engine: engine).run(command, into: &reply)
+            try ScriptStore(workspace: workspace, engine: engine, user: program.user).run(
+                command, into: &reply)
             return reply.take()
         } catch {
             return RESPWriter.encode(error)

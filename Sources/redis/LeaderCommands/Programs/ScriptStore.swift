@@ -1,19 +1,21 @@
 // The scripts that SCRIPT LOAD has stored in a database.
 //
-// Each is a record under its digest in hexadecimal. An index record lists the digests, oldest first.
+// Each is a record under its digest in hexadecimal. An index record lists the digests, oldest first. From format
+// version 7, another record lists the users that loaded them.
 
 import KVBase
 import RESP
 import RedisCommands
 
 struct ScriptStore {
-    /// The most stored scripts. Loading another evicts the oldest, which clients load again after NOSCRIPT.
-    static let countMax = 1_024
     static let sourceBytesMax = 256 << 10
-    private static let digestBytes = 40
+    /// Takes the place of a digest in the key of the record that lists the users.
+    private static let usersName = Bytes("users".utf8)
 
     let workspace: Workspace
     let engine: any ScriptEngine
+    /// As in `Program.user`.
+    let user: String
 
     func run(_ command: ParsedCommand, into reply: inout RESPWriter) throws(DatabaseError) {
         if command.argument(1, is: "LOAD"), command.count == 3 {
@@ -30,7 +32,7 @@ struct ScriptStore {
                 || command.count == 3
                     && (command.argument(2, is: "ASYNC") || command.argument(2, is: "SYNC"))
         {
-            try keepNewest(0, of: workspace.script([]) ?? [])
+            try flush()
             reply.ok()
         } else {
             throw .syntax
@@ -55,16 +57,27 @@ struct ScriptStore {
             throw DatabaseError(.invalidRequest, problem)
         }
         try workspace.setScript(digest, to: Bytes(source))
-        try keepNewest(Self.countMax, of: (workspace.script([]) ?? []) + digest)
+        var index = try index()
+        // Clients load an evicted script again after NOSCRIPT.
+        for evicted in index.append(digest, of: user) { try workspace.setScript(evicted, to: nil) }
+        try workspace.setScript([], to: index.encodedDigests)
+        try store(users: index.encodedUsers)
         return digest
     }
 
-    private func keepNewest(_ count: Int, of index: Bytes) throws(DatabaseError) {
-        var index = index[...]
-        while index.count > count * Self.digestBytes {
-            try workspace.setScript(Bytes(index.prefix(Self.digestBytes)), to: nil)
-            index = index.dropFirst(Self.digestBytes)
-        }
-        try workspace.setScript([], to: index.isEmpty ? nil : Bytes(index))
+    private func flush() throws(DatabaseError) {
+        for digest in try index().digests { try workspace.setScript(digest, to: nil) }
+        try workspace.setScript([], to: nil)
+        try store(users: nil)
+    }
+
+    private func index() throws(DatabaseError) -> ScriptIndex {
+        try ScriptIndex(
+            digests: workspace.script([]) ?? [], users: workspace.script(Self.usersName) ?? [])
+    }
+
+    private func store(users: Bytes?) throws(DatabaseError) {
+        guard try workspace.script(Self.usersName) != users else { return }
+        try workspace.setScript(Self.usersName, to: users)
     }
 }

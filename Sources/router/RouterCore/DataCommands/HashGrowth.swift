@@ -1,4 +1,5 @@
 import KVBase
+import WireProtocol
 
 /// Decides when a large inline hash becomes a table. That applies where hashes cannot have pages: with `hashes.convert`,
 /// while `_keys` is split, and below format version 6.
@@ -97,17 +98,19 @@ struct HashGrowth {
 
 extension Router {
     /// Records that an update has left an inline hash large. The hash is converted in the background if it stays large.
-    func recordLargeHash(_ name: Bytes, isNew: Bool) {
+    func recordLargeHash(_ name: Bytes, isNew: Bool, of connection: Connection) {
         // The response may predate the hash's conversion.
         let canGrow = name.withUnsafeBytes {
             Limits.isValidTableName($0) && core.map.clientTable(named: $0) == nil
         }
-        if canGrow, growth.recordLarge(name, isNew: isNew, now: now) { grow(name) {} }
+        if canGrow, growth.recordLarge(name, isNew: isNew, now: now) {
+            grow(name, for: connection.origin) {}
+        }
     }
 
     /// Converts an inline hash to a table. `then` runs whether or not that succeeds.
-    func grow(_ name: Bytes, _ then: @escaping () -> Void) {
-        ensureTable(name, isHash: true) { [unowned self] error in
+    func grow(_ name: Bytes, for origin: RequestOrigin, _ then: @escaping () -> Void) {
+        ensureTable(name, isHash: true, for: origin) { [unowned self] error in
             // A hash that was deleted meanwhile may be converted if it is created again.
             let error = error?.code == .tableNotFound ? nil : error
             if growth.end(name, error, now: now), let error {

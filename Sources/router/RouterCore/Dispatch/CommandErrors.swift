@@ -46,6 +46,13 @@ extension DatabaseError {
                 + " MULTI or after EXEC")
     }
 
+    static func needsFormatVersion7InTransaction(_ spec: CommandSpec) -> DatabaseError {
+        DatabaseError(
+            .refused,
+            "\(spec.name.uppercased()) is not allowed within a transaction below cluster format version 7:"
+                + " send it before MULTI or after EXEC, or see kvctl upgrade status")
+    }
+
     static let keyspaceMissing = DatabaseError(
         .unavailable,
         "string keys are not available yet: their internal table is not in the cluster map; nothing was applied"

@@ -189,7 +189,7 @@ final class InlineHashExecutor {
         }
         if hash.isLarge, target != .records, evaluation.convertsByGrowth {
             try replay.withCommand(of: slot) {
-                router.recordLargeHash($0.bytes(1), isNew: !hash.existed)
+                router.recordLargeHash($0.bytes(1), isNew: !hash.existed, of: pipeline.connection)
             }
         }
         var format = id.definition.reply

@@ -27,7 +27,8 @@ final class OperationSender {
     func submit(
         _ code: OperationCode, _ flags: OperationFlags, _ expected: Sequencer?,
         _ route: ClusterMap.Route, _ key: UnsafeRawBufferPointer,
-        _ value: UnsafeRawBufferPointer, _ destination: Destination, piecesBytes: Int = 0
+        _ value: UnsafeRawBufferPointer, _ destination: Destination, piecesBytes: Int = 0,
+        unchargedBytes: Int = 0
     ) {
         // A longer key would make the node close the connection, which all clients share.
         guard key.count <= Limits.keyBytesMax else {
@@ -53,7 +54,8 @@ final class OperationSender {
             return pipeline.respond(destination, late)
         }
         let byteCount = key.count + value.count + piecesBytes
-        usage.charge(route, isWrite: code.isWrite, byteCount, destination)
+        usage.charge(
+            route, isWrite: code.isWrite, byteCount, destination, unchargedBytes: unchargedBytes)
         let error = router.core.submit(
             code, flags: flags, expected: expected, route: route, key: key, value: value,
             for: destination, now: router.now)

@@ -90,7 +90,7 @@ final class TableWaiter {
             }
             return isDenied ? .permissionWithdrawn : nil
         }
-        let origin = database?.hasTables == false ? connection.origin : nil
+        let origin = database == .zero ? nil : connection.origin
         router.ensureTable(name, isHash: isHash, for: origin, unless: objection) {
             [weak self] error in
             guard let self, pipeline.mode == .waitingForTable else { return }
@@ -140,7 +140,7 @@ final class TableWaiter {
     /// Executes the command again when its hash has become a table, or is known to stay as it is.
     func awaitGrowth(_ command: ParsedCommand) {
         pipeline.postpone(command, .waitingForTable)
-        router.grow(command.bytes(1)) { [weak self] in
+        router.grow(command.bytes(1), for: connection.origin) { [weak self] in
             guard let self, pipeline.mode == .waitingForTable else { return }
             pipeline.deferred.learn(isHash: true)
             pipeline.proceed()

@@ -11,6 +11,7 @@ struct ProgramBatch {
     private(set) var commands: Bytes = []
     private(set) var pieces = Pieces()
     private(set) var scripts = ProgramScripts()
+    private(set) var inlinedScriptBytes = 0
     private(set) var count = 0
     /// The program writes or reads at a quorum, so it must pass through the log.
     private(set) var isLogged = false
@@ -61,6 +62,7 @@ struct ProgramBatch {
         } else {
             command.encode(into: &commands)
         }
+        inlinedScriptBytes += command.inlinedScriptBytes
         count += 1
         isLogged = isLogged || command.isWrite || command.needsQuorum
         needsRules = needsRules || command.needsRules

@@ -143,7 +143,8 @@ final class ProgramExecutor {
     /// Whether the command is a script whose source or arguments name PUBLISH or SPUBLISH.
     private func mayPublish(_ queued: QueuedCommand, _ command: ParsedCommand) -> Bool {
         guard let digest = queued.scriptDigest else { return false }
-        guard let source = router.scriptCache.source(of: digest) else { return true }
+        guard let source = router.scriptCache.source(of: digest, for: pipeline.connection.user)
+        else { return true }
         let name = Bytes("publish".utf8)
         return source.indices.dropLast(name.count - 1).contains { start in
             // The bit turns ASCII letters into lower case.

@@ -70,6 +70,7 @@ final class ProgramSender {
         var program = Program(version: pipeline.version)
         (program.commands, program.scripts) = (batch.commands, batch.scripts)
         if !batch.pieces.isEmpty { program.transfer = batch.pieces.size }
+        program.inlinedScriptBytes = batch.inlinedScriptBytes
         program.convertsHashes = convertsHashes
         if batch.needsRules { connection.prepareScripts(of: &program) }
         return program
@@ -77,13 +78,13 @@ final class ProgramSender {
 
     /// Encodes a program for `database`, or for the selected database if that is nil.
     func encode(_ program: consuming Program, for database: DatabaseID? = nil) throws(DatabaseError)
-        -> Bytes
+        -> (bytes: Bytes, unchargedBytes: Int)
     {
         program.largeHashes = evaluation.largeHashes(in: database ?? keyspace.database)
         program.droppedTable = droppedTable
         if router.formatVersion >= .fairShares { program.user = connection.userName }
-        let encoded = program.encode()
-        guard encoded.count <= Limits.programBytesMax + ProgramBatch.pipelineBytesMax else {
+        let encoded = program.encodeForQuotas()
+        guard encoded.bytes.count <= Limits.programBytesMax + ProgramBatch.pipelineBytesMax else {
             throw Self.tooLarge
         }
         return encoded
@@ -97,10 +98,12 @@ final class ProgramSender {
         let code: OperationCode = program.blocking != nil ? .wait : isLogged ? .execute : .query
         let piecesBytes = program.transfer?.byteCount ?? 0
         guard piecesBytes <= TransferSize.bytesMax else { throw .tooManyQueuedCommands }
-        let encoded = try encode(program, for: database)
+        let (encoded, unchargedBytes) = try encode(program, for: database)
         if let pieces { try router.outgoing.add(pieces, of: connection.user, for: destination) }
         encoded.withUnsafeBytes {
-            sender.submit(code, [], nil, route, .noBytes, $0, destination, piecesBytes: piecesBytes)
+            sender.submit(
+                code, [], nil, route, .noBytes, $0, destination, piecesBytes: piecesBytes,
+                unchargedBytes: unchargedBytes)
         }
     }
 
@@ -153,7 +156,9 @@ final class ProgramSender {
     /// Publishes the messages of a program that has committed, and schedules the conversion of its large hashes.
     func didCommit(_ result: ProgramResult) {
         router.sharding.count(result.shardingObstacles, in: keyspace.database)
-        for hash in result.largeHashes { router.recordLargeHash(hash.key, isNew: hash.isNew) }
+        for hash in result.largeHashes {
+            router.recordLargeHash(hash.key, isNew: hash.isNew, of: connection)
+        }
         for message in result.messages {
             router.publish(
                 message.payload, to: message.channel, isSharded: message.isSharded, from: connection

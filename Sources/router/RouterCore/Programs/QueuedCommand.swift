@@ -71,6 +71,15 @@ struct QueuedCommand {
         encoded.count + (inlined.map { $0.head.count + $0.source.count + 16 } ?? 0)
     }
 
+    /// How much longer the command is with the source of `script` in place of its digest.
+    var inlinedScriptBytes: Int {
+        guard let script else { return 0 }
+        func argumentBytes(_ count: Int) -> Int { count + String(count).utf8.count }
+        // The name of the command also loses the letters SHA, and that of EVALSHA_RO a digit of its length.
+        return argumentBytes(script.source.count) - argumentBytes(script.digest.count)
+            - (isWrite ? 3 : 4)
+    }
+
     mutating func replace(with arguments: [Bytes]) {
         encoded = []
         CommandEncoder.append(arguments, to: &encoded)

@@ -8,24 +8,16 @@ struct ScriptCache {
     private static let bytesMax = 32 << 20
     private static let overheadBytes = 256
 
-    /// The sources that were used recently. When `recent` is full it replaces `older`, whose entries are dropped.
-    private var recent: [HashedBytes: Bytes] = [:]
-    private var older: [HashedBytes: Bytes] = [:]
-    private var recentBytes = 0
+    private var sources = FairCache<UserKey, HashedBytes, Bytes>(limit: bytesMax)
 
-    mutating func source(of digest: Bytes) -> Bytes? {
-        let key = HashedBytes(digest)
-        if let source = recent[key] { return source }
-        guard let source = older.removeValue(forKey: key) else { return nil }
-        insert(source, for: digest)
-        return source
+    mutating func source(of digest: Bytes, for user: UserKey) -> Bytes? {
+        sources.use(HashedBytes(digest), as: user)
     }
 
-    mutating func insert(_ source: Bytes, for digest: Bytes) {
-        if recentBytes > Self.bytesMax / 2 { (older, recent, recentBytes) = (recent, [:], 0) }
-        if recent.updateValue(source, forKey: HashedBytes(digest)) == nil {
-            recentBytes += source.count + Self.overheadBytes
-        }
+    /// A digest that is known keeps its source.
+    mutating func insert(_ source: Bytes, for digest: Bytes, of user: UserKey) {
+        sources.insert(
+            source, for: HashedBytes(digest), weight: source.count + Self.overheadBytes, as: user)
     }
 }
 
@@ -101,22 +93,22 @@ final class ScriptResolver {
     private func remember(_ source: UnsafeRawBufferPointer) -> ProgramScripts.Script {
         let digest = ScriptCommands.text(ofDigest: router.host.sha1(source))
         // The bytes are compared, so that a source with a colliding digest cannot run in place of this one.
-        if let cached = router.scriptCache.source(of: digest),
+        if let cached = router.scriptCache.source(of: digest, for: connection.user),
             cached.withUnsafeBytes({ compareBytes($0, source) }) == 0
         {
             return ProgramScripts.Script(digest: digest, source: cached)
         }
         let script = ProgramScripts.Script(digest: digest, source: Bytes(source))
-        if router.scriptCache.source(of: digest) == nil {
-            router.scriptCache.insert(script.source, for: digest)
-        }
+        router.scriptCache.insert(script.source, for: digest, of: connection.user)
         return script
     }
 
     private func source(for command: ParsedCommand, _ enqueue: (QueuedCommand) -> Void) -> Bytes? {
         let digest = ScriptCommands.digest(command[1])
         if let digest {
-            if let source = router.scriptCache.source(of: digest) { return source }
+            if let source = router.scriptCache.source(of: digest, for: connection.user) {
+                return source
+            }
             guard let found = self.found[digest] else {
                 lookUp(digest, for: command, enqueue)
                 return nil
@@ -143,7 +135,7 @@ final class ScriptResolver {
     /// Handles the reply to a lookup, which is a bulk string, a null or an error.
     func didLookUp(_ digest: Bytes, _ reply: Bytes, _ slot: UInt32) {
         let source = try? RESPReply(parsing: reply).bytes
-        if let source { router.scriptCache.insert(source, for: digest) }
+        if let source { router.scriptCache.insert(source, for: digest, of: connection.user) }
         found[digest] = .some(source)
         pipeline.finish(slot) { _ in }
         pipeline.proceed()

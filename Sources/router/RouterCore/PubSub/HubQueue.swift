@@ -1,5 +1,6 @@
 import KVBase
 import PubSubCore
+import SecurityCore
 
 /// A request to the hub, from its submission to its result.
 final class HubCall {
@@ -61,13 +62,16 @@ struct HubQueue {
     var isEmpty: Bool { lanes.isEmpty }
     var nextDeadline: Instant { lanes.reduce(.distantFuture) { min($0, $1.calls.nextDeadline) } }
 
+    private var shares: FairShares<String> {
+        lanes.reduce(into: FairShares()) { $0.add($1.calls.weight, to: $1.user ?? "") }
+    }
+
     /// False if the call's user has used its share.
     mutating func append(_ call: HubCall) -> Bool {
-        let own = lanes.first { $0.user == call.user }?.calls.weight ?? 0
-        let total = lanes.reduce(0) { $0 + $1.calls.weight }
+        // The shares are collected only for a full queue.
         guard
-            PubSubLimits.isWithinShare(
-                own: own + call.weight, total: total + call.weight, limit: Self.weightMax)
+            lanes.reduce(call.weight, { $0 + $1.calls.weight }) <= Self.weightMax
+                || shares.admits(call.weight, for: call.user ?? "", limit: Self.weightMax)
         else { return false }
         let index = lane(of: call.user)
         lanes[index].calls.append(call)

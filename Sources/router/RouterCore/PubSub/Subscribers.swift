@@ -1,5 +1,6 @@
 import KVBase
 import PubSubCore
+import SecurityCore
 
 /// The subscriptions of this router's clients. They change when the hub confirms a request, and so in the hub's order.
 final class Subscribers {
@@ -118,16 +119,18 @@ final class Subscribers {
     func enforceTotal() {
         let backlogs = sessions.map { (session: $0, bytes: $0.executors.pushes.unreadBytes) }
         unreadBound = backlogs.reduce(0) { $0 + $1.bytes }
-        // A subscriber's rank is what its user still holds when the user's larger backlogs are gone.
         let hasShares = router.formatVersion >= .hubHandovers
-        var held: [String: Int] = [:]
-        let ranked = backlogs.sorted { $0.bytes < $1.bytes }.map { session, bytes in
-            let user = hasShares ? session.connection.userName : ""
-            held[user, default: 0] += bytes
-            return (session: session, bytes: bytes, rank: held[user]!)
+        var shares = FairShares<UserKey>()
+        // Each user's backlogs, with the largest last.
+        var held: [UserKey: [(session: ClientSession, bytes: Int)]] = [:]
+        for backlog in backlogs.sorted(by: { $0.bytes < $1.bytes }) {
+            let user = hasShares ? backlog.session.connection.user : .default
+            shares.add(backlog.bytes, to: user)
+            held[user, default: []].append(backlog)
         }
-        for (session, bytes, _) in ranked.sorted(by: { $0.rank > $1.rank }) {
-            guard unreadBound > Self.totalUnreadBytesMax / 4 * 3 else { return }
+        while unreadBound > Self.totalUnreadBytesMax / 4 * 3, let user = shares.largest {
+            let (session, bytes) = held[user]!.removeLast()
+            shares.add(-bytes, to: user)
             unreadBound -= bytes
             evict(session)
         }

@@ -131,9 +131,16 @@ public final class Router {
     private func renewAccess(_ state: SecurityState, _ formerAuthorities: [Bytes]) {
         access = AccessPolicy(
             state, ownPasswords: settings.ownPasswords, formerAuthorities: formerAuthorities)
+        tagUsers()
         var accountCache: [Bytes: Account?] = [:]
         for session in clients.all {
             session.authenticator.accessDidChange(accountCache: &accountCache)
+        }
+    }
+
+    private func tagUsers() {
+        if formatVersion >= .fairShares {
+            core.tagUsers(access.state.users.map { UserKey($0.name) })
         }
     }
 
@@ -143,6 +150,7 @@ public final class Router {
     public func raiseFormatVersion(to announced: FormatVersion) {
         formatVersion = max(formatVersion, announced)
         if formatVersion >= .loggedUpdates { core.numberWrites(as: name) }
+        if core.userTags.isEmpty { tagUsers() }
     }
 
     /// Nodes support plain keys, TTLs and transactions.
@@ -420,7 +428,7 @@ public final class Router {
 
     /// Creates a table with the default options or, if `isHash`, from the inline hash of that name. Concurrent callers
     /// share one request. While that waits for a controller, it is withdrawn if every caller's `objection` returns an
-    /// error. The audit log names the `origin` of the first caller.
+    /// error. The audit log names the `origin` of the first caller, and the table counts for its user.
     func ensureTable(
         _ name: Bytes, isHash: Bool, for origin: RequestOrigin? = nil,
         unless objection: @escaping () -> DatabaseError? = { nil },

@@ -101,6 +101,7 @@ struct PendingOperation {
 /// A client's pending operations, in order of submission.
 struct ClientState {
     var user = UserKey.default
+    var userTag = UserTag.untagged
     var isOpen = false
     var first = PendingOperation.none
     var last = PendingOperation.none

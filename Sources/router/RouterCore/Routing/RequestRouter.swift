@@ -64,6 +64,8 @@ public struct RequestRouter {
     var newest = PendingOperation.none
     var clients: [ClientState] = []
     var freeClients: [UInt32] = []
+    /// Empty until the format version supports tags. The dictionary is never iterated.
+    var userTags: [UserKey: UserTag] = [:]
     /// Clients with held operations, in order of the first hold.
     var heldClients: [UInt32] = []
     /// The last held operation for each `orderKey`.
@@ -115,6 +117,7 @@ public struct RequestRouter {
     mutating func openClient() -> UInt32 {
         var state = ClientState()
         state.isOpen = true
+        state.userTag = userTags[.default] ?? .untagged
         if let reused = freeClients.popLast() {
             // A client that is still in the list of those with held operations stays there once.
             state.isListedAsHeld = clients[Int(reused)].isListedAsHeld
@@ -126,7 +129,17 @@ public struct RequestRouter {
     }
 
     /// Sets the user that pays for the client's further operations.
-    mutating func setUser(_ user: UserKey, of client: UInt32) { clients[Int(client)].user = user }
+    mutating func setUser(_ user: UserKey, of client: UInt32) {
+        clients[Int(client)].user = user
+        clients[Int(client)].userTag = userTags[user] ?? .untagged
+    }
+
+    /// Tags further operations with their user. All routers must pass the users in the same order.
+    mutating func tagUsers(_ users: [UserKey]) {
+        let tags = ([.default] + users).enumerated().map { ($1, UserTag(position: $0)) }
+        userTags = Dictionary(tags) { first, _ in first }
+        for client in clients.indices { setUser(clients[client].user, of: UInt32(client)) }
+    }
 
     /// Forgets a client. Its held operations are dropped, and the responses to its sent ones will be ignored.
     mutating func closeClient(_ client: UInt32) {
@@ -163,7 +176,7 @@ public struct RequestRouter {
             ClientOperation.headerByteCount + (number == nil ? 0 : RequestNumber.byteCount)
             + (expected == nil ? 0 : Sequencer.byteCount) + key.count + value.count
         let client = Int(destination.client)
-        let user = clients[client].user
+        let (user, tag) = (clients[client].user, clients[client].userTag)
         guard pendingBytesByUser.admits(byteCount, for: user, limit: tuning.pendingBytesMax) else {
             counters.failed += 1
             counters.refusedFull += 1
@@ -221,14 +234,15 @@ public struct RequestRouter {
             batches[Int(batch)].writer.writeOperation(
                 group: route.location.group, shard: route.location.shard,
                 epoch: route.location.epoch, code: code, flags: flags, number: number,
-                expected: expected, key: key, value: value)
+                expected: expected, user: tag, key: key, value: value)
             sealIfFull(link)
             return nil
         }
         var own = ByteWriter(reserving: byteCount)
         own.writeOperation(
             group: route.location.group, shard: route.location.shard, epoch: route.location.epoch,
-            code: code, flags: flags, number: number, expected: expected, key: key, value: value)
+            code: code, flags: flags, number: number, expected: expected, user: tag, key: key,
+            value: value)
         keep(own, for: index)
         if link != PendingOperation.none, !hasEarlierOnKey(index) {
             // The map changed since the client's earlier operations left, but none is for this key.

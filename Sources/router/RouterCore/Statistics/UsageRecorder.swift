@@ -47,10 +47,11 @@ final class UsageRecorder {
     }
 
     /// Counts a request of `byteCount` bytes along `route` in the usage, load history and quotas, and notes its table
-    /// and shard in the destination's reply slot. `isAdditionalKey` marks a further key of a multi-key request.
+    /// and shard in the destination's reply slot. `isAdditionalKey` marks a further key of a multi-key request. Quotas
+    /// do not count `unchargedBytes` of the request.
     func charge(
         _ route: ClusterMap.Route, isWrite: Bool, _ byteCount: Int, _ destination: Destination,
-        isAdditionalKey: Bool = false, isQuorum: Bool = false
+        isAdditionalKey: Bool = false, isQuorum: Bool = false, unchargedBytes: Int = 0
     ) {
         if unreported.table != route.table { use(route.table) }
         let isMeasured = router.receivesCosts && !isQuorum
@@ -61,7 +62,7 @@ final class UsageRecorder {
         pipeline.replies.recordDestination(route.table, shard, in: destination.slot)
         if router.quotas.hasQuotas {
             chargeQuotas(
-                isAdditionalKey ? .additionalKey : .request(bytes: byteCount),
+                isAdditionalKey ? .additionalKey : .request(bytes: byteCount - unchargedBytes),
                 slot: destination.slot)
         }
     }

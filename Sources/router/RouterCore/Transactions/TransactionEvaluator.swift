@@ -141,7 +141,7 @@ final class TransactionEvaluator {
         }
         guard batch.pieces.isEmpty else { throw .transactionTooLarge }
         let destination = pipeline.destination(pending.slot, ProgramSender.part)
-        let encoded = try programSender.encode(program)
+        let (encoded, unchargedBytes) = try programSender.encode(program)
         // The key serves only to name the program's place in an error.
         (key ?? []).withUnsafeBytes { key in
             encoded.withUnsafeBytes {
@@ -152,7 +152,7 @@ final class TransactionEvaluator {
         if let obstacle = plan.obstacle, case .apart = obstacle, pending.need == .records {
             return didFail(plans.error(for: obstacle))
         }
-        if plan.obstacle == nil { charge(.request(bytes: encoded.count)) }
+        if plan.obstacle == nil { charge(.request(bytes: encoded.count - unchargedBytes)) }
         plans.submit(plan, destination)
     }
 

@@ -107,10 +107,12 @@ final class TransactionExecutor {
         where id.listsKeys
             && (keyspace.isSharded || !router.core.map.isUndivided(keyspace.database)):
             refuse(KeyListing.needsOneShard(id.spec, isSharded: keyspace.isSharded))
+        case .queue where id.listsKeys && !mayHave(.keyspacePrograms):
+            refuse(.needsFormatVersion7InTransaction(id.spec))
         // Until the format version is known, commands that depend on it are queued, and EXEC waits for it.
         case .queue
         where keyspace.isBarrier(command, id) && (router.knowsFormatVersion || !id.traits.scansHash)
-            && !(id.listsKeys && mayHave(.keyspacePrograms))
+            && !id.listsKeys
             && (id.traits.handler != .exchange || router.formatVersion < .tableSwaps):
             refuse(.refusedInTransaction(id.spec))
         case .queue where databases.selectsAnother(command, id):

@@ -78,6 +78,63 @@ import WireProtocol
         #expect(clients.count { $0.takeReplies().last == "-TRYAGAIN" } == 40)
     }
 
+    /// Routers encode programs at format version 6 as release 0.4 does.
+    @Test(arguments: [
+        ["SCARD a"], ["EVAL return(1) 1 a"], ["EVAL_RO return(1) 0"],
+        ["MULTI", "SCARD a", "EVAL x 0", "EXEC"],
+        ["EVAL \(String(repeating: "x", count: 1_000)) 0"], ["SET a 1"],
+    ])
+    func aRequestCostsAsManyBytesAsAtVersion6(commands: [String]) {
+        let costs = [FormatVersion.sixth, .seventh].map { version in
+            let host = TestHost(formatVersion: version)
+            host.addUsers("reports")
+            let quota = Quota(QuotaSubject(.user, "reports"), QuotaAmounts(bytes: 1 << 20))
+            let whole = QuotaAmounts(requests: QuotaShare.whole, bytes: QuotaShare.whole)
+            host.router.quotas.apply([QuotaShare(quota, parts: whole)], now: host.now)
+            let client = host.logIn("reports")
+            host.isHolding = true
+            client.send(commands)
+            host.run()
+            return host.router.quotas.statistics[0].used
+        }
+        #expect(costs[0].bytes > 0 && costs[0] == costs[1])
+    }
+
+    /// Mutates one frame of each kind that tells a router about requests in flight.
+    @Test func malformedReportsAreRefusedOrIgnored() throws {
+        _ = start(2, "SCARD a") + start(1, "BLPOP b 0")
+        let (router, node) = (host.router!, NodeID(1))
+        var (costs, surcharges, notices) = (ByteWriter(), ByteWriter(), ByteWriter())
+        for token in sent {
+            RequestCost(token: token, time: .seconds(2), isExecution: true).encode(into: &costs)
+            RequestCost(token: token, time: .zero, isExecution: true).encode(into: &costs)
+            Surcharge(token: token, table: TableID(2), requests: 9, bytes: 9).encode(
+                into: &surcharges)
+            WaitNotice(number: UInt64(token), cause: .written).encode(into: &notices)
+        }
+        let frames: [(Bytes, (UnsafeRawBufferPointer) throws -> Void)] = [
+            (costs.take(), { try router.receiveCosts(from: node, $0) }),
+            (surcharges.take(), { try router.receiveSurcharges(from: node, $0) }),
+            (notices.take(), { try router.receiveWaitNotices(from: node, $0) }),
+        ]
+        var random = SeededRandom(seed: 1)
+        for (body, receive) in frames {
+            try body.withUnsafeBytes(receive)
+            #expect(throws: DatabaseError.self) { try body.dropLast().withUnsafeBytes(receive) }
+            for _ in 0..<500 {
+                var mutated = body
+                for _ in 0...random.below(8) {
+                    mutated[Int(random.below(UInt64(body.count)))] =
+                        [0, 1, 0x80, 0xFF][Int(random.below(4))]
+                }
+                try? mutated.withUnsafeBytes(receive)
+                host.run()
+            }
+        }
+        host.isHolding = false
+        #expect(host.exchange(host.logIn("shop"), "SET k 1") == ["OK"])
+    }
+
     @Test mutating func shortOnesOnlyWaitTheirTurnAndCountOnce() throws {
         let clients = start(50, "SCARD a")
         for served in stride(from: 10, through: 50, by: 10) {

@@ -86,7 +86,7 @@ enum RestoreAdmission {
         in change: inout OperationChange, _ cluster: inout ClusterRecords
     ) throws(DatabaseError) {
         try cluster.requireFormatVersion(.dataBackup, for: "restores")
-        guard cluster.tables.total < cluster.settings.tablesMax else {
+        guard TableBudget(cluster).admitsRestore else {
             throw DatabaseError(
                 .tooLarge,
                 "a cluster can hold at most \(cluster.settings.tablesMax) tables; drop one first")
@@ -98,6 +98,7 @@ enum RestoreAdmission {
             || table.name == Table.keyspace && cluster.runtime[.splitKeys] == 0
         table.colocation = cluster.formatVersion >= .colocation ? set?.colocation : nil
         if cluster.formatVersion < .colocation { table.transactionScope = .block }
+        if cluster.formatVersion < .fairShares { table.creator = 0 }
         var candidates = ShardAllocator.eligibleGroups(of: GroupKind(table), cluster)
         if candidates.isEmpty {
             change.newGroups = try GroupBuilder.planGroups(GroupKind(table), &cluster).get()

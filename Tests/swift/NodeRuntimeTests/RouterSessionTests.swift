@@ -1,0 +1,89 @@
+// The frames in which a node sends the responses and costs of one turn.
+
+import EventLoop
+import KVBase
+import NodeCore
+import RPC
+import Testing
+import WireProtocol
+
+@testable import NodeRuntime
+
+@Suite struct RouterSessionTests {
+    private final class End: RPCConnectionDelegate {
+        var didOpen: (RPCConnection) -> Void = { _ in }
+        var frames: [(kind: FrameKind, body: Bytes)] = []
+
+        func connectionDidOpen(_ connection: RPCConnection) { didOpen(connection) }
+        func connection(
+            _ connection: RPCConnection, didReceive kind: FrameKind, body: UnsafeRawBufferPointer
+        ) throws(DatabaseError) { frames.append((kind, Bytes(body))) }
+        func connectionDidClose(_ connection: RPCConnection, reason: DatabaseError?) {}
+    }
+
+    /// Returns the frames that a router receives for what `turn` adds to its session.
+    private func frames(of turn: @escaping (RouterSession) -> Void) throws -> [(
+        kind: FrameKind, body: Bytes
+    )] {
+        let (parts, node, router) = (try PartFixture(), End(), End())
+        let transport = RPCTransport(loop: parts.context.loop)
+        node.didOpen = { connection in
+            let session = RouterSession(connection: connection, slot: 0, generation: 1)
+            turn(session)
+            session.flush()
+            connection.send(.finished) { _ in }
+        }
+        let server = try RPCServer(
+            transport: transport, address: SocketAddress(host: "127.0.0.1", port: 0),
+            hello: { Hello(role: .node, cluster: 0, name: "node") }, accept: { _ in node })
+        let client = RPCClient(
+            transport: transport, address: server.localAddress,
+            hello: { Hello(role: .router, cluster: 0, name: "router") }, delegate: router)
+        parts.run { router.frames.last?.kind == .finished }
+        client.close()
+        server.close()
+        return router.frames.dropLast()
+    }
+
+    private func costs(in body: Bytes) throws -> [RequestCost] {
+        try body.withUnsafeBytes {
+            var (reader, costs) = (ByteReader($0), [RequestCost]())
+            while !reader.isAtEnd { costs.append(try RequestCost(from: &reader)) }
+            return costs
+        }
+    }
+
+    private func waiter(_ token: UInt32) -> Waiter {
+        Waiter(slot: 0, generation: 1, token: UInt64(token))
+    }
+
+    /// A router reuses a token once it has the response, so a later cost would be charged to another request.
+    @Test func theCostsOfATurnPrecedeItsResponsesInOneFrame() throws {
+        let frames = try frames { session in
+            for token in 1...3 as ClosedRange<UInt32> {
+                session.report(.microseconds(UInt64(token)), isExecution: true, for: waiter(token))
+                session.respond { $0.write(token) }
+            }
+            session.flush()
+            session.respond { $0.write(UInt32(4)) }
+        }
+        try #require(frames.map(\.kind) == [.requestCosts, .responses, .responses])
+        let expected = (1...3 as ClosedRange<UInt32>).map {
+            RequestCost(token: $0, time: .microseconds(UInt64($0)), isExecution: true)
+        }
+        #expect(try costs(in: frames[0].body) == expected && frames[1].body.count == 12)
+    }
+
+    @Test func aLongTimeTakesSeveralEntriesAndAKeepAliveOne() throws {
+        let frames = try frames { session in
+            session.report(.seconds(5), for: waiter(1))
+            session.keepAlive(waiter(2))
+        }
+        try #require(frames.map(\.kind) == [.requestCosts])
+        let costs = try costs(in: frames[0].body)
+        #expect(
+            costs.map(\.token) == [1, 1, 1, 2]
+                && costs.map(\.isKeepAlive) == [false, false, false, true])
+        #expect(costs.reduce(Nanoseconds.zero) { $0 + $1.time } == .seconds(5))
+    }
+}
