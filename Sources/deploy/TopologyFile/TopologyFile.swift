@@ -10,8 +10,9 @@ public enum TopologyFile {
         !text.isEmpty && !TextRule.containsPassword(text) && TextRule.ssh.violation(by: text) == nil
     }
 
-    public static func load(_ path: String, warn: (String) -> Void = { _ in }) throws(TopologyError)
-        -> Topology
+    /// Loads a topology file, and identifies this copy of it. The file is read once, because it may be a pipe.
+    public static func load(_ path: String, warn: (String) -> Void = { _ in })
+        throws(TopologyError) -> (topology: Topology, stamp: FileStamp)
     {
         func unreadable() -> TopologyError {
             let hint = errno == ENOENT ? "; `kvctl cluster init` creates a topology file" : ""
@@ -24,7 +25,11 @@ public enum TopologyFile {
         var content = Bytes(repeating: 0, count: bytesMax + 1)
         let count = Int(fread(&content, 1, bytesMax + 1, file))
         guard ferror(file) == 0 else { throw unreadable() }
-        return try parse(Bytes(content[..<count]), path: path, warn: warn)
+        let root = try document(Bytes(content[..<count]), path: path)
+        return (
+            try decode(root, path: path, warn: warn),
+            FileStamp(root, path: path, descriptor: fileno(file))
+        )
     }
 
     public static func parse(_ text: String, path: String = "cluster.yaml") throws(TopologyError)
@@ -37,15 +42,23 @@ public enum TopologyFile {
     public static func parse(_ content: Bytes, path: String, warn: (String) -> Void = { _ in })
         throws(TopologyError) -> Topology
     {
-        let root: YAMLNode
+        try decode(document(content, path: path), path: path, warn: warn)
+    }
+
+    private static func document(_ content: Bytes, path: String) throws(TopologyError) -> YAMLNode {
         do throws(Problem) {
             guard content.count <= bytesMax else {
                 throw Problem(kind: .limit, line: nil, message: "the file is larger than 1 MiB")
             }
-            root = try YAMLParser.document(content)
+            return try YAMLParser.document(content)
         } catch {
             throw TopologyError(path: path, problems: [error])
         }
+    }
+
+    private static func decode(_ root: YAMLNode, path: String, warn: (String) -> Void)
+        throws(TopologyError) -> Topology
+    {
         let reader = FieldReader()
         let decoder = TopologyDecoder(
             reader: reader, directory: path.lastIndex(of: "/").map { String(path[...$0]) } ?? "",

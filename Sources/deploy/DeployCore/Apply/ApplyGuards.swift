@@ -11,10 +11,11 @@ struct ApplyGuards {
     private var topology: Topology { situation.topology }
     private var cluster: ClusterConfiguration { situation.cluster }
 
-    static func refusals(in situation: ApplySituation) -> [ApplyRemark] {
+    static func refusals(in situation: ApplySituation, _ revision: RevisionGuard) -> [ApplyRemark] {
         var guards = ApplyGuards(situation: situation)
-        // A mistaken identity would make the other checks report its consequences.
+        // A mistaken identity or an outdated file would make the other checks report its consequences.
         guards.checkClusterIdentity()
+        if guards.refusals.isEmpty { guards.refusals = revision.refusals }
         if guards.refusals.isEmpty { guards.checkHostNames() }
         if guards.refusals.isEmpty { guards.checkDaemonNames() }
         guard guards.refusals.isEmpty else { return guards.refusals }
@@ -101,14 +102,15 @@ struct ApplyGuards {
                 .dataMissing, host,
                 "the data of \(daemon.name) is missing from \(paths); check the mounts, or if it is "
                     + "lost, rebuild it from the other hosts with --rejoin \(host)")
-        } else if situation.observed.cluster != nil, !cluster.contains(daemon), !daemon.usesEtcd,
-            hosted.member?.phase != .joining, hosted.facts.hasData(of: daemon)
-        {
+        } else if situation.hasStaleData(hosted) {
+            let remedy =
+                StaleDirectories.canSetAside(hosted)
+                ? "set the data aside with --rejoin \(host)"
+                : "stop \(daemon.unit) and move the contents away"
             refuse(
                 .staleData, host,
                 "\(daemon.name) is not in the cluster, but there is data in \(paths), as after a "
-                    + "removal; a \(daemon.role) can only join empty, so stop \(daemon.unit) and move "
-                    + "the contents away")
+                    + "removal; a \(daemon.role) can only join empty, so \(remedy)")
         }
     }
 

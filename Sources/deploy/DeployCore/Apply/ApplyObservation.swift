@@ -9,6 +9,12 @@ public struct ApplyOptions: Sendable {
     /// Hosts whose data the operator has declared lost.
     public var rejoining: [String] = []
     public var allowsDowntime = false
+    /// The copy of the topology file that is applied. Without it, the file counts as current and is not recorded.
+    public var file: FileStamp?
+    /// Whether a superseded file is accepted.
+    public var reverts = false
+    /// All that the file may remove, or nil if that depends on whether the file is current.
+    public var removable: Set<Removal.Kind>?
 
     public init(admin: String) { self.admin = admin }
 }
@@ -18,6 +24,8 @@ public struct ApplyObservation: Sendable {
     public var hosts: [String: HostFacts] = [:]
     /// The inventory stored on each host.
     public var inventories: [String: Inventory] = [:]
+    /// When an inventory without a history of files was stored, in milliseconds since 1970 on the operator's clock.
+    public var lastChange: Int64?
     /// The running cluster's members, settings and users, or nil if no controller is active.
     public var cluster: ClusterConfiguration?
     /// The digests of the secrets that the file refers to, by their path on the hosts.

@@ -5,6 +5,8 @@ public struct ApplyPlan: Equatable, Sendable {
     public var steps: [ApplyStep] = []
     public var refusals: [ApplyRemark] = []
     public var notes: [ApplyRemark] = []
+    /// The hosts, roles, backup and monitoring that the file takes away. A refused plan has them too.
+    public var removals: [Removal] = []
     public var createsCluster = false
     /// Whether the plan creates the cluster, or finishes a creation that an earlier run began.
     public var completesCreation = false
@@ -14,7 +16,7 @@ public struct ApplyPlan: Equatable, Sendable {
     public var unreachable: [String] = []
 
     /// The daemons that leave the cluster for good.
-    public var removals: [String] {
+    public var departures: [String] {
         steps.compactMap {
             guard case .cluster(.remove(_, let name)) = $0.action else { return nil }
             return name
@@ -82,6 +84,7 @@ public struct ApplyRemark: Equatable, Sendable {
         case localEdit, version, tooFewNodes, controllers, unreachable, backupKey, rootSecret
         case unmanaged, spareInUse, maintenance, dataKept, securityMode
         case noAlerts
+        case superseded, removal, earlierFile, zoneName
     }
 
     public var code: Code
@@ -121,6 +124,8 @@ public enum HostAction: Equatable, Sendable {
     /// Removes the mask of the package's own unit, unless someone else made it.
     case unmask(SystemPackage)
     case makeDirectory(String)
+    /// Renames the data directory of a daemon that is no longer a member.
+    case setAside(String)
     /// Runs `--check-config` on settings that are not installed yet.
     case validate(Topology.Daemon, settings: String)
     case setState(String, String?)

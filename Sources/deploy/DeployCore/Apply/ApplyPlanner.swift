@@ -30,8 +30,13 @@ public struct ApplyPlanner {
     public static func plan(
         _ topology: Topology, _ observed: ApplyObservation, _ options: ApplyOptions
     ) -> ApplyPlan {
-        var planner = ApplyPlanner(ApplySituation(topology, observed, options))
+        let situation = ApplySituation(topology, observed, options)
+        let stale = StaleDirectories(situation)
+        var planner = ApplyPlanner(
+            stale.steps.isEmpty ? situation : ApplySituation(topology, stale.observed, options))
         guard planner.plan.refusals.isEmpty else { return planner.plan }
+        // They come first, because the inventory declares the data of a joining daemon to be its own.
+        planner.plan.steps = stale.steps
         if planner.plan.isPartial { planner.reviveControllers() } else { planner.converge() }
         return planner.plan
     }
@@ -40,11 +45,21 @@ public struct ApplyPlanner {
         self.situation = situation
         recorded = situation.observed.inventories
         latest = situation.inventory
-        opening = situation.openingInventory
+        let parts = ClusterParts(situation)
+        var opening = situation.openingInventory
+        if let file = situation.options.file {
+            var history = opening.history ?? FileHistory()
+            history.begin(file, wanted: parts.wanted, existing: parts.existing)
+            opening.history = history
+        }
+        self.opening = opening
         for name in situation.observed.hosts.keys.sorted() {
             hosts[name] = situation.facts(ofOwn: name).map(HostPlanner.init)
         }
-        plan.refusals = ApplyGuards.refusals(in: situation)
+        let revision = RevisionGuard(situation, removals: parts.removals)
+        plan.refusals = ApplyGuards.refusals(in: situation, revision)
+        if plan.refusals.isEmpty { plan.notes = revision.notes }
+        plan.removals = parts.removals
         plan.unreachable = situation.unreachable.map(\.name)
         plan.createsCluster = situation.isBootstrap
         plan.isPartial = situation.isSilent
@@ -410,7 +425,8 @@ public struct ApplyPlanner {
             plan.steps.append(
                 .init(stage: stage, action: .host(name, .setState(Inventory.stateKey, nil))))
         }
-        let closing = situation.closingInventory(after: opening)
+        var closing = situation.closingInventory(after: opening)
+        closing.history?.complete()
         if let destination = closing.backup, destination != latest.backup {
             stage = .cluster
             add(.backUp(to: destination))

@@ -36,6 +36,7 @@ extension ApplyStep {
         case .unmask(let package):
             return .init("unmask", "unmask \(package.unit), if an earlier apply masked it")
         case .makeDirectory(let path): return .init("createDirectory", "create \(path)")
+        case .setAside(let path): return .init("setAside", "rename \(path) to \(path).removed-TIME")
         case .validate(let daemon, _):
             return .init("validate", "validate the \(daemon.role) settings")
         case .write(let file, let old):

@@ -56,6 +56,11 @@ public struct Inventory: Equatable, Codable, Sendable {
     /// The backup destination that `apply` has verified with a first backup. A different one triggers another backup.
     public var backup: String?
     public var restore: SiteRestore?
+    /// The topology files that were applied. Release 0.4 ignores it, and drops it when it changes the inventory. It
+    /// would be outdated then.
+    var history: FileHistory?
+
+    public var hasHistory: Bool { history != nil }
 
     init(name: String) { self.name = name }
 

@@ -25,6 +25,7 @@ public struct CheckFinding: Hashable, Sendable {
         case backupAccess = "backup-access"
         case hostLoss = "host-loss"
         case zoneLoss = "zone-loss"
+        case zoneName = "zone-name"
     }
 
     public enum Severity: String, Sendable {

@@ -1,13 +1,21 @@
 /// Checks that the cluster survives the loss of any one host or zone. It only warns: a small cluster may be intended.
 enum LayoutChecks {
     static func findings(_ topology: Topology) -> [CheckFinding] {
+        ZoneNames.findings(topology) + losses(topology)
+    }
+
+    private static func losses(_ topology: Topology) -> [CheckFinding] {
         let byHost = risks(topology, .hostLoss, noun: "hosts") { "host \($0.name)" }
         guard topology.hosts.contains(where: { $0.zone != nil }) else {
             return byHost.compactMap { $0 }
         }
+        // Names that differ only in case probably mean one zone, which fails as one.
+        let spellings = Dictionary(
+            topology.hosts.compactMap(\.zone).map { ($0.lowercased(), $0) }
+        ) { first, _ in first }
         // As in placement, a host without a zone is a zone of its own.
         let byZone = risks(topology, .zoneLoss, noun: "zones") { host in
-            host.zone.map { "zone \($0)" } ?? "host \(host.name)"
+            host.zone.map { "zone \(spellings[$0.lowercased()] ?? $0)" } ?? "host \(host.name)"
         }
         // What does not survive the loss of a host does not survive that of its zone either.
         return zip(byHost, byZone).compactMap { $0 ?? $1 }

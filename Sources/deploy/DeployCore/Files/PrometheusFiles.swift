@@ -8,7 +8,7 @@ struct PrometheusFiles {
     let prometheus: Topology.Prometheus
 
     private static let unit = Topology.Prometheus.unit
-    private static let path = "/etc/rangekeeper/prometheus.yml"
+    static let path = "/etc/rangekeeper/prometheus.yml"
     private static let tokenName = "rangekeeper-prometheus.token"
 
     private struct Target {

@@ -32,6 +32,8 @@ struct ApplySurvey {
                 SSHTarget(name: $0.name, destination: $0.ssh)
             })
         try inspectHosts()
+        observed.lastChange = Inventory.lastChange(
+            of: topology.name, among: observed.inventories, fleet)
         calls = ClusterCalls(
             topology, fleet, formerControllers: inventory.controllerAddresses)
         var format = build.formatVersion

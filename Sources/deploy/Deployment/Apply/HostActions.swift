@@ -19,6 +19,7 @@ struct HostActions: Sendable {
             try session.makeBackupDirectory(path)
         case .makeDirectory(let path):
             try session.makeDirectory(path, mode: 0o750, owner: "rangekeeper:rangekeeper")
+        case .setAside(let path): try session.setAside(directory: path)
         case .validate(let daemon, let settings): try validate(settings, of: daemon, on: session)
         case .setState(let key, let value): try session.setState(key, value)
         case .write(let file, _): try session.writeFile(file.path, Bytes(file.content.utf8))

@@ -2,6 +2,7 @@
 
 import AdminAPI
 import DeployCore
+import Glibc
 import KVBase
 import OperatorClient
 
@@ -23,6 +24,36 @@ extension Inventory {
             copies[name] = copy
         }
         return copies
+    }
+
+    /// Returns when release 0.4 stored the current inventory, in milliseconds since 1970, or nil if it has a history.
+    /// The hosts report an age, so their clocks need not agree with the operator's. It errs on the early side.
+    static func lastChange(of name: String, among copies: [String: Inventory], _ fleet: Fleet)
+        -> Int64?
+    {
+        let current = Inventory(of: name, among: copies)
+        guard !current.hasHistory else { return nil }
+        let now = Int64(time(nil))
+        let ages = fleet.map(copies.filter { $0.value == current }.keys.sorted()) {
+            (session) throws(DeployError) in
+            try session.require(
+                "read the age of the inventory",
+                """
+                stored=$(stat -c %Y "$RK_STATE"/state/\(stateKey))
+                echo $(($(date +%s) - stored))
+                """)
+        }
+        return ages.values.compactMap { try? UInt32($0.get()) }.max()
+            .map { (now - Int64($0) - 1) * 1_000 }
+    }
+
+    /// Returns a warning if the cluster has hosts that the topology lacks, as an outdated file does.
+    public static func omissions(from topology: Topology, _ hosts: [String: HostFacts]) -> String? {
+        let current = Inventory(of: topology.name, among: (try? copies(on: hosts)) ?? [:])
+        let names = current.hosts(removedFrom: topology).map(\.name)
+        guard !names.isEmpty else { return nil }
+        return "the file may be outdated: it lacks \(names.joined(separator: ", ")), which this "
+            + "command leaves out"
     }
 
     /// Throws if one of `hosts` was deployed as part of another cluster.

@@ -199,6 +199,11 @@ struct ApplyModel {
         case .unmask(let package): self[host].facts.units[package.unit]?.isMasked = false
         case .makeDirectory(let path):
             self[host].facts.directories[path] = DirectoryFacts(exists: true)
+        case .setAside(let path):
+            require(
+                !running.contains { $0.host == host && $0.daemon.disks.contains(path) },
+                "renamed \(path) while it was in use")
+            self[host].facts.forget(directory: path)
         case .validate(let daemon, _):
             require(
                 self[host].facts.packages[daemon.role.program] != nil, "validated before installing"

@@ -12,20 +12,24 @@ struct ApplyReport {
     private let topology: Topology
     private let wantsJSON: Bool
     private let palette: Palette
+    private let table: HostTable
+    private var hasShownTable = false
     private var steps: [ApplyStep.Description] = []
     private var fields: [String: JSONValue] = [
         "refusals": [], "notes": [], "checks": [], "complete": false, "verdict": .null,
-        "context": .null,
+        "context": .null, "removals": [],
     ]
 
     init(_ invocation: Invocation, _ topology: Topology) {
         (self.topology, wantsJSON, palette) = (topology, invocation.wantsJSON, Palette(invocation))
+        table = HostTable(topology)
     }
 
     mutating func show(_ plan: ApplyPlan) {
         steps += plan.steps.compactMap(\.description)
         fields["refusals"] = .array(plan.refusals.map(Self.json))
         fields["notes"] = .array(plan.notes.map(Self.json))
+        fields["removals"] = .array(plan.removals.map(Self.json))
         for line in lines(plan.refusals, palette.bad("refused")) {
             Terminal.say(line)
         }
@@ -34,6 +38,8 @@ struct ApplyReport {
         if rows.isEmpty {
             write(["no changes"])
         } else {
+            if !hasShownTable { write(table.lines(palette) + [""]) }
+            hasShownTable = true
             let goal =
                 plan.createsCluster
                 ? "create" : plan.isPartial ? "start the controllers of" : "change"
@@ -51,11 +57,13 @@ struct ApplyReport {
         }
         if plan.isPartial { write(["no controller is active; the rest is planned once one is"]) }
         write(lines(plan.notes, palette.warning("note")))
+        write(plan.removals.map { "\(palette.bad("removes")) [\($0.kind.rawValue)] \($0.text)" })
     }
 
     mutating func show(_ checks: CheckReport) {
         fields["checks"] = CheckOutput.json(checks)
-        write(CheckOutput.lines(checks, palette))
+        // The notes of the plan have reported the names of zones.
+        write(CheckOutput.lines(checks, palette, omitting: .zoneName))
     }
 
     mutating func finish(_ plan: ApplyPlan, _ cluster: ClusterFacts, context: String?) {
@@ -79,6 +87,7 @@ struct ApplyReport {
         guard wantsJSON else { return }
         var document = fields
         document["name"] = .string(topology.name)
+        document["hosts"] = .array(table.hosts.map { .object(HostTable.fields($0)) })
         document["changed"] = .bool(hasStarted && !steps.isEmpty)
         document["steps"] = .array(
             steps.map { Self.json("action", $0.action, $0.host, $0.text, $0.details) })
@@ -134,6 +143,13 @@ struct ApplyReport {
 
     private func paint(_ line: String) -> String {
         line.first == "+" ? palette.good(line) : palette.bad(line)
+    }
+
+    private static func json(_ removal: Removal) -> JSONValue {
+        [
+            "kind": .string(removal.kind.rawValue), "host": .text(removal.host),
+            "message": .string(removal.text),
+        ]
     }
 
     static func json(_ remark: ApplyRemark) -> JSONValue {

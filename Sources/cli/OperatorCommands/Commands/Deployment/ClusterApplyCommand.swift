@@ -16,12 +16,20 @@ enum ClusterApplyCommand {
             gets mTLS and an admin user, and you are logged in. Added hosts join, removed hosts are
             decommissioned, and changed settings cause a reload or a rolling restart. Data directories
             are never deleted. If it is interrupted, run it again. FILE defaults to cluster.yaml.
+            A file that a later one has superseded is refused, and so is the removal of hosts, roles,
+            the backup or monitoring by a file that may be outdated.
             """,
         positionals: [DeploymentFlags.file],
         flags: [
             DeploymentFlags.dryRun, .yes, PasswordInput.flag,
             .toggle("overwrite", "replace files that were edited on the hosts"),
-            .option("rejoin", "HOST", "rebuild a host that has lost its data; may be repeated"),
+            .toggle("revert", "apply the file although a later one has superseded it"),
+            .option(
+                "remove", "WHAT,...",
+                "allow exactly these removals: hosts, backup, monitoring, or none"),
+            .option(
+                "rejoin", "HOST",
+                "rebuild a host that has lost its data or was removed; may be repeated"),
             .toggle("allow-downtime", "restart daemons even if the cluster cannot spare them"),
             .toggle("skip-checks", "continue although kvctl cluster check would fail"),
         ] + RestoreFlags.all + DeploymentFlags.ssh,
@@ -43,12 +51,15 @@ private final class ApplyCommand {
     private var isRestoreComplete = true
 
     init(_ invocation: Invocation) throws(Failure) {
-        let topology = try Topology(invocation)
+        let (topology, stamp) = try Topology.stamped(invocation)
         let login = getpwuid(getuid()).map { String(cString: $0.pointee.pw_name) } ?? ""
         var options = ApplyOptions(
             admin: topology.admin ?? (Identity.isValidName(login) ? login : "admin"))
         options.overwritesEdits = invocation.has("overwrite")
         options.allowsDowntime = invocation.has("allow-downtime")
+        options.file = stamp
+        options.reverts = invocation.has("revert")
+        options.removable = try invocation.removable()
         options.rejoining = invocation.strings("rejoin")
         if let unknown = options.rejoining.first(where: { topology.host(named: $0) == nil }) {
             throw invocation.usage(
@@ -129,7 +140,8 @@ private final class ApplyCommand {
         var hasPrompted = false
         if !invocation.confirmation.isGiven, plan.changesAnything {
             hasPrompted = true
-            let removed = plan.removals.joined(separator: ", ")
+            let services = plan.removals.filter { $0.host == nil }.map(\.text)
+            let removed = (plan.departures + services).joined(separator: ", ")
             try invocation.confirmation.require(
                 removed.isEmpty
                     ? "the plan will be applied to \(topology.name)"
@@ -199,6 +211,21 @@ private final class ApplyCommand {
             Terminal.say("warning: cannot log in: \(error.message)")
             return nil
         }
+    }
+}
+
+extension Invocation {
+    /// Parses `--remove`. An empty value is an error, so that an unset shell variable is noticed.
+    fileprivate func removable() throws(Failure) -> Set<Removal.Kind>? {
+        guard has("remove") else { return nil }
+        let words = strings("remove").flatMap {
+            $0.split(separator: ",", omittingEmptySubsequences: false)
+        }
+        let kinds = words.compactMap { Removal.Kind(rawValue: String($0)) }
+        try require(
+            kinds.count == words.count || words == ["none"],
+            "--remove takes a list of hosts, backup and monitoring, or none")
+        return Set(kinds)
     }
 }
 

@@ -25,8 +25,10 @@ enum ClusterCheckCommand {
             let notes = [topology.alertingNote].compactMap(\.self)
             let passed = invocation.has("strict") ? report.findings.isEmpty : !report.hasFailures
             let hosts = topology.hosts.map { HostSummary($0, report) }
+            let table = HostTable(topology)
             let document = JSONValue.object([
-                "passed": .bool(passed), "hosts": .array(hosts.map(\.json)),
+                "passed": .bool(passed),
+                "hosts": .array(zip(hosts, table.hosts).map { $0.json($1) }),
                 "findings": CheckOutput.json(report), "notes": .array(notes.map(ApplyReport.json)),
             ])
             invocation.output.print(document) { palette in
@@ -36,7 +38,8 @@ enum ClusterCheckCommand {
                     Quantity.of(hosts.count, "host"), Quantity.of(failures, "failure"),
                     Quantity.of(report.findings.count - failures, "warning"),
                 ]
-                return HostSummary.table(hosts, palette) + [""] + CheckOutput.lines(report, palette)
+                let tables = table.lines(palette) + [""] + HostSummary.table(hosts, palette) + [""]
+                return tables + CheckOutput.lines(report, palette)
                     + notes.map {
                         "\(palette.warning("note")) [\($0.code.rawValue)] cluster: \($0.text)"
                     }
@@ -48,8 +51,10 @@ enum ClusterCheckCommand {
 
 enum CheckOutput {
     /// Formats the findings. One that several hosts share is printed once.
-    static func lines(_ report: CheckReport, _ palette: Palette) -> [String] {
-        report.findings.flatMap { finding -> [String] in
+    static func lines(
+        _ report: CheckReport, _ palette: Palette, omitting code: CheckFinding.Code? = nil
+    ) -> [String] {
+        report.findings.filter { $0.code != code }.flatMap { finding -> [String] in
             let same = report.findings.filter {
                 ($0.severity, $0.message, $0.remedy) == (
                     finding.severity, finding.message, finding.remedy
@@ -101,12 +106,13 @@ private struct HostSummary {
         }.max()
     }
 
-    var json: JSONValue {
-        [
-            "name": .string(name), "result": .string(result), "system": .text(system),
+    func json(_ overview: HostOverview) -> JSONValue {
+        let fields: [String: JSONValue] = [
+            "result": .string(result), "system": .text(system),
             "version": .text(version), "freeBytes": freeBytes.map(JSONValue.unsigned) ?? .null,
             "fsyncMicroseconds": fsyncMicroseconds.map(JSONValue.unsigned) ?? .null,
         ]
+        return .object(fields.merging(HostTable.fields(overview)) { $1 })
     }
 
     static func table(_ hosts: [HostSummary], _ palette: Palette) -> [String] {

@@ -25,11 +25,15 @@ extension Invocation {
 }
 
 extension Topology {
-    init(_ invocation: Invocation) throws(Failure) {
+    init(_ invocation: Invocation) throws(Failure) { self = try Self.stamped(invocation).topology }
+
+    static func stamped(_ invocation: Invocation) throws(Failure) -> (
+        topology: Topology, stamp: FileStamp
+    ) {
         // Ignoring these would act on another cluster than the operator has in mind.
         try invocation.reject(["dir", "controllers"], DeploymentFlags.fileSelectsCluster)
         do {
-            self = try TopologyFile.load(invocation.topologyPath, warn: invocation.warn)
+            return try TopologyFile.load(invocation.topologyPath, warn: invocation.warn)
         } catch {
             throw Failure(.usage, error.description)
         }

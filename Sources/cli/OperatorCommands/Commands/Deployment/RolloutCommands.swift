@@ -124,6 +124,7 @@ struct RolloutCommand {
         let hosts = try deploying(executor.inspectHosts())
         if let lost = required.compactMap({ fleet.failures[$0] }).first { throw Failure(lost) }
         try deploying(Inventory.requireOneCluster(topology, hosts))
+        if let warning = Inventory.omissions(from: topology, hosts) { invocation.warn(warning) }
         let change = try deploying(packageChange(hosts, calls))
         var request = request
         request.goal = change?.goal ?? request.goal

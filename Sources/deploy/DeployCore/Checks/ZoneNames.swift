@@ -1,0 +1,30 @@
+/// Finds zone names that are probably mistakes. Placement takes any two names for two failure domains.
+enum ZoneNames {
+    static func findings(_ topology: Topology) -> [CheckFinding] {
+        let unexpanded = topology.hosts.flatMap { host in
+            host.zones.filter(hasVariable).map {
+                CheckFinding(
+                    .warning, .zoneName, host: host.name,
+                    "the zone \"\($0)\" contains a variable that was not expanded",
+                    remedy: "write the name of the zone; a topology file has no variables")
+            }
+        }
+        let names = Set(topology.hosts.flatMap(\.zones)).sorted()
+        let spellings = Dictionary(grouping: names) { $0.lowercased() }
+        return unexpanded
+            + spellings.sorted { $0.key < $1.key }.map(\.value).filter { $0.count > 1 }.map {
+                CheckFinding(
+                    .warning, .zoneName, host: nil,
+                    "the zones \($0.map { "\"\($0)\"" }.joined(separator: " and ")) differ only in "
+                        + "case, but count as separate failure domains",
+                    remedy: "spell each zone in one way")
+            }
+    }
+
+    /// Recognizes `$X`, `${X}`, `$(X)` and `{{ x }}`.
+    private static func hasVariable(_ zone: String) -> Bool {
+        zip(zone, zone.dropFirst()).contains {
+            $0 == "$" && ($1.isLetter || "_{(".contains($1)) || $0 == "{" && $1 == "{"
+        }
+    }
+}

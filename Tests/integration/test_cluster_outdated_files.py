@@ -1,0 +1,75 @@
+"""`kvctl cluster apply` with copies of the topology file, on a cluster that release 0.4's kvctl has installed."""
+
+import json
+import subprocess
+
+import pytest
+from harness.releases import packages_of, require_release
+from lab import SHARED, Lab
+
+pytestmark = pytest.mark.extended
+
+THREE, FOUR = ("db1", "db2", "db3"), ("db1", "db2", "db3", "db4")
+BACKUP = f"backup: {SHARED}/shop\n"
+
+
+def apply(lab, *arguments, code=0):
+    return lab.json("cluster", "apply", "--yes", *arguments, code=code)
+
+
+def refusals(lab, *arguments):
+    report = apply(lab, *arguments, code=7)
+    assert not report["changed"]
+    return [refusal["code"] for refusal in report["refusals"]]
+
+
+def removals(report):
+    return [(removal["kind"], removal["host"]) for removal in report["removals"]]
+
+
+def test_outdated_copies_are_refused_and_a_removed_host_rejoins(tmp_path):
+    require_release("0.4")
+    with Lab(tmp_path / "lab", 4, packages_of("0.4")) as lab:
+        (package,) = (package for package in packages_of("0.4") if package.name.startswith("kvctl_"))
+        subprocess.run(["dpkg-deb", "--extract", package, lab.operator.path("released")], check=True)
+        released = "released/usr/bin/kvctl cluster apply --yes --password-file password"
+        lab.write_topology(controllers=["db1"])
+        lab.operator.sh("cp cluster.yaml no-backup.yaml")
+        lab.write_topology(THREE, BACKUP, ["db1"])
+        lab.operator.run("sh", "-c", released, timeout=400).check_returncode()
+
+        # The hosts have no history yet.
+        assert refusals(lab, "no-backup.yaml") == ["removal"]
+        assert "removes [backup]" in lab.kvctl("cluster", "apply", "no-backup.yaml", "--remove", "backup", "--dry-run").stdout
+        lab.write_topology(controllers=["db1"])
+        assert removals(apply(lab, "--dry-run")) == [("backup", None)]
+        lab.write_topology(THREE, BACKUP, ["db1"])
+        assert not apply(lab)["changed"]
+
+        lab.operator.sh("cp cluster.yaml three.yaml")
+        lab.write_topology(FOUR, BACKUP, ["db1"])
+        plan = lab.apply().stdout.splitlines()
+        assert plan[0].split() == ["HOST", "ADDRESS", "ZONE", "ROLES", "DISKS"]
+        assert plan[4].split() == ["db4", lab["db4"].ipv4, "zone-4", "node,", "router", "/var/lib/rangekeeper/node-db4"]
+        assert json.loads(lab.operator.sh(f"{released} -o json"))["steps"] == []
+
+        lab.operator.sh("""cp cluster.yaml four.yaml; cp three.yaml again.yaml; cp three.yaml edited.yaml
+                           echo 'settings: {cluster: {repair.after: 7m}}' >> edited.yaml""")
+        assert refusals(lab, "three.yaml") == refusals(lab, "again.yaml") == ["superseded", "removal"]
+        assert refusals(lab, "edited.yaml") == refusals(lab, "three.yaml", "--revert") == ["removal"]
+        assert removals(apply(lab, "three.yaml", "--revert", "--remove", "hosts", "--dry-run")) == [("hosts", "db4")]
+        assert "db4" in lab.kvctl("cluster", "restart", "three.yaml", "--dry-run").stderr
+        lab.apply("--remove", "host", code=2)
+
+        lab.write_topology(THREE, BACKUP, ["db1"])
+        assert refusals(lab, "--remove", "none") == ["removal"]
+        assert removals(apply(lab)) == [("hosts", "db4")]
+
+        assert refusals(lab, "four.yaml") == ["superseded"]
+        assert refusals(lab, "four.yaml", "--revert") == ["staleData"]
+        report = apply(lab, "four.yaml", "--revert", "--rejoin", "db4")
+        assert [host["zone"] for host in report["hosts"]] == [f"zone-{number}" for number in range(1, 5)]
+        assert [node["state"] for node in lab.json("nodes")["nodes"]] == ["up"] * 4
+        (kept,) = lab["db4"].path("/var/lib/rangekeeper").glob("node-db4.removed-*")
+        assert any(kept.iterdir())
+        assert apply(lab, "four.yaml")["steps"] == []
