@@ -253,6 +253,12 @@ class Lab:
             wait_for(lambda name=name: not self[name].holder.is_there, 120, f"the shutdown of {name}")
             self._wait_for_boot(name)
 
+    def follow_reboots(self):
+        """Attaches to the hosts that something else has rebooted, such as `kvctl cluster reboot`."""
+        for name in self.names:
+            if not self[name].holder.is_there:
+                self._wait_for_boot(name)
+
     # The operator
 
     def use_packages(self, packages, directory="debs"):

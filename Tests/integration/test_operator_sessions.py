@@ -27,7 +27,10 @@ WRONG = ["", "-1", "0", "99999999999999999999", "ä", "a b", "\\", "x" * 200, "1
          *(str(most + 1) for most in accepted_limits().values())]
 #: They print what belongs in a file, whatever is asked for.
 NO_JSON = {"backup key", "completion", "debug page", "table export", "keys export"}
-OVER_SSH = {f"cluster {verb}" for verb in ("init", "check", "apply", "upgrade", "restart", "rollback")}
+OVER_SSH = {f"cluster {verb}" for verb in (
+    "init", "check", "apply", "upgrade", "restart", "reboot", "rollback", "stop", "start", "destroy")}
+#: With these flags, `cluster status` works over SSH too.
+STATUS_OVER_SSH = {"host", "ssh-config", "ssh-timeout", "sudo-password-file", "parallel"}
 #: Whoever runs them waits no longer.
 PATIENCE = 3
 #: The most that integers hold, widest first.
@@ -269,6 +272,8 @@ def test_every_command_and_flag_ends_as_documented(cluster, tmp_path):
             if not missing:
                 break
         # These need a topology file and its hosts, which the tests of `cluster apply` provide.
+        if command["name"] in ("status", "cluster status"):
+            missing -= STATUS_OVER_SSH
         if command["name"] not in OVER_SSH:
             never += [(command["name"], flag) for flag in missing]
     judge.end()

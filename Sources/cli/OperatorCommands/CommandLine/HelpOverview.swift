@@ -12,7 +12,7 @@ extension HelpText {
 
         Monitoring and management:
           cluster                health, events, reasons for decisions, forecasts, rebalancing;
-                                 install, change, restart and upgrade from one file, over SSH
+                                 install, upgrade, reboot, stop and destroy, from one file
           load                   find hot shards, hot keys, top clients and slow requests
           node, router           list, describe, replace, drain and maintain nodes; remove routers
           shard                  list, split, move and merge shards

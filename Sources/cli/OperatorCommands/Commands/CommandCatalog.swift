@@ -50,6 +50,7 @@ enum CommandCatalog {
         [ClusterCheckCommand.command],
         [ClusterApplyCommand.command],
         RolloutCommands.commands,
+        LifecycleCommands.commands,
         DebugCommands.commands,
         ToolCommands.commands,
         [HelpCommand.command],

@@ -21,6 +21,7 @@ struct ApplyGuards {
         guard guards.refusals.isEmpty else { return guards.refusals }
         for hosted in situation.daemons { guards.checkData(of: hosted) }
         guards.refusals += situation.restoreRefusals
+        guards.refusals += situation.topology.stoppedHostRefusals(among: situation.observed.hosts)
         guards.checkControllers()
         guards.checkReachability()
         guards.checkCapacity()

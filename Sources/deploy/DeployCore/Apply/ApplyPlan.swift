@@ -82,6 +82,7 @@ public struct ApplyRemark: Equatable, Sendable {
         case restore, backupFolder
         case otherCluster, renamed, moved, addressChanged, diskRemoved, dataMissing, staleData
         case localEdit, version, tooFewNodes, controllers, unreachable, backupKey, rootSecret
+        case stopped
         case unmanaged, spareInUse, maintenance, dataKept, securityMode
         case noAlerts
         case superseded, removal, earlierFile, zoneName

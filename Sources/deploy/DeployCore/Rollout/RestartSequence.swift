@@ -18,6 +18,40 @@ struct RestartSequence {
         return mark(stopped) + restart(stopped) + parts.flatMap { drain($0) + restart($0) }
     }
 
+    /// The steps that reboot `hosts`, on which the daemons `running` run.
+    func steps(rebooting hosts: [String], running: [RolloutTarget]) -> [RolloutStep] {
+        var steps = drain(running) + [.perform(.reboot(hosts: hosts))]
+        steps += hosts.map { .awaitBoot(host: $0) }
+        for host in hosts {
+            let units =
+                running.filter { $0.host == host }.flatMap { ManagedService($0.daemon).units }
+                + ManagedService.optionalUnits.filter {
+                    survey.hosts[host]?.units[$0]?.isActive == true
+                }
+            if !units.isEmpty { steps.append(.perform(.start(host: host, units: units))) }
+        }
+        steps += running.filter(survey.isMarked).map {
+            set($0.daemon.restartMarker, of: $0, to: nil)
+        }
+        steps += DaemonRole.allCases.flatMap { role in running.filter { $0.role == role } }.flatMap(
+            recovery)
+        return steps
+            + hosts.map { .perform(.setState(host: $0, key: RebootProgress.bootKey, value: nil)) }
+    }
+
+    /// The steps after which the `running` daemons can stop. `marking` runs once the cluster can spare them.
+    static func drain(
+        _ running: [RolloutTarget], maintenance: [RolloutTarget], marking: [RolloutStep]
+    )
+        -> [RolloutStep]
+    {
+        let tolerance: [RolloutStep] = running.isEmpty ? [] : [.awaitTolerance(running)]
+        let steps = tolerance + marking + maintenance.map { .perform(.beginMaintenance($0)) }
+        let nodes = running.filter { $0.role == .node }
+        // Moving leaders takes time, in which another node may have failed.
+        return nodes.isEmpty ? steps : steps + nodes.map { .awaitLeadersMoved($0) } + tolerance
+    }
+
     func recovery(of target: RolloutTarget) -> [RolloutStep] {
         var steps = [RolloutStep.awaitRecovery(target)]
         guard isManaged(target) else { return steps }
@@ -26,13 +60,9 @@ struct RestartSequence {
     }
 
     private func drain(_ targets: [RolloutTarget]) -> [RolloutStep] {
-        guard !targets.isEmpty else { return [] }
-        var steps = [.awaitTolerance(targets)] + mark(targets)
-        guard targets[0].role == .node else { return steps }
-        steps += targets.filter(isManaged).map { .perform(.beginMaintenance($0)) }
-        steps += targets.map { .awaitLeadersMoved($0) }
-        // Moving leaders takes time, in which another node may have failed.
-        return steps + [.awaitTolerance(targets)]
+        Self.drain(
+            targets, maintenance: targets.filter { $0.role == .node && isManaged($0) },
+            marking: mark(targets))
     }
 
     private func mark(_ targets: [RolloutTarget]) -> [RolloutStep] {

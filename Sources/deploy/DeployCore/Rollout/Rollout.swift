@@ -15,6 +15,8 @@ public struct RolloutObservation: Sendable {
     public var positions: [String: [UInt32: ReplicaPosition]] = [:]
     /// Whether the probed router reports itself as ready, or nil if it did not respond.
     public var isRouterReady: Bool?
+    /// The probed host's boot ID, or nil if it cannot be read yet.
+    public var bootID: String?
     public var health = HealthSample(routers: [:], findings: nil)
 
     public init(failure: DeployError? = nil) { self.failure = failure }
@@ -23,7 +25,7 @@ public struct RolloutObservation: Sendable {
 public struct RolloutStop: Error, Equatable, Sendable {
     public enum Cause: String, Sendable {
         case health, errors, latency, traffic, crash, quorum, recovery, install, settings, start,
-            operation
+            operation, reboot
     }
 
     public var cause: Cause
@@ -41,6 +43,8 @@ public struct Rollout {
         case recovery(RolloutTarget)
         /// Reads the routers' traffic, the health findings and, if a host is given, its systemd units.
         case health(host: String?)
+        /// Connects to the host again if necessary, and reads its boot ID.
+        case boot(host: String)
     }
 
     public enum Action: Equatable, Sendable {
@@ -49,6 +53,8 @@ public struct Rollout {
     }
 
     private static let pollInterval = Nanoseconds.milliseconds(250)
+    /// Each attempt to reach a booting host is a login, which a jump host may count.
+    private static let bootPollInterval = Nanoseconds.seconds(2)
     /// How long to wait for a node's leaders to move away. The node then stops anyway, and transfers the rest on
     /// shutdown.
     private static let leadersPatience = Nanoseconds.seconds(60)
@@ -94,6 +100,9 @@ public struct Rollout {
         case .saveBaseline(let host):
             .perform(.setState(host: host, key: plan.request.baselineKey, value: baseline?.stored))
         case .restart(let batch): .observe(.daemons(batch))
+        case .reboot(let hosts):
+            .observe(.daemons(plan.survey.topology.rolloutTargets(hosts: hosts, roles: [])))
+        case .awaitBoot(let host): .observe(.boot(host: host))
         case .measureBaseline: .observe(.health(host: nil))
         case .watch(let host): .observe(.health(host: host))
         case .awaitTolerance, .awaitLeadersMoved, .ensureLeader: .observe(.cluster)
@@ -113,6 +122,11 @@ public struct Rollout {
             let sequence = RestartSequence(plan.survey, cluster: seen.cluster)
             steps.insert(
                 contentsOf: sequence.steps(for: batch, running: seen.running), at: steps.startIndex)
+        } else if case .reboot(let hosts) = step {
+            let sequence = RestartSequence(plan.survey, cluster: seen.cluster)
+            steps.insert(
+                contentsOf: sequence.steps(rebooting: hosts, running: seen.running),
+                at: steps.startIndex)
         } else if case .ensureLeader(let node) = step,
             let group = groupToLead(by: node, seen.cluster)
         {
@@ -124,12 +138,17 @@ public struct Rollout {
         throws(RolloutStop) -> Bool
     {
         let elapsed = now - current.startedAt
+        if case .awaitBoot(let host) = step { return try hasRebooted(host, seen, elapsed) }
         if let failure = seen.failure { return try isDone(step, despite: failure, elapsed) }
         switch step {
         case .perform(.restart(let targets)):
             for target in targets { restarted[target.host, default: []].insert(target.daemon.unit) }
             return true
-        case .perform, .saveBaseline, .restart, .ensureLeader:
+        case .perform(.start(let host, let units)):
+            let daemons = plan.survey.topology.host(named: host)?.daemons.map(\.unit) ?? []
+            restarted[host, default: []].formUnion(units.filter(daemons.contains))
+            return true
+        case .perform, .saveBaseline, .restart, .reboot, .awaitBoot, .ensureLeader:
             return true
         case .measureBaseline:
             guard sample(seen) else { return false }
@@ -171,9 +190,26 @@ public struct Rollout {
                 cause: .quorum, error: DeployError(kind, host: failure.host, failure.message))
         case .perform(.install): throw RolloutStop(cause: .install, error: failure)
         case .perform(.checkSettings): throw RolloutStop(cause: .settings, error: failure)
-        case .perform(.restart): throw RolloutStop(cause: .start, error: failure)
+        case .perform(.restart), .perform(.start): throw RolloutStop(cause: .start, error: failure)
+        case .perform(.reboot): throw RolloutStop(cause: .reboot, error: failure)
         default: throw RolloutStop(cause: .operation, error: failure)
         }
+    }
+
+    /// Every failure is retried. Even the lock may be taken briefly, by a command that then finds the other hosts locked.
+    private mutating func hasRebooted(
+        _ host: String, _ seen: RolloutObservation, _ elapsed: Nanoseconds
+    )
+        throws(RolloutStop) -> Bool
+    {
+        if let id = seen.bootID, id != plan.survey.hosts[host]?.system.bootID { return true }
+        let lack = seen.failure?.message ?? "it has not shut down"
+        (delay, detail) = (Self.bootPollInterval, lack)
+        guard elapsed >= plan.request.timeout else { return false }
+        throw RolloutStop(
+            cause: .reboot,
+            error: DeployError(
+                .timeout, host: host, "it has not come back from its reboot: \(lack)"))
     }
 
     private mutating func isTolerated(

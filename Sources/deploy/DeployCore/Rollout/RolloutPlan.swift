@@ -33,6 +33,13 @@ public struct RolloutPlan: Sendable {
         addSteps()
     }
 
+    /// A plan of the given steps alone, for a command that has its own planner.
+    public init(steps: [RolloutStep], _ request: RolloutRequest, _ topology: Topology) {
+        (self.request, self.steps) = (request, steps)
+        (stages, installs, warnings, isResumed, baseline) = ([], [], [], false, nil)
+        survey = RolloutSurvey(request, topology, hosts: [:], cluster: nil)
+    }
+
     public static func hasUnfinishedWork(_ topology: Topology, _ hosts: [String: HostFacts]) -> Bool
     {
         let survey = RolloutSurvey(RolloutRequest(.marked), topology, hosts: hosts, cluster: nil)
@@ -52,7 +59,9 @@ public struct RolloutPlan: Sendable {
             mark(survey.pending)
             set(RolloutSurvey.selectionKey, on: record.host, to: record.value)
         }
+        steps += survey.reboot.opening
         defer {
+            steps += survey.reboot.closing
             if let record = survey.selection {
                 set(RolloutSurvey.selectionKey, on: record.host, to: nil)
             }
@@ -71,12 +80,15 @@ public struct RolloutPlan: Sendable {
         for target in survey.interrupted where !survey.pending.contains(target) {
             steps += RestartSequence(survey).recovery(of: target)
         }
+        for host in survey.reboot.finished { set(RebootProgress.bootKey, on: host, to: nil) }
         if baseline == nil, remaining.contains(where: \.isCanary) { steps.append(.measureBaseline) }
         for stage in remaining {
             if stage.isCanary { steps += stage.hosts.map { .saveBaseline(host: $0) } }
             install(stage.hosts)
             steps += stage.batches.joined().map { .perform(.checkSettings($0)) }
-            steps += stage.batches.map { .restart($0) }
+            steps +=
+                request.isReboot
+                ? stage.reboots.map { .reboot(hosts: $0) } : stage.batches.map { .restart($0) }
             for host in stage.hosts where stage.isCanary || survey.unverified.contains(host) {
                 if stage.isCanary {
                     steps += (survey.topology.host(named: host)?.nodes ?? [])

@@ -8,6 +8,8 @@ public struct RolloutRequest: Sendable {
         case marked
         /// Restarts the daemons with these hosts and roles. An empty list selects all.
         case restart(hosts: [String], roles: [DaemonRole])
+        /// Reboots these hosts. An empty list selects all.
+        case reboot(hosts: [String])
         case upgrade(PackageBuild)
         case rollback(PackageBuild)
     }
@@ -23,20 +25,23 @@ public struct RolloutRequest: Sendable {
     public var timeout = Nanoseconds.seconds(600)
     /// Whether to restart daemons even if that costs a quorum or the last router.
     public var allowsDowntime = false
+    /// Replaces the default of `maintenanceTime`.
+    public var maintenanceLimit: Nanoseconds?
 
     public init(_ goal: Goal) { self.goal = goal }
 
     public var build: PackageBuild? {
         switch goal {
         case .upgrade(let build), .rollback(let build): build
-        case .marked, .restart: nil
+        case .marked, .restart, .reboot: nil
         }
     }
 
     /// The duration of a node's maintenance mode, which outlasts the waits before, during and after its restart. If the
     /// rollout is abandoned, repair resumes after this time.
-    public var maintenanceTime: Nanoseconds { max(timeout * 3, .seconds(900)) }
+    public var maintenanceTime: Nanoseconds { maintenanceLimit ?? max(timeout * 3, .seconds(900)) }
 
+    var isReboot: Bool { if case .reboot = goal { true } else { false } }
     public var isRollback: Bool { if case .rollback = goal { true } else { false } }
 
     /// The key under which a canary host stores the pre-rollout health (the baseline) until its health check has

@@ -12,6 +12,8 @@ public struct RolloutStage: Equatable, Sendable {
     public var batches: [[RolloutTarget]]
     /// Whether the stage restarts one host, and then compares the cluster's health with that before the rollout.
     public var isCanary = false
+    /// In a reboot, the sets of hosts that go down together, in order. `batches` then lists their daemons.
+    public var reboots: [[String]] = []
 
     /// Divides the pending restarts into stages: stopped daemons first, then canary hosts alone and other hosts by
     /// zone. Consecutive releases work together in any order, so all of a host's daemons can restart in one stage.
@@ -43,7 +45,15 @@ public struct RolloutStage: Equatable, Sendable {
         }
         for index in stages.indices where stages[index].batches.isEmpty {
             let hosts = stages[index].hosts
-            stages[index].batches = batches(running.filter { hosts.contains($0.host) }, survey)
+            let targets = running.filter { hosts.contains($0.host) }
+            guard survey.request.isReboot else {
+                stages[index].batches = batches(targets, survey)
+                continue
+            }
+            let sets = rebootSets(hosts.filter(survey.reboot.pending.contains), survey)
+            stages[index].reboots = sets
+            stages[index].batches = sets.map { set in targets.filter { set.contains($0.host) } }
+                .filter { !$0.isEmpty }
         }
         return stages
     }
@@ -61,7 +71,9 @@ public struct RolloutStage: Equatable, Sendable {
     private static func orderedHosts(_ survey: RolloutSurvey) -> [Topology.Host] {
         let active = survey.pending.first(where: survey.isActiveController)
             .flatMap { survey.topology.host(named: $0.host) }
-        let involved = Set(survey.pending.map(\.host) + survey.installs + survey.unverified)
+        let involved = Set(
+            survey.pending.map(\.host) + survey.installs + survey.unverified + survey.reboot.pending
+        )
         return survey.topology.hosts.filter { involved.contains($0.name) }.map { host in
             let lateness =
                 host.name == active?.name
@@ -78,6 +90,31 @@ public struct RolloutStage: Equatable, Sendable {
                 )
             )
         }.sorted { $0.1 < $1.1 }.map(\.0)
+    }
+
+    /// Divides the hosts of one failure domain into sets that share no group and leave a router. A controller's host
+    /// reboots alone, so that the deployment lock keeps its majority.
+    private static func rebootSets(_ hosts: [String], _ survey: RolloutSurvey) -> [[String]] {
+        func fit(_ hosts: [String]) -> Bool {
+            let targets = survey.pending.filter { hosts.contains($0.host) }
+            guard hosts.count <= batchMax,
+                hosts.allSatisfy({ survey.topology.host(named: $0)?.controller == nil })
+            else { return false }
+            guard let cluster = survey.cluster else { return targets.isEmpty }
+            let groups = targets.filter { $0.role == .node }.flatMap { cluster.groups(on: $0.name) }
+            let routers = Set(targets.filter { $0.role == .router }.map(\.name))
+            return Set(groups.map(\.id)).count == groups.count
+                && (routers.isEmpty || !routers.isSuperset(of: cluster.routers))
+        }
+        var sets: [[String]] = []
+        for host in hosts {
+            if let index = sets.firstIndex(where: { fit($0 + [host]) }) {
+                sets[index].append(host)
+            } else {
+                sets.append([host])
+            }
+        }
+        return sets
     }
 
     /// Orders the daemons as controllers, nodes, then routers. Only nodes that share no group restart together.

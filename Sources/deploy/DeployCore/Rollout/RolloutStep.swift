@@ -50,6 +50,10 @@ public enum RolloutOperation: Equatable, Sendable {
     /// Restarts the daemons at the same time, and clears their restart markers.
     case restart([RolloutTarget])
     case transferLeader(group: UInt32, to: RolloutTarget)
+    /// Asks the hosts to reboot, and does not wait.
+    case reboot(hosts: [String])
+    /// Waits for units that start at boot, and starts those that do not.
+    case start(host: String, units: [String])
 }
 
 public enum RolloutStep: Equatable, Sendable {
@@ -60,6 +64,10 @@ public enum RolloutStep: Equatable, Sendable {
     case saveBaseline(host: String)
     /// Restarts a batch of daemons. When it is due, it is replaced by the detailed steps of a `RestartSequence`.
     case restart([RolloutTarget])
+    /// Reboots hosts together. Like `restart`, it is replaced by detailed steps when it is due.
+    case reboot(hosts: [String])
+    /// Waits until the host is connected and locked again, in another boot than when the rollout was planned.
+    case awaitBoot(host: String)
     case awaitTolerance([RolloutTarget])
     case awaitLeadersMoved(RolloutTarget)
     case awaitRecovery(RolloutTarget)
@@ -90,7 +98,9 @@ extension RolloutStep {
         case .perform(.transferLeader(let group, let node)):
             (node.host, "making \(node.name) lead group \(group)", true)
         case .watch(let host): (host, "watching health, errors and p99", true)
-        case .perform, .saveBaseline, .restart, .ensureLeader: nil
+        case .awaitBoot(let host): (host, "rebooting", true)
+        case .perform(.start(let host, _)): (host, "waiting for its services to start", true)
+        case .perform, .saveBaseline, .restart, .reboot, .ensureLeader: nil
         }
     }
 }

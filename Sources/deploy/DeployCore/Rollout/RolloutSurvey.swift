@@ -21,6 +21,7 @@ struct RolloutSurvey {
     /// done.
     private(set) var selection: (host: String, value: String)?
     private(set) var isResumed = false
+    private(set) var reboot = RebootProgress()
 
     init(
         _ request: RolloutRequest, _ topology: Topology, hosts: [String: HostFacts],
@@ -30,7 +31,10 @@ struct RolloutSurvey {
             request, topology, hosts, cluster
         )
         let all = topology.rolloutTargets.filter { hosts[$0.host] != nil }
-        interrupted = all.filter { hosts[$0.host]?.state[$0.daemon.recoveryMarker] != nil }
+        interrupted = all.filter {
+            hosts[$0.host]?.state[$0.daemon.recoveryMarker] != nil
+                && hosts[$0.host]?.isHeldStopped(ManagedService($0.daemon)) != true
+        }
         unverified = topology.hosts.map(\.name).filter {
             hosts[$0]?.state[request.baselineKey] != nil
         }
@@ -45,6 +49,10 @@ struct RolloutSurvey {
             isResumed =
                 selection.map { hosts[$0.host]?.state[Self.selectionKey] == $0.value } == true
             wanted = isResumed ? selected.filter(isMarked) : selected
+        case .reboot(let names):
+            let progress = RebootProgress(hosts: names, topology, hosts)
+            (reboot, isResumed) = (progress, progress.isResumed)
+            wanted = all.filter { progress.pending.contains($0.host) }
         case .upgrade(let build), .rollback(let build):
             installs = topology.hosts.filter { host in
                 guard let facts = hosts[host.name], facts.hasPackages else { return false }
@@ -128,6 +136,10 @@ struct RolloutSurvey {
                 .refused, host: stranger.host,
                 "\(stranger.name) is not a member of this cluster; check the topology file")
         }
+        // Its daemons would get the new version without any check.
+        if case .upgrade = request.goal, let host = topology.stoppedHosts(among: hosts).first {
+            throw DeployError(.refused, host: host, "it is stopped; first run: kvctl cluster start")
+        }
         guard !request.allowsDowntime, !request.isRollback else { return }
         if request.build != nil,
             let down = pending.first(where: { !isRunning($0) && !isSuspect($0) && !isMarked($0) })
@@ -150,10 +162,15 @@ struct RolloutSurvey {
             }
         if cluster == nil, recovering.contains(where: { $0.role == .controller }) { return nil }
         for target in pending where isRunning(target) {
+            let together =
+                request.isReboot
+                ? pending.filter { $0.host == target.host && isRunning($0) } : [target]
             if let obstacle = Tolerance.obstacle(
-                toStopping: [target], in: cluster, routerCount: routerCount, recovering: recovering)
+                toStopping: together, in: cluster, routerCount: routerCount, recovering: recovering)
             {
-                return "the cluster cannot tolerate a restart of \(target.name): \(obstacle)"
+                let change =
+                    request.isReboot ? "reboot of \(target.host)" : "restart of \(target.name)"
+                return "the cluster cannot tolerate a \(change): \(obstacle)"
             }
         }
         return nil
@@ -161,10 +178,19 @@ struct RolloutSurvey {
 
     /// What the operator should know before confirming.
     var warnings: [String] {
-        var lines = skipped.map {
-            "\($0.name) stays stopped: it is "
-                + (unit($0)?.isEnabled == true
-                    ? "in maintenance" : "not enabled; see kvctl cluster apply")
+        var lines = skipped.map { target in
+            if unit(target)?.isEnabled == true {
+                return request.isReboot
+                    ? "\(target.name) starts with its host, and stays in maintenance"
+                    : "\(target.name) stays stopped: it is in maintenance"
+            }
+            let isHeld = hosts[target.host]?.isHeldStopped(ManagedService(target.daemon)) == true
+            return
+                "\(target.name) stays stopped: it is not enabled; see kvctl cluster \(isHeld ? "start" : "apply")"
+        }
+        for host in reboot.pending where hosts[host]?.units[Topology.HAProxy.unit]?.isActive == true
+        {
+            lines.append("\(host) runs HAProxy, whose clients cannot connect while it reboots")
         }
         if request.allowsDowntime || request.isRollback, let intolerance {
             lines.append(
@@ -173,7 +199,10 @@ struct RolloutSurvey {
                         ? "" : "; the rollback will wait there, unless you add --allow-downtime"))
         }
         if pending.contains(where: { $0.role == .router }), routerCount == 1 {
-            lines.append("there is one router, so clients wait while it restarts")
+            lines.append(
+                request.isReboot
+                    ? "there is one router, so clients cannot connect while its host reboots"
+                    : "there is one router, so clients wait while it restarts")
         }
         if pending.contains(where: { $0.role == .controller }), topology.controllerHosts.count < 3 {
             lines.append(

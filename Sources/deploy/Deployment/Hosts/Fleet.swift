@@ -67,6 +67,27 @@ public final class Fleet: Sendable {
         try heldLock.withLock { $0 }?.acquire(on: sessions.open.filter { !known.contains($0.name) })
     }
 
+    /// Returns the host's session, or a new one if it was lost, as in a reboot. The new one is locked before anything
+    /// can use it. Meanwhile the locks on the other hosts keep other commands out.
+    func reconnect(_ target: SSHTarget) throws(DeployError) -> HostSession {
+        if let open = sessions.open.first(where: { $0.name == target.name }) { return open }
+        let attempt = Sessions()
+        connector.withLock {
+            $0.connect([target]) { name, result in attempt.byName.withLock { $0[name] = result } }
+        }
+        guard let session = try attempt.byName.withLock({ $0[target.name] })?.get() else {
+            throw DeployError(.unreachable, host: target.name, "cannot connect")
+        }
+        do throws(DeployError) {
+            try heldLock.withLock { $0 }?.acquire(on: [session])
+        } catch {
+            session.close()
+            throw error
+        }
+        sessions.byName.withLock { $0[target.name] = .success(session) }
+        return session
+    }
+
     /// Locks every reachable host until `close`. `command`, such as `apply`, is shown to other operators.
     public func lock(command: String, controllers: [String]) throws(DeployError) {
         try lockReachableHosts(command: command)

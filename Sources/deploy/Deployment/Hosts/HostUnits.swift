@@ -15,7 +15,18 @@ public enum UnitAction: String, Sendable {
     }
 }
 
+extension SystemFacts {
+    /// The boot ID of the machine on which this process runs, or nil if it cannot be read.
+    public static var localBootID: String? {
+        (try? HostSession.contents(of: HostSession.bootIDPath)).map {
+            String(decoding: $0.prefix { $0 != 0x0A }, as: UTF8.self)
+        }
+    }
+}
+
 extension HostSession {
+    fileprivate static let bootIDPath = "/proc/sys/kernel/random/boot_id"
+
     /// Runs `systemctl` and waits for its job. An error quotes what the units logged meanwhile. The default timeout
     /// allows for a node that replays a long log.
     public func systemctl(
@@ -49,6 +60,19 @@ extension HostSession {
             journalctl -q --no-pager -o cat -n 10 --since "@$began" \(units.map { "--unit=" + $0 })
             exit 1
             """, timeout: timeout)
+    }
+
+    /// Asks the host to reboot. It may close the connection before it answers, so only its boot ID shows success.
+    func reboot() throws(DeployError) {
+        do throws(DeployError) {
+            try require("reboot", "systemctl --no-ask-password --no-block reboot")
+        } catch {
+            if isConnected { throw error }
+        }
+    }
+
+    func bootID() throws(DeployError) -> String {
+        try require("read the boot ID", "cat \(Self.bootIDPath)")
     }
 
     public func reloadSystemd() throws(DeployError) {

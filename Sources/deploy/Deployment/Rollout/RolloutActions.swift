@@ -51,6 +51,11 @@ struct RolloutActions: Sendable {
             try calls.call("node maintenance", [node.name], flags: ["--end"])
         case .transferLeader(let group, let node):
             try calls.call("transfer", ["\(group)", node.name])
+        case .reboot(let names):
+            try fleet.all(names) { (session) throws(DeployError) in try session.reboot() }
+        case .start(let host, let units):
+            try fleet.session(host).systemctl(
+                .start, units, timeout: max(request.timeout, .seconds(180)))
         case .restart(let targets):
             try fleet.all(Set(targets.map(\.host)).sorted()) { (session) throws(DeployError) in
                 try restart(targets.filter { $0.host == session.name }.map(\.daemon), on: session)
@@ -80,6 +85,12 @@ struct RolloutActions: Sendable {
 
     private func observe(_ probe: Rollout.Probe) throws(DeployError) -> RolloutObservation {
         var seen = RolloutObservation()
+        if case .boot(let name) = probe,
+            let target = topology.sshTargets.first(where: { $0.name == name })
+        {
+            seen.bootID = try fleet.reconnect(target).bootID()
+            return seen
+        }
         do throws(DeployError) {
             seen.cluster = try calls.facts()
         } catch {
@@ -88,7 +99,7 @@ struct RolloutActions: Sendable {
         }
         let addresses = seen.cluster?.adminAddresses ?? [:]
         switch probe {
-        case .cluster: break
+        case .cluster, .boot: break
         case .daemons(let targets):
             for target in targets
             where try units(on: target.host)[target.daemon.unit]?.isActive == true {

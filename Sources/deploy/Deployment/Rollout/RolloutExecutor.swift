@@ -22,19 +22,27 @@ public struct RolloutExecutor: Sendable {
     public func inspectHosts() throws(DeployError) -> [String: HostFacts] {
         try fleet.all(topology.hosts.map(\.name).filter(fleet.reachable.contains)) {
             (session) throws(DeployError) in
-            try session.facts(
-                HostQuery(units: topology.host(named: session.name)?.daemons.map(\.unit) ?? []))
+            try session.facts(topology.serviceQuery(session.name))
         }
     }
 
     public func plan(_ request: RolloutRequest, hosts: [String: HostFacts]) throws(DeployError)
         -> RolloutPlan
     {
+        try admit { (cluster) throws(DeployError) in
+            try RolloutPlan(request, topology, hosts: hosts, cluster: cluster)
+        }
+    }
+
+    /// Calls `plan` with the cluster's facts, and for a while again if it finds the cluster too unhealthy.
+    func admit<Plan>(_ plan: (ClusterFacts?) throws(DeployError) -> Plan) throws(DeployError)
+        -> Plan
+    {
         let deadline = Instant.monotonic + Self.admissionTime
         while true {
             let cluster = Result { () throws(DeployError) in try calls.facts() }
             do throws(DeployError) {
-                return try RolloutPlan(request, topology, hosts: hosts, cluster: try? cluster.get())
+                return try plan(try? cluster.get())
             } catch {
                 guard error.kind == .unhealthy else { throw error }
                 let cause: DeployError? =

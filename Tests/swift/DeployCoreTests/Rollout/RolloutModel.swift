@@ -28,6 +28,12 @@ struct RolloutModel {
     var maintenance: Set<String> = []
     var disabled: Set<String> = []
     var active = ""
+    /// By host, how often it has booted since the start.
+    private(set) var boots: [String: Int] = [:]
+    /// The hosts that are rebooting, and when each is back.
+    var bootsAt: [String: Instant] = [:]
+    /// Hosts that accept a reboot, and keep running.
+    var ignoresReboot: Set<String> = []
     /// Of the new version's nodes.
     var defect: Defect?
     /// Runs before each action.
@@ -73,6 +79,7 @@ struct RolloutModel {
                 var facts = HostFacts(name: host.name)
                 facts.state = state[host.name] ?? [:]
                 facts.units = units(on: host.name)
+                facts.system.instance = "\(boots[host.name] ?? 0) net"
                 for name in PackageBuild.packageNames {
                     facts.packages[name] = installed[host.name]
                 }
@@ -98,6 +105,7 @@ struct RolloutModel {
             guard let action = rollout.action else { return true }
             now = now + rollout.delay + .milliseconds(rollout.delay == .zero ? 10 : 1_000)
             disturb(&self)
+            finishBoots(by: now)
             let seen =
                 switch action {
                 case .perform(let operation):
@@ -107,6 +115,16 @@ struct RolloutModel {
             try rollout.handle(seen, now: now)
         }
         return rollout.action == nil
+    }
+
+    mutating func finishBoots(by time: Instant) {
+        for (host, due) in bootsAt.sorted(by: { $0.key < $1.key }) where due <= time {
+            bootsAt[host] = nil
+            boots[host, default: 0] += 1
+            for target in targets where target.host == host && !disabled.contains(target.name) {
+                restart(target)
+            }
+        }
     }
 
     private func isRunning(_ name: String) -> Bool { processes[name]!.isRunning }
@@ -173,6 +191,9 @@ struct RolloutModel {
         seen.cluster = cluster
         switch probe {
         case .cluster: break
+        case .boot(let host):
+            if bootsAt[host] != nil { return .init(failure: DeployError(.unreachable, "refused")) }
+            seen.bootID = "\(boots[host] ?? 0)"
         case .daemons(let batch): seen.running = batch.filter { isRunning($0.name) }
         case .recovery(let target):
             seen.units = units(on: target.host)
@@ -211,6 +232,20 @@ struct RolloutModel {
             }
         case .transferLeader(let id, let node):
             groups[groups.firstIndex { $0.id == id }!].leader = node.name
+        case .reboot(let hosts):
+            let hosts = hosts.filter { !ignoresReboot.contains($0) }
+            let batch = targets.filter { hosts.contains($0.host) && isRunning($0.name) }
+            for role in DaemonRole.allCases { checkStop(of: batch.filter { $0.role == role }) }
+            for target in batch { processes[target.name]!.isRunning = false }
+            for host in hosts { bootsAt[host] = now + .seconds(5 + random.below(15)) }
+            if let first = batch.first(where: { $0.name == active }) { failOver(from: first.name) }
+        case .start(let host, let units):
+            for target in targets
+            where target.host == host && units.contains(target.daemon.unit)
+                && !isRunning(target.name)
+            {
+                restart(target)
+            }
         case .restart(let batch):
             checkStop(of: batch.filter { isRunning($0.name) })
             for target in batch { restart(target) }
@@ -232,6 +267,10 @@ struct RolloutModel {
             state[target.host]?[target.daemon.restartMarker] = nil
         }
         if has(.neverCatchesUp, name) { processes[name]!.recoversAt = .distantFuture }
+        failOver(from: name)
+    }
+
+    private mutating func failOver(from name: String) {
         if name == active,
             let next = targets.first(where: { $0.role == .controller && isServing($0.name) })
         {

@@ -8,6 +8,7 @@ import TopologyFile
 enum DeploymentFlags {
     static let file = Positional(name: "FILE", isRequired: false)
     static let fileSelectsCluster = "does not apply: the topology file selects the cluster"
+    static let hosts = Flag.option("host", "NAME,...", "only on these hosts")
     static let dryRun = Flag.toggle("dry-run", "show the plan, and change nothing")
 
     static let ssh: [Flag] = [

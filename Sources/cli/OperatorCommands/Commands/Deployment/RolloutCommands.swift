@@ -1,10 +1,10 @@
-// `kvctl cluster upgrade`, `restart` and `rollback`.
+// `kvctl cluster upgrade`, `restart`, `reboot` and `rollback`.
 
 import DeployCore
 import Deployment
 import KVBase
 
-/// Declares the rolling upgrade, restart and rollback, which `RolloutCommand` carries out.
+/// Declares the rolling upgrade, restart, reboot and rollback, which `RolloutCommand` carries out.
 enum RolloutCommands {
     static let commands: [Command] = [
         Command(
@@ -29,11 +29,22 @@ enum RolloutCommands {
                 """,
             positionals: [DeploymentFlags.file],
             flags: [
-                .option("host", "NAME,...", "only on these hosts"),
+                DeploymentFlags.hosts,
                 .option("role", "ROLE,...", "only these of controller, node and router"),
             ] + watchFlags + rolloutFlags,
             examples: ["cluster restart", "cluster restart --role node --host db1,db2 --watch 0"],
             run: { (invocation) throws(Failure) in try RolloutCommand(.restart, invocation).run() }),
+        Command(
+            path: ["cluster", "reboot"],
+            summary: "reboot hosts over SSH, one failure domain at a time",
+            details: """
+                Takes the same precautions as cluster restart, so no replica is copied. After an interruption,
+                the same command skips the hosts that have rebooted. FILE defaults to cluster.yaml.
+                """,
+            positionals: [DeploymentFlags.file],
+            flags: [DeploymentFlags.hosts] + watchFlags + rolloutFlags,
+            examples: ["cluster reboot", "cluster reboot --host db1,db2 --timeout 30m --yes"],
+            run: { (invocation) throws(Failure) in try RolloutCommand(.reboot, invocation).run() }),
         Command(
             path: ["cluster", "rollback"],
             summary: "return to the packages before the last cluster upgrade",
@@ -69,7 +80,7 @@ enum RolloutCommands {
 }
 
 struct RolloutCommand {
-    enum Verb: String { case upgrade, restart, rollback }
+    enum Verb: String { case upgrade, restart, reboot, rollback }
 
     private var verb: Verb
     private let invocation: Invocation
@@ -93,18 +104,21 @@ struct RolloutCommand {
         let roles = try invocation.names("role", among: DaemonRole.allCases.map(\.rawValue))
             .compactMap(DaemonRole.init)
         let selected = topology.rolloutTargets(hosts: hosts, roles: roles)
-        guard !selected.isEmpty else { throw invocation.usage("these hosts have no such role") }
+        guard !selected.isEmpty || verb == .reboot else {
+            throw invocation.usage("these hosts have no such role")
+        }
         required =
-            verb == .upgrade
-            ? topology.hosts.map(\.name) : verb == .restart ? selected.map(\.host) : []
-        request = RolloutRequest(.restart(hosts: hosts, roles: roles))
+            switch verb {
+            case .upgrade, .reboot: hosts.isEmpty ? topology.hosts.map(\.name) : hosts
+            case .restart: selected.map(\.host)
+            case .rollback: []
+            }
+        request = RolloutRequest(
+            verb == .reboot ? .reboot(hosts: hosts) : .restart(hosts: hosts, roles: roles))
         request.watch = try invocation.time("watch") ?? (verb == .rollback ? .zero : .seconds(30))
         request.p99Max = try invocation.time("max-p99")
-        request.timeout = try invocation.time("timeout") ?? request.timeout
+        request.timeout = try invocation.waitLimit() ?? request.timeout
         request.allowsDowntime = invocation.has("allow-downtime")
-        guard request.timeout >= .seconds(15) else {
-            throw invocation.usage("--timeout must be at least 15s")
-        }
     }
 
     func run() throws(Failure) -> ExitCode {
@@ -125,6 +139,7 @@ struct RolloutCommand {
         if let lost = required.compactMap({ fleet.failures[$0] }).first { throw Failure(lost) }
         try deploying(Inventory.requireOneCluster(topology, hosts))
         if let warning = Inventory.omissions(from: topology, hosts) { invocation.warn(warning) }
+        if verb == .reboot { try requireAnotherMachine(hosts) }
         let change = try deploying(packageChange(hosts, calls))
         var request = request
         request.goal = change?.goal ?? request.goal
@@ -138,7 +153,9 @@ struct RolloutCommand {
         if !plan.stages.isEmpty {
             report.announce()
             try Confirmation(isGiven: isConfirmed).require(
-                "daemons of \(topology.name) will restart", word: verb.rawValue)
+                verb == .reboot
+                    ? "hosts of \(topology.name) will reboot"
+                    : "daemons of \(topology.name) will restart", word: verb.rawValue)
         }
         try deploying(change?.prepare(plan, topology, fleet, calls))
         if let stop = executor.run(plan, hosts: hosts) {
@@ -163,11 +180,22 @@ struct RolloutCommand {
         return .ok
     }
 
+    /// Refuses to reboot the machine on which kvctl runs, which would leave its node in maintenance.
+    private func requireAnotherMachine(_ hosts: [String: HostFacts]) throws(Failure) {
+        guard let own = SystemFacts.localBootID,
+            let host = required.first(where: { hosts[$0]?.system.bootID == own })
+        else { return }
+        throw Failure(
+            .refused,
+            "kvctl runs on \(host); reboot that host from another machine, and name the others with --host"
+        )
+    }
+
     private func packageChange(_ hosts: [String: HostFacts], _ calls: ClusterCalls)
         throws(DeployError) -> PackageChange?
     {
         switch verb {
-        case .restart: nil
+        case .restart, .reboot: nil
         case .upgrade: try PackageChange(upgradeTo: source ?? topology.packages, hosts: hosts)
         case .rollback:
             try PackageChange(
@@ -187,14 +215,32 @@ struct RolloutCommand {
 }
 
 extension Invocation {
-    /// Parses a list of `known` names. An empty value is an error, so that an unset shell variable
+    /// Parses a list of `known` names, or of any names if that is nil. An empty value is an error, so that an unset shell variable
     /// does not select everything.
-    fileprivate func names(_ flag: String, among known: [String]) throws(Failure) -> [String] {
+    func names(_ flag: String, among known: [String]?) throws(Failure) -> [String] {
         let names = strings(flag).flatMap {
             $0.split(separator: ",", omittingEmptySubsequences: false)
         }.map(String.init)
+        guard let known else {
+            try require(!names.contains(""), "--\(flag) needs a name")
+            return names
+        }
         guard let unknown = names.first(where: { !known.contains($0) }) else { return names }
         throw usage("--\(flag) must be one of \(known.joined(separator: ", ")), not '\(unknown)'")
+    }
+
+    /// The value of `--timeout`, which limits each wait of a deployment command.
+    func waitLimit() throws(Failure) -> Nanoseconds? {
+        guard let limit = try time("timeout") else { return nil }
+        try require(limit >= .seconds(15), "--timeout must be at least 15s")
+        return limit
+    }
+
+    /// The SSH flags as they were given, for a command that a message suggests.
+    var sshFlags: [String] {
+        DeploymentFlags.ssh.flatMap { flag in
+            string(flag.name).map { ["--" + flag.name, $0] } ?? []
+        }
     }
 
     fileprivate func time(_ flag: String) throws(Failure) -> Nanoseconds? {

@@ -30,6 +30,11 @@ struct RolloutReport {
             lines = [
                 plan.request.build.map { "\(topology.name) runs \($0)" } ?? "restarted \(count)"
             ]
+            if verb == .reboot {
+                lines = [
+                    "rebooted \(Quantity.of(plan.stages.flatMap { $0.reboots.joined() }.count, "host"))"
+                ]
+            }
             if let format { lines += [format, "to roll back: \(rollbackCommand)"] }
         }
         if let build = plan.request.build,
@@ -65,10 +70,8 @@ struct RolloutReport {
     }
 
     private var rollbackCommand: String {
-        let flags = DeploymentFlags.ssh.flatMap { flag in
-            invocation.string(flag.name).map { ["--" + flag.name, $0] } ?? []
-        }
-        return Shell.kvctl(words: ["cluster", "rollback"] + invocation.positionals, flags: flags)
+        Shell.kvctl(
+            words: ["cluster", "rollback"] + invocation.positionals, flags: invocation.sshFlags)
     }
 
     private func planLines(_ palette: Palette) -> [String] {

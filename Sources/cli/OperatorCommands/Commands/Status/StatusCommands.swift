@@ -13,16 +13,20 @@ enum StatusCommands {
                 Exits 5 when a rolling restart should wait; the first line says why.
                 If no controller is active, or only nodes are specified, kvctl queries the nodes
                 directly: those in --nodes, KVCTL_NODES or the playground, and their peers.
+                With a topology FILE, it asks the hosts over SSH instead and shows their services,
+                also while the cluster is down. It then exits 3 if a host is unreachable.
                 """,
+            positionals: [DeploymentFlags.file],
             flags: [
                 .option(
                     "nodes", "HOST:PORT,...",
                     "RPC addresses of nodes to query if no controller is active")
-            ],
+            ] + HostStatus.flags,
             examples: [
                 "cluster status --dir /tmp/rk",
                 "cluster status --controllers 127.0.0.1:7020 -o json",
                 "cluster status --controllers 10.0.0.1:7300 --nodes 10.0.0.11:7400",
+                "cluster status cluster.yaml",
             ],
             run: status),
         Command(
@@ -51,7 +55,9 @@ enum StatusCommands {
     ]
 
     private static func status(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let status = try fetchStatus(invocation)
+        if HostStatus.isRequested(by: invocation) { return try HostStatus.run(invocation) }
+        let status = try Result { () throws(Failure) in try fetchStatus(invocation) }
+            .mapError { HostStatus.addingHint(to: $0, invocation) }.get()
         invocation.output.print(status) { status, palette in
             let report = StatusReport(status)
             var lines = [report.verdictLine(palette)]

@@ -1,0 +1,74 @@
+import DataBackup
+import DeployCore
+import Glibc
+import KVBase
+import MetadataBackup
+import ObjectStore
+
+/// The S3 destination of a topology's backup, reached from the operator's machine.
+struct BackupBucket {
+    /// A metadata object has its cluster's ID in these bytes of its header, which is never encrypted.
+    private static let clusterBytes = 9..<17
+
+    private let data: any ObjectStore
+    private let metadata: any ObjectStore
+
+    /// Returns nil unless the backup is in S3. Throws if it cannot be listed, so that this shows before anything changes.
+    init?(_ backup: Topology.Backup?) throws(DeployError) {
+        guard let backup, backup.directory == nil else { return nil }
+        let credentials = try backup.credentials.map(Self.file)
+        let layout = BackupLayout(backup.destination)
+        do throws(DatabaseError) {
+            data = try ObjectStoreLocation.open(layout.data, credentials: credentials)
+            metadata = try ObjectStoreLocation.open(layout.metadata, credentials: credentials)
+            _ = try metadata.list(prefix: "snapshot-")
+        } catch {
+            throw DeployError(
+                .refused, "cannot reach the backup from this machine: \(error.message)")
+        }
+    }
+
+    /// Deletes the objects of one cluster. Those of other clusters, and unknown objects, stay.
+    func deleteObjects(of clusterID: String) throws(DeployError) {
+        guard let cluster = UInt64(hex: clusterID) else {
+            throw DeployError(.failed, "'\(clusterID)' is not a cluster ID")
+        }
+        let (data, metadata) = (data, metadata)
+        let header = withUnsafeBytes(of: cluster.littleEndian) { Bytes($0) }
+        do throws(DatabaseError) {
+            let objects = try data.list(prefix: clusterID + "-").filter { ObjectID($0) != nil }
+            try Self.forEach(objects, in: data) { (name) throws(DatabaseError) in
+                try data.delete(name)
+            }
+            try Self.forEach(try metadata.list().filter { BackupName($0) != nil }, in: metadata) {
+                (name) throws(DatabaseError) in
+                if try metadata.get(name, .bytes(Self.clusterBytes)) == header {
+                    try metadata.delete(name)
+                }
+            }
+        } catch {
+            throw DeployError(.failed, "cannot delete the backup: \(error.message)")
+        }
+    }
+
+    private static func forEach(
+        _ names: [String], in store: any ObjectStore,
+        _ request: @escaping @Sendable (String) throws(DatabaseError) -> Void
+    ) throws(DatabaseError) {
+        try store.pool.forEach(names, request: request) { (_, result) throws(DatabaseError) in
+            try result.get()
+        }
+    }
+
+    /// Returns the path of a file with the secret. That of a variable has no name on disk, and ends with the process.
+    private static func file(of source: Topology.SecretSource) throws(DeployError) -> String {
+        switch source {
+        case .file(let path): return path
+        case .environment(let variable):
+            guard let value = getenv(variable), let file = tmpfile(), fputs(value, file) >= 0,
+                fflush(file) == 0
+            else { throw DeployError(.refused, "cannot read the environment variable \(variable)") }
+            return "/proc/self/fd/\(fileno(file))"
+        }
+    }
+}

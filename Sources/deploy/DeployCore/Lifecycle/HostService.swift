@@ -1,0 +1,47 @@
+/// A daemon, or an optional service such as Prometheus, on one host.
+public struct HostService: Equatable, Sendable {
+    public let host: String
+    public let service: ManagedService
+    /// Nil for an optional service.
+    public let daemon: Topology.Daemon?
+
+    init(_ daemon: Topology.Daemon, on host: String) {
+        (self.host, service, self.daemon) = (host, ManagedService(daemon), daemon)
+    }
+
+    init(unit: String, on host: String) {
+        (self.host, service, daemon) = (host, ManagedService(unit: unit), nil)
+    }
+
+    public var name: String { daemon?.name ?? String(service.unit.prefix { $0 != "." }) }
+
+    var role: DaemonRole? { daemon?.role }
+    var target: RolloutTarget? { daemon.map { RolloutTarget(host: host, daemon: $0) } }
+
+    /// Whether one of its units starts at boot.
+    func startsAtBoot(on facts: HostFacts) -> Bool {
+        service.units.contains { facts.units[$0]?.isEnabled == true }
+    }
+}
+
+extension Topology {
+    /// The host's daemons and optional services, in starting order.
+    public func services(on host: Host) -> [HostService] {
+        host.daemons.map { HostService($0, on: host.name) }
+            + desired(host).units.filter(ManagedService.optionalUnits.contains).map {
+                HostService(unit: $0, on: host.name)
+            }
+    }
+
+    /// The query for the units of all services that the host `name` may have.
+    public func serviceQuery(_ name: String) -> HostQuery {
+        HostQuery(
+            units: (host(named: name)?.daemons.map(\.unit) ?? []) + ManagedService.optionalUnits)
+    }
+
+    /// Whether so many running controllers can have an active one.
+    func isControllerQuorum(_ count: Int) -> Bool {
+        2 * count > controllerHosts.count
+            || count > 0 && daemons(.controller).contains(where: \.daemon.usesEtcd)
+    }
+}
