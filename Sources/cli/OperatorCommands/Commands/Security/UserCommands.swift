@@ -52,6 +52,7 @@ enum UserCommands {
             examples: [
                 "user set anna --role admin --dir /tmp/rk",
                 "user set shop --allow 'cart:*=all' --deny 'shop:*' --dir /tmp/rk",
+                "user set shop --deny '*' --scope 3 --dir /tmp/rk",
             ],
             run: setUser),
         Command(
