@@ -49,6 +49,11 @@ extension Topology {
         isSecure && daemons(.controller).contains { !$0.daemon.usesExternalCA }
     }
 
+    /// The command that lets an unfinished restore begin anew. It deletes nothing of the restore's source.
+    public var restoreReset: String {
+        "kvctl cluster destroy --delete-data" + (backup == nil ? "" : " --delete-backups")
+    }
+
     /// Replaces the file's backup destination by the one that the daemons of a restored cluster use.
     public mutating func divertBackup(after restore: SiteRestore?) {
         guard let destination = backup.map({ BackupLocation($0.destination) }),
@@ -93,7 +98,7 @@ extension ApplySituation {
         case (let stored?, nil) where !stored.isComplete:
             text =
                 "a restore is unfinished; repeat the command with --restore-from "
-                + "\(Shell.quote(stored.source)), or start over after kvctl cluster destroy"
+                + "\(Shell.quote(stored.source)), or start over after \(topology.restoreReset)"
         case (let stored?, let request?)
         where stored.isComplete && BackupLocation(stored.source).path != request.source.path:
             text =

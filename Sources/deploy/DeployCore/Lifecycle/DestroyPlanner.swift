@@ -34,6 +34,13 @@ public struct DestroyPlanner {
     private var isWhole: Bool { request.hosts.isEmpty }
     private var clusterID: String? { observed.cluster?.id ?? inventory.clusterID }
 
+    /// Where the file makes the daemons back up. A restored cluster may use a folder in the file's destination.
+    private var destination: String? {
+        var diverted = topology
+        diverted.divertBackup(after: inventory.restore)
+        return diverted.backup?.destination
+    }
+
     /// Throws `refused`, with every reason, if the request would touch a member or something that is not this cluster's.
     public static func plan(_ request: Request, _ observed: ObservedCluster, _ records: Records)
         throws(DeployError) -> LifecyclePlan
@@ -105,7 +112,14 @@ public struct DestroyPlanner {
                 (isWhole ? nil : membership(of: host) ?? doubt(about: host)) ?? barrier(on: host)
             if let reason { refusals.append("\(host.facts.name): \(reason)") }
         }
-        if request.deletesBackups, topology.backup == nil {
+        // Such a file would skip the final backup, or delete the secrets of a backup that stays.
+        if isWhole, request.deletesData || request.deletesBackups, let actual = inventory.backup,
+            BackupLocation(actual).path != destination.map({ BackupLocation($0).path })
+        {
+            refusals.append(
+                "the cluster's backup is in \(actual), which the file does not name; use the current "
+                    + "file, or set `backup` in this one")
+        } else if request.deletesBackups, topology.backup == nil {
             refusals.append("the file names no backup to delete")
         }
         return refusals
@@ -175,10 +189,10 @@ public struct DestroyPlanner {
         plan.add(.disable, services.filter { $0.startsAtBoot(on: observed.facts($0)) })
         let backup = finalBackup(hasData: !data.isEmpty)
         plan.addShutdown(of: services.filter(observed.isStarted), backup: backup)
-        if request.deletesBackups, let backup = topology.backup, let clusterID {
+        if request.deletesBackups, let destination, let clusterID {
             plan.steps.append(
                 .deleteBackup(
-                    destination: backup.destination, clusterID: clusterID,
+                    destination: destination, clusterID: clusterID,
                     hosts: hosts.map(\.facts.name)))
         }
         if request.deletesData, !data.isEmpty { plan.steps.append(.deleteData(data)) }
@@ -194,9 +208,10 @@ public struct DestroyPlanner {
         isWhole && !request.deletesBackups && !topology.backupCommands.isEmpty
     }
 
-    /// Once the data is deleted, the backup is the only copy, so it must be complete.
+    /// Once the data is deleted, the backup is the only copy, so it must be complete. An unfinished restore has
+    /// served no client, and so has nothing that its source lacks.
     private mutating func finalBackup(hasData: Bool) -> LifecycleStep? {
-        guard keepsBackup else { return nil }
+        guard keepsBackup, inventory.restore?.isComplete != false else { return nil }
         if observed.runsControllers { return .backUp(isRequired: request.deletesData) }
         if request.deletesData, hasData {
             plan.warnings.append("the cluster is down, so its backup cannot be brought up to date")
@@ -248,7 +263,10 @@ public struct DestroyPlanner {
                 "the settings in /etc/rangekeeper and the secrets in \(HostPaths.credentials)")
         }
         if keepsBackup {
-            plan.kept.append("the backup" + (topology.backup.map { " in \($0.destination)" } ?? ""))
+            plan.kept.append("the backup" + (destination.map { " in \($0)" } ?? ""))
+        }
+        if isWhole, let restore = inventory.restore {
+            plan.kept.append("the backup from which it was restored, in \(restore.source)")
         }
         if isWhole, topology.daemons(.controller).contains(where: \.daemon.usesEtcd) {
             plan.kept.append("the metadata in etcd")

@@ -9,6 +9,12 @@ public struct LifecyclePlan: Equatable, Sendable {
     /// The hosts that the plan should include, but cannot reach.
     public var unreachable: [String] = []
 
+    /// The destination from which the plan deletes the cluster's backup, if it does.
+    public var deletedBackup: String? {
+        for case .deleteBackup(let destination, _, _) in steps { return destination }
+        return nil
+    }
+
     mutating func add(_ change: LifecycleStep.UnitChange, _ services: [HostService]) {
         if !services.isEmpty { steps.append(.units(change, services)) }
     }

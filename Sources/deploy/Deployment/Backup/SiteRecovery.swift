@@ -30,7 +30,7 @@ struct SiteRecovery {
                 throw DeployError(
                     .refused, host: session.name,
                     "\(path) holds another CA root secret; move it away if no controller has run with "
-                        + "it, and otherwise start over after kvctl cluster destroy")
+                        + "it, and otherwise start over after \(topology.restoreReset)")
             }
         }
     }

@@ -81,6 +81,36 @@ struct DestroyTests {
         )
     }
 
+    private mutating func changeInventories(_ change: (inout Inventory) -> Void) {
+        for name in model.hosts.keys { change(&model.records.inventories[name]!) }
+    }
+
+    @Test(arguments: [false, true])
+    mutating func aRestoredClusterHasItsOwnBackup(isComplete: Bool) throws {
+        let own = "/mnt/backup/restored-1"
+        changeInventories {
+            $0.backup = isComplete ? own : nil
+            $0.restore = SiteRestore(
+                source: "/mnt/backup",
+                diversion: .init(destination: "/mnt/backup", folder: "restored-1"),
+                isComplete: isComplete)
+        }
+        #expect(try model.destroy(backups: true).deletedBackup == own)
+        let plan = try model.destroy(data: true)
+        #expect(plan.kept.contains("the backup in \(own)"))
+        #expect(plan.steps.contains(.backUp(isRequired: true)) == isComplete)
+    }
+
+    @Test(arguments: [nil, "/mnt/former"] as [String?])
+    mutating func aFileWithoutTheCurrentBackupDeletesNothing(destination: String?) throws {
+        changeInventories { $0.backup = "/mnt/backup" }
+        model.topology.backup = destination.map { .init(destination: $0) }
+        let outdated = model
+        #expect(throws: DeployError.self) { try outdated.destroy(data: true) }
+        #expect(throws: DeployError.self) { try outdated.destroy(backups: true) }
+        #expect(try !outdated.destroy().steps.isEmpty)
+    }
+
     enum Refusal: CaseIterable {
         case otherName, otherID, foreignData, barrier, noBackup
         case member, memberNotInFile, memberByAlias, stranger, formerHostOfOtherCluster, reusedDisk

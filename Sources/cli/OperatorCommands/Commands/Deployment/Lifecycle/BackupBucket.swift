@@ -5,7 +5,7 @@ import KVBase
 import MetadataBackup
 import ObjectStore
 
-/// The S3 destination of a topology's backup, reached from the operator's machine.
+/// The S3 destination of a cluster's backup, reached from the operator's machine.
 struct BackupBucket {
     /// A metadata object has its cluster's ID in these bytes of its header, which is never encrypted.
     private static let clusterBytes = 9..<17
@@ -14,10 +14,10 @@ struct BackupBucket {
     private let metadata: any ObjectStore
 
     /// Returns nil unless the backup is in S3. Throws if it cannot be listed, so that this shows before anything changes.
-    init?(_ backup: Topology.Backup?) throws(DeployError) {
-        guard let backup, backup.directory == nil else { return nil }
-        let credentials = try backup.credentials.map(Self.file)
-        let layout = BackupLayout(backup.destination)
+    init?(_ destination: String?, credentials source: Topology.SecretSource?) throws(DeployError) {
+        guard let destination, !BackupLocation(destination).isDirectory else { return nil }
+        let credentials = try source.map(Self.file)
+        let layout = BackupLayout(destination)
         do throws(DatabaseError) {
             data = try ObjectStoreLocation.open(layout.data, credentials: credentials)
             metadata = try ObjectStoreLocation.open(layout.metadata, credentials: credentials)

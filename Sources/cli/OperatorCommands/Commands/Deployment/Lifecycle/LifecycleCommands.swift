@@ -122,10 +122,8 @@ struct LifecycleCommand {
         }
         var report = LifecycleReport(
             verb: verb, invocation: invocation, topology: topology, hosts: hosts, plan: plan)
-        let deletesBackup = plan.steps.contains {
-            if case .deleteBackup = $0 { true } else { false }
-        }
-        let bucket = deletesBackup ? try deploying(BackupBucket(topology.backup)) : nil
+        let bucket = try deploying(
+            BackupBucket(plan.deletedBackup, credentials: topology.backup?.credentials))
         if isDryRun || plan.steps.isEmpty {
             report.printPlan()
             return plan.unreachable.isEmpty ? .ok : .unreachable
