@@ -14,6 +14,8 @@ public struct ApplyPlan: Equatable, Sendable {
     public var isPartial = false
     /// Hosts of the file that the plan leaves out.
     public var unreachable: [String] = []
+    /// The hosts whose access to the backup destination has worked before, and stays as it is.
+    public var establishedBackupHosts: Set<String> = []
 
     /// The daemons that leave the cluster for good.
     public var departures: [String] {

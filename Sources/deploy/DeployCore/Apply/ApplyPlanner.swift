@@ -365,6 +365,7 @@ public struct ApplyPlanner {
         stage = .validate
         if situation.changesBackupAccess, let backup = topology.backup {
             add(.probeBackup(backup.destination))
+            plan.establishedBackupHosts = situation.establishedBackupHosts
         }
         if let restore = situation.pendingRestore {
             add(.checkRestoreSource(restore.source.description))

@@ -82,14 +82,23 @@ extension ApplySituation {
     /// Whether the plan gives the backup destination a new user: a new daemon, or new settings or credentials.
     var changesBackupAccess: Bool {
         guard let backup = topology.backup else { return false }
-        return backup.destination != inventory.backup
-            || daemons.contains { hosted in
-                guard hosted.daemon.role != .router else { return false }
-                let path = HostPaths.credential("\(hosted.daemon.role.program).backup")
-                return hosted.member?.phase != .joined || hasLostData(hosted)
-                    || observed.secretDigests[path].map { $0 != hosted.facts.files[path]?.digest }
-                        == true
-            }
+        return backup.destination != inventory.backup || daemons.contains(where: getsBackupAccess)
+    }
+
+    /// The hosts whose daemons keep using a destination that `apply` has verified, with the same credentials.
+    var establishedBackupHosts: Set<String> {
+        guard let backup = topology.backup, backup.destination == inventory.backup else {
+            return []
+        }
+        return Set(daemons.filter { $0.daemon.role != .router }.map(\.host.name))
+            .subtracting(daemons.filter(getsBackupAccess).map(\.host.name))
+    }
+
+    private func getsBackupAccess(_ hosted: HostedDaemon) -> Bool {
+        guard hosted.daemon.role != .router else { return false }
+        let path = HostPaths.credential("\(hosted.daemon.role.program).backup")
+        return hosted.member?.phase != .joined || hasLostData(hosted)
+            || observed.secretDigests[path].map { $0 != hosted.facts.files[path]?.digest } == true
     }
 
     var restoreRefusals: [ApplyRemark] {
@@ -109,6 +118,15 @@ extension ApplySituation {
                 + "restore into a running cluster without tables with kvctl backup restore"
         case (_, _?) where observed.build.formatVersion.map { $0 < .backupDestinations } == true:
             text = "the packages of version \(observed.build) cannot restore a site; use newer ones"
+        // The controllers would adopt the secret that `destroy` has kept for the backup.
+        case (nil, let request?)
+        where !request.hasRootSecret && topology.hasOwnCA
+            && daemons(.controller).contains(where: {
+                $0.facts.files[ApplyPlanner.rootSecretPath] != nil
+            }):
+            text =
+                "a controller's host still has a CA root secret in \(ApplyPlanner.rootSecretPath); "
+                + "pass a copy of it as --root-secret, or move it away to get a new one"
         default: return []
         }
         return [ApplyRemark(.restore, text)]

@@ -32,6 +32,8 @@ public struct BackupObservations: Equatable, Sendable {
     /// whose access says little about that of the daemons.
     public var reader: String?
     public var attempts: [String: BackupAttempt] = [:]
+    /// The hosts that have used the destination before, and whose access `apply` does not change.
+    public var established: Set<String> = []
 
     public init(_ destination: BackupLocation, owner: Owner) {
         (self.destination, self.owner) = (destination, owner)
@@ -60,7 +62,19 @@ public struct BackupObservations: Equatable, Sendable {
         for (host, attempt) in attempts.sorted(by: { $0.key < $1.key }) {
             findings += self.findings(of: host, attempt)
         }
+        for index in findings.indices where isOutage(on: findings[index].host) {
+            findings[index].severity = .warning
+        }
         return findings
+    }
+
+    /// Whether a failure on the host says nothing about the change, because access that used to work fails too. That must
+    /// not keep an operator from adding or replacing a host.
+    private func isOutage(on host: String?) -> Bool {
+        guard !established.isEmpty else { return false }
+        if readFailure != nil || host.map(established.contains) == true { return true }
+        let known = attempts.filter { established.contains($0.key) }.values
+        return !known.isEmpty && known.allSatisfy { $0.writeFailure != nil }
     }
 
     private func finding(about foreign: BackupContents) -> CheckFinding {

@@ -20,11 +20,11 @@ struct ClusterActions {
 
     init(
         _ survey: ApplySurvey, _ fleet: Fleet, _ request: ClusterApply.Request,
-        adminPassword: Bytes?
+        _ backups: BackupActions, adminPassword: Bytes?
     ) {
         (topology, calls) = (survey.topology, survey.calls)
         (self.fleet, options, self.adminPassword) = (fleet, request.options, adminPassword)
-        backups = BackupActions(survey, fleet, request)
+        self.backups = backups
         membership = Membership(survey.calls, fleet.progress)
     }
 

@@ -56,7 +56,7 @@ public struct ClusterApply {
         if let nodes = plan.checkableDecommission {
             try Membership(survey.calls, fleet.progress).checkDecommission(nodes)
         }
-        let backups = BackupActions(survey, fleet, request)
+        let backups = BackupActions(survey, plan, fleet, request)
         if plan.restores { try backups.source().checkEarly() }
         guard plan.needsHostChecks else { return nil }
         return Preflight.run(survey.topology, fleet, facts: survey.observed.hosts) { _ in
@@ -70,7 +70,9 @@ public struct ClusterApply {
     public func run(adminPassword: Bytes?) throws(DeployError) -> Bool {
         let onHosts = HostActions(
             topology: survey.topology, request: request, progress: fleet.progress)
-        var onCluster = ClusterActions(survey, fleet, request, adminPassword: adminPassword)
+        var onCluster = ClusterActions(
+            survey, fleet, request, BackupActions(survey, plan, fleet, request),
+            adminPassword: adminPassword)
         for batch in plan.batches {
             if case .cluster(let action) = batch[0].action {
                 try Self.show(batch[0], fleet.progress) { () throws(DeployError) in

@@ -8,12 +8,15 @@ struct BackupActions {
     private let fleet: Fleet
     private let request: ClusterApply.Request
     private let destination: BackupProbe
+    private let established: Set<String>
     /// What `checkSource` has found, which precedes the other steps of a restore.
     private var lost: LostCluster?
     /// False once a restore has left something out.
     private(set) var isRestoreComplete = true
 
-    init(_ survey: ApplySurvey, _ fleet: Fleet, _ request: ClusterApply.Request) {
+    init(_ survey: ApplySurvey, _ plan: ApplyPlan, _ fleet: Fleet, _ request: ClusterApply.Request)
+    {
+        established = plan.establishedBackupHosts
         (self.survey, self.fleet, self.request) = (survey, fleet, request)
         destination = BackupProbe(
             topology: survey.topology, fleet: fleet, reader: request.reader,
@@ -26,13 +29,18 @@ struct BackupActions {
         let inventory = Inventory(of: survey.topology.name, among: observed.inventories)
         let owner = BackupObservations.Owner(
             clusterID: observed.cluster?.id ?? inventory.clusterID, survey.topology, observed.hosts)
-        return destination.run(owner: owner, writes: writes)
+        var seen = destination.run(owner: owner, writes: writes)
+        seen?.established = established
+        return seen
     }
 
     /// Throws if the destination is unusable. `--skip-checks` never admits one that holds another cluster's backup.
     func probe() throws(DeployError) {
         let skipsChecks = request.options.skipsChecks
         let findings = observeDestination(writes: !skipsChecks)?.findings ?? []
+        if !skipsChecks, let warning = findings.first(where: { $0.severity == .warning }) {
+            fleet.progress.record("warning: \(warning.host ?? "cluster"): \(warning.message)")
+        }
         try Self.require(findings.filter { !skipsChecks || $0.code == .foreignBackup })
     }
 

@@ -17,6 +17,9 @@ public struct LifecycleSurvey {
         inspect()
     }
 
+    /// A warning if the cluster has hosts that the file lacks. Only `destroy` includes them.
+    public var omissions: String? { Inventory.omissions(from: topology, hosts) }
+
     public func overview(hosts names: [String]) -> ClusterOverview {
         let observed = observe()
         // One damaged copy must not hide the other hosts.

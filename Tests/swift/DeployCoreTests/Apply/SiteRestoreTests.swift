@@ -118,6 +118,47 @@ struct SiteRestoreTests {
         #expect(!model.plan(file().changing(.node) { $0.settings["cache"] = "1GiB" }).probesBackup)
     }
 
+    @Test func anOutageOfAVerifiedDestinationDoesNotPreventAddingAHost() {
+        let model = ApplyModel(file())
+        func isRefused(_ plan: ApplyPlan, failing: [String]) -> Bool {
+            var seen = BackupObservations(BackupLocation(Self.shared), owner: .cluster("a"))
+            seen.established = plan.establishedBackupHosts
+            if failing.isEmpty {
+                (seen.readFailure, seen.reader) = ("down", "db4")
+            } else {
+                for host in ["db1", "db2", "db3", "db4"] {
+                    var attempt = BackupAttempt(userID: "100")
+                    attempt.writeFailure = failing.contains(host) ? "down" : nil
+                    seen.attempts[host] = attempt
+                }
+            }
+            #expect(!seen.findings.isEmpty)
+            return seen.findings.contains { $0.severity == .failure }
+        }
+        let added = model.plan(file(hosts: [1, 2, 3, 4]))
+        let moved = model.plan(file(backup: "/mnt/other", hosts: [1, 2, 3, 4]))
+        for failing in [[], ["db1"], ["db1", "db2", "db3", "db4"]] as [[String]] {
+            #expect(!isRefused(added, failing: failing))
+            #expect(isRefused(moved, failing: failing))
+        }
+        #expect(isRefused(added, failing: ["db4"]))
+    }
+
+    @Test func aNewRootSecretIsNeverAKeptOne() {
+        var model = restoring()
+        model.options.restore?.hasRootSecret = false
+        #expect(model.plan(file()).refusals == [])
+        // An interrupted run continues with the secret that it has generated.
+        var resumed = model
+        for step in model.plan(file()).steps.prefix(while: { $0.description?.action != "restore" })
+        {
+            resumed.run(step)
+        }
+        #expect(resumed.plan(file()).refusals == [])
+        model.machines["db1"]?.facts.files[ApplyPlanner.rootSecretPath] = FileFacts(text: nil)
+        #expect(model.plan(file()).refusals.map(\.code) == [.restore])
+    }
+
     @Test func oneOfSeveralBackupsIsNeverGuessed() throws {
         let source = BackupLocation(Self.shared)
         let found = [

@@ -35,6 +35,7 @@ enum HostStatus {
         defer { fleet.close() }
         let survey = LifecycleSurvey(topology, fleet)
         let overview = survey.overview(hosts: names)
+        if let warning = survey.omissions { invocation.warn(warning) }
         let errors = survey.failures.mapValues(\.message)
         invocation.output.print(document(topology.name, overview, errors)) { palette in
             let columns: [TextTable.Column] = ["HOST", "ZONE", "STATE", "VERSION", "SERVICES"]

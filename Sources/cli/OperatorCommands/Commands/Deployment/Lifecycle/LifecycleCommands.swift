@@ -122,6 +122,9 @@ struct LifecycleCommand {
         }
         var report = LifecycleReport(
             verb: verb, invocation: invocation, topology: topology, hosts: hosts, plan: plan)
+        if verb != .destroy, let warning = survey.omissions {
+            report.add(warnings: [warning], kept: [])
+        }
         let bucket = try deploying(
             BackupBucket(plan.deletedBackup, credentials: topology.backup?.credentials))
         if isDryRun || plan.steps.isEmpty {

@@ -71,7 +71,11 @@ struct LifecycleReport {
         guard hosts.isEmpty else {
             return ["to use a host again, add it to the file and run: \(apply)"]
         }
-        guard !topology.backupCommands.isEmpty, !invocation.has("delete-backups") else {
+        // The destination of a restored cluster's file may still hold the backup that it came from.
+        let isEmptied =
+            invocation.has("delete-backups")
+            && plan.deletedBackup.map { $0 == topology.backup?.destination } != false
+        guard !topology.backupCommands.isEmpty, !isEmptied else {
             return ["to install an empty cluster: \(apply)"]
         }
         return [
