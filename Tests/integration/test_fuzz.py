@@ -30,6 +30,7 @@ ADMIN_REQUEST, ADMIN_RESPONSE, LEADER_NOTICE = 14, 15, 20
 EXECUTE, QUERY, STORE, RESULT, WAIT = 10, 11, 12, 13, 14
 HUB_INPUT = 70
 WAIT_CANCELLATIONS, SHARDING_REPORTS = 68, 80
+PIECE_REQUEST, PIECE, SCRIPT_KILL = 90, 91, 92
 MOST = 0xFFFF_FFFF_FFFF_FFFF
 
 
@@ -125,7 +126,7 @@ def program_and_hub_bodies(group, term, shard, epoch):
 
 
 def version_7_bodies(group, term, shard, epoch, hub_requests):
-    """The optional fields of programs, registered waits, and the steps by which a router joins the hub."""
+    """The optional fields of programs, pieces, registered waits, and the steps by which a router joins the hub."""
     digest = b"a" * 40
     scripts = b"\x14" + wire.sequence([wire.blob(digest) + wire.blob("return redis.call('keys', '*')")])
     scoped_rules = wire.sequence([wire.blob(b"\x03\x01*") + b"\x80", wire.blob(b"\x03*") + b"\x90"])
@@ -134,6 +135,12 @@ def version_7_bodies(group, term, shard, epoch, hub_requests):
     for code, value in ((EXECUTE, program(commands) + fields),
                         (WAIT, program(b"BLPOP l:2 1", blocks=True) + struct.pack("<BQ", 35, 1))):
         yield wire.REQUESTS, operation(group, shard, code, key=b"", value=value, epoch=epoch)
+    piece = resp([b"SPOP", b"s:1"])
+    announced = program(b"SCARD s:1") + struct.pack("<BII", 40, 1, len(piece))
+    yield wire.REQUESTS, operation(group, shard, EXECUTE, key=b"", value=announced, epoch=epoch)
+    yield PIECE, struct.pack("<III", 7, group, 0) + piece
+    yield PIECE_REQUEST, struct.pack("<QII", 1, 0, 8)
+    yield SCRIPT_KILL, struct.pack("<QB", 1, 1) + wire.blob("shop")
     yield WAIT_CANCELLATIONS, struct.pack("<IQIQ", group, 1, group, 2)
     seat = struct.pack("<IQII", group, term, shard, epoch)
     report = (struct.pack("<QBBB", 1, 1, 1, 1) + seat + struct.pack("<Q", 1) + wire.sequence([struct.pack("<Q", 1)])

@@ -22,6 +22,25 @@ import Testing
         #expect(pieces[pieces.size.pieceCount].isEmpty)
     }
 
+    private func isAccepted(pieces: UInt32, bytes: Int) -> Bool {
+        var writer = ByteWriter()
+        writer.write(pieces)
+        writer.write(UInt32(bytes))
+        return writer.take().withUnsafeBytes {
+            var reader = ByteReader($0)
+            return (try? TransferSize(from: &reader)) != nil
+        }
+    }
+
+    @Test func anAnnouncedSizeBoundsTheMemoryOfItsPieces() {
+        let most = TransferSize.bytesMax
+        #expect(isAccepted(pieces: 1, bytes: 1) && isAccepted(pieces: 2, bytes: Self.full + 1))
+        #expect(isAccepted(pieces: UInt32(most / Self.full + 1), bytes: most))
+        #expect(!isAccepted(pieces: 0, bytes: 1) && !isAccepted(pieces: 1, bytes: 0))
+        #expect(!isAccepted(pieces: 1, bytes: 2 * most) && !isAccepted(pieces: .max, bytes: most))
+        #expect(!isAccepted(pieces: UInt32(most), bytes: most))
+    }
+
     private func fetch(of count: Int) -> PieceFetch {
         var size = TransferSize()
         for _ in 0..<count { size.addPiece(of: 10) }

@@ -9,6 +9,8 @@ public struct TransferSize: Equatable, Sendable {
     public static let bytesMax = 160 << 20
     /// A piece of this size fits a part of a large commit.
     static let pieceBytesMax = 120 << 10
+    /// Receivers budget only the content, so they refuse pieces that are too small to outweigh their bookkeeping.
+    private static let averagePieceBytesMin = 4 << 10
 
     public private(set) var pieceCount: UInt32 = 0
     public private(set) var byteCount = 0
@@ -28,7 +30,9 @@ public struct TransferSize: Equatable, Sendable {
     init(from reader: inout ByteReader) throws(DatabaseError) {
         (pieceCount, byteCount) = (try reader.readUInt32(), Int(try reader.readUInt32()))
         // The replies of a pipeline may exceed the limit by those of the commands before the last.
-        guard pieceCount > 0, pieceCount <= byteCount, byteCount <= Self.bytesMax + (1 << 20) else {
+        guard pieceCount > 0, Int(pieceCount - 1) * Self.averagePieceBytesMin < byteCount,
+            byteCount <= Self.bytesMax + (1 << 20)
+        else {
             throw DatabaseError(.malformed, "protocol error: invalid size of a transfer")
         }
     }
