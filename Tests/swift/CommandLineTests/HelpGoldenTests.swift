@@ -11,6 +11,13 @@ import Testing
         var examples: [String]
         var replacedBy: String?
         var arguments: [Argument]
+        var flags: [Flag]
+    }
+
+    private struct Flag: Decodable {
+        var name: String
+        var value: String?
+        var choices: [String]?
     }
 
     private struct Argument: Decodable {
@@ -45,6 +52,19 @@ import Testing
         }
         let difference = try Golden.difference(pages.map { $0 + "----" }, from: "help-kvctl.txt")
         #expect(difference == nil)
+    }
+
+    /// The sessions of test_operator_sessions.py take the values of flags from the examples.
+    @Test func everyKindOfValueHasAnExample() throws {
+        let commands = try commands().filter { $0.replacedBy == nil }
+        // These depend on the cluster, so the sessions supply them.
+        var shown: Set<String?> = [nil, "ID", "NUMBER:SEAL", "SEQUENCER", "HEX", "HOST", "VERSION"]
+        for command in commands {
+            let words = Set(command.examples.flatMap { $0.split { $0 == " " || $0 == "=" } })
+            shown.formUnion(command.flags.filter { words.contains("--\($0.name)") }.map(\.value))
+        }
+        let free = commands.flatMap(\.flags).filter { $0.choices?.isEmpty != false }
+        #expect(Set(free.map(\.value)).subtracting(shown) == [])
     }
 
     @Test(arguments: ["kvnode", "kvrouter", "kvcontrollerd", "kvbench"])

@@ -15,7 +15,8 @@ import Testing
             try cluster.run(for: .seconds(4))
             return try cluster.admin(API.Doctor()).findings.filter { $0.code == "RK093" }
         }
-        let script = "return string.rep('x', 2 ^ 23 + 1)"
+        try cluster.configure("program.memory", "8MiB")
+        let script = "return #string.rep('x', 2 ^ 24)"
         let digest = try cluster.pipeline([["SCRIPT", "LOAD", script]], on: cluster.connect())[0]
             .brief
         for _ in 0..<3 { #expect(try cluster.eval("error('no')", database: 1).isError) }

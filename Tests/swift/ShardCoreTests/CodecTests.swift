@@ -388,11 +388,13 @@ import Testing
         try roundTrip(colocated, { $0.encode(into: &$1) }, decode)
         var newest = swapped
         newest.transactionScope = .shard
+        try roundTrip(newest, { $0.encode(into: &$1) }, decode)
+        newest.creator = 5
         // What the first release writes, and reads.
         #expect(encoded(table(.majority)).last == Table.State.active.rawValue)
         // A newer program may have one more option.
         var newer = encoded(newest)
-        newer[newer.count - 23] += 1
+        newer[newer.count - 31] += 1
         newer += [9]
         #expect(try ByteReader.decode(newer, decode) == newest)
     }

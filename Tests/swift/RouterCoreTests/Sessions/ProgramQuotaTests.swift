@@ -102,7 +102,9 @@ import WireProtocol
 
     /// Mutates one frame of each kind that tells a router about requests in flight.
     @Test func malformedReportsAreRefusedOrIgnored() throws {
-        _ = start(2, "SCARD a") + start(1, "BLPOP b 0")
+        let blocked = host.logIn("reports")
+        _ = start(2, "SCARD a")
+        #expect(host.exchange(blocked, "BLPOP b 0").isEmpty)
         let (router, node) = (host.router!, NodeID(1))
         var (costs, surcharges, notices) = (ByteWriter(), ByteWriter(), ByteWriter())
         for token in sent {

@@ -36,6 +36,7 @@ enum ClusterApplyCommand {
         examples: [
             "cluster apply", "cluster apply shop.yaml --dry-run",
             "cluster apply --yes --password-file admin-password",
+            "cluster apply --remove hosts,backup",
             "cluster apply --restore-from /mnt/backups/shop --root-secret root.secret",
         ],
         run: { (invocation) throws(Failure) in try ApplyCommand(invocation).run() })
