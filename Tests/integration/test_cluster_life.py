@@ -14,6 +14,7 @@ from harness.releases import packages_of, require_release
 from harness.versions import VERSION
 from lab_load import Load, Routers
 from test_cluster_alerts import Pager
+from workload import Inserts
 
 #: The hosts in each phase. The first three run the controllers.
 FIRST = ("db1", "db2", "db3")
@@ -148,7 +149,7 @@ def restore(site, loads, last, lost_at):
     site.assert_healthy(RESTORED)
     for load in loads:
         load.cluster = Routers(site, RESTORED, 6379)
-        load.check(least=25, allow_errors=True)
+        Inserts.check(load, least=25)
     stored = site.redis("db6").hgetall(last.table)
     kept = sum(key in stored for key in last.acknowledged)
     assert all(stored.get(key) == b"value of " + key for key in last.acknowledged[:kept]), "the lost writes are not the last ones"
