@@ -14,7 +14,7 @@ import Testing
     private static let value = String(repeating: "v", count: 200_000)
     private static let pairs = names.flatMap { [$0, $0 + value] }
 
-    /// The hash `h:1` has 12 MB, which no single evaluation can return or rewrite.
+    /// The hash `h:1` has 12 MB, which is more than one frame holds.
     private func start(converts: Bool = false) throws -> SimulatedCluster {
         let cluster = try SimulatedCluster.start(
             ClusterConfiguration(routerSettings: ["hashes.convert": "\(converts)"]))
@@ -56,9 +56,11 @@ import Testing
         try cluster.expect("HRANDFIELD h:1 -400 WITHVALUES", "TOOLARGE")
     }
 
+    /// With the default limit on memory, the command needs no parts.
     @Test func aFailedPartOfHGETDELKeepsTheEarlierValues() throws {
         let cluster = try start()
         defer { cluster.shutDown() }
+        try cluster.configure("program.memory", "8MiB")
         let (client, observer) = (cluster.connect(), cluster.connect())
         var replies: [RESPReply]?
         client.send([["HGETDEL", "h:1", "FIELDS", "60"] + Self.names]) { replies = $0 }
@@ -82,6 +84,7 @@ import Testing
         defer { cluster.shutDown() }
         let (names, value) = ((0..<76).map { "f\($0)" }, String(repeating: "v", count: 1_000_000))
         for name in names { #expect(try cluster.redis("HSET", "h:1", name, value) == .integer(1)) }
+        try cluster.configure("program.memory", "8MiB")
         let command = words + ["FIELDS", "\(names.count)"] + names
         let elements = try #require(
             try cluster.pipeline([command], on: cluster.connect())[0].elements)

@@ -66,6 +66,7 @@ public struct ProgramRunner {
             largeHashes: program.largeHashes, isDivisible: !program.isTransaction)
         scripts = ScriptRunner(engine, program, host, workspace)
         if host.allowsLargeEffects { host.budget.replyBytesMax = TransferSize.bytesMax }
+        evaluation.replyBytesMax = host.budget.replyBytesMax
     }
 
     private mutating func runPipeline() throws(DatabaseError) {
@@ -211,18 +212,15 @@ public struct ProgramRunner {
     ) {
         (evaluation.wait, evaluation.largeHash) = (nil, nil)
         let (began, definition) = (host.elapsed, LeaderCommands.findIncludingRecords(command))
-        // The router runs a larger command on a hash of database 0 in parts, as on a table.
-        let isDivisible =
-            !program.isTransaction && program.largeHashes != .paged
-            && definition?.spec.group == .hash
-        evaluation.replyBytesMax =
-            isDivisible ? Limits.programBytesMax : workspace.budget.replyBytesMax
+        if !program.isTransaction, program.largeHashes != .paged {
+            // The router reads a larger hash of database 0 in parts, like a table.
+            evaluation.replyBytesMax =
+                definition?.spec.group == .hash
+                ? Limits.programBytesMax : workspace.budget.replyBytesMax
+        }
         let result =
             definition.map { evaluation.run($0, command, in: workspace) }
             ?? (reply: scripts.evaluate(command), error: nil)
-        if isDivisible, result.reply.count > evaluation.replyBytesMax {
-            workspace.fail(.replyTooLarge(limit: evaluation.replyBytesMax))
-        }
         let isError = result.reply.first == UInt8(ascii: "-")
         runs.append(
             CommandRun(
