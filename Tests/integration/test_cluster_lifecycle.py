@@ -47,6 +47,7 @@ def stop_and_start_a_host(lab):
     lab.kvctl("cluster", "stop", "--host", "db2,db3", "--yes", code=REFUSED)
     cluster(lab, "stop", "--host", "db2")
     assert status(lab, UNHEALTHY).endswith("up stopped up up")
+    assert "kvctl cluster start /srv/anna/cluster.yaml" in lab.kvctl("doctor", code=None).stdout
     assert [refusal["code"] for refusal in lab.report(code=REFUSED)["refusals"]] == ["stopped"]
     cluster(lab, "reboot", "--host", "db2")
     lab.follow_reboots()
@@ -88,6 +89,7 @@ def stop_and_start_the_cluster(lab):
     cluster(lab, "start", code=UNREACHABLE)
     assert repair_mode(lab) == ("off", False)
     lab.cut_off("db3", False)
+    wait_for(lambda: lab.is_listening(lab["db3"].ipv4, 22), what="the return of db3")
     cluster(lab, "start")
     assert set(lab.processes(FOUR)) == running
     assert status(lab, 0) == "healthy up up up up"

@@ -5,14 +5,27 @@ public struct StartPlanner {
     /// The services of the selected hosts that `stop` has changed.
     private let recorded: [HostService]
     private let all: [HostService]
+    private let omitsMembers: Bool
 
-    /// `names` selects hosts. An empty list selects all.
-    public static func plan(hosts names: [String], _ observed: ObservedCluster) -> LifecyclePlan {
-        StartPlanner(
+    /// `names` selects hosts. An empty list selects all. `omitsMembers` says that the cluster has hosts that the file
+    /// lacks, so that it may not become healthy. Throws `refused` if nothing would run on the hosts.
+    public static func plan(
+        hosts names: [String], _ observed: ObservedCluster, omitsMembers: Bool = false
+    ) throws(DeployError) -> LifecyclePlan {
+        let plan = StartPlanner(
             observed: observed, names: names,
             recorded: observed.services(on: names).filter { observed.record($0) != nil },
-            all: observed.services()
+            all: observed.services(), omitsMembers: omitsMembers
         ).plan
+        if plan.steps.isEmpty, plan.unreachable.isEmpty,
+            !observed.services(on: names).contains(where: observed.isStarted)
+        {
+            throw DeployError(
+                .refused,
+                "nothing runs, but not because of cluster stop; kvctl cluster apply installs and "
+                    + "starts the daemons")
+        }
+        return plan
     }
 
     private var plan: LifecyclePlan {
@@ -60,10 +73,10 @@ public struct StartPlanner {
         } else if isPaused {
             plan.warnings.append(
                 "repair stays off until you start \(absent.joined(separator: ", ")); if a host is "
-                    + "lost, remove it from the file and run kvctl cluster start again")
+                    + "lost, remove it from the file, and run kvctl cluster start and then apply")
         }
         plan.add(recorded.map { .init(host: $0.host, key: StopRecord.key($0.service), value: nil) })
-        if absent.isEmpty, all.allSatisfy({ $0.daemon == nil || willRun($0) }) {
+        if absent.isEmpty, !omitsMembers, all.allSatisfy({ $0.daemon == nil || willRun($0) }) {
             plan.steps.append(.awaitHealth)
         }
     }

@@ -4,7 +4,7 @@ public struct StopPlanner {
         /// The hosts to stop while the others keep serving. An empty list stops the whole cluster.
         public var hosts: [String]
         public var allowsDowntime = false
-        /// Whether the maintenance of nodes that are already stopped begins anew.
+        /// Whether the maintenance of nodes that are already stopped begins again.
         public var renewsMaintenance = false
 
         public init(hosts: [String] = []) { self.hosts = hosts }
@@ -45,6 +45,10 @@ public struct StopPlanner {
                 "stopping \(request.hosts.joined(separator: ", ")) causes an outage: \(outage)"
             guard request.allowsDowntime else { throw DeployError(.unhealthy, text) }
             plan.warnings.append(text)
+        }
+        let monitors = [Topology.Prometheus.unit, Topology.Alertmanager.unit]
+        if let monitor = running.first(where: { monitors.contains($0.service.unit) }) {
+            plan.warnings.append("no alerts are sent while \(monitor.host) is stopped")
         }
         let nodes = services.filter(needsMaintenance)
         plan.add(records(maintenance: nodes))

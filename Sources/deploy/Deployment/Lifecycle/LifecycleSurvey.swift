@@ -43,7 +43,7 @@ public struct LifecycleSurvey {
     public func planStart(hosts names: [String]) throws(DeployError) -> LifecyclePlan {
         try require(names)
         try Inventory.requireOneCluster(topology, hosts)
-        return StartPlanner.plan(hosts: names, observe())
+        return try StartPlanner.plan(hosts: names, observe(), omitsMembers: omissions != nil)
     }
 
     /// Also connects to the recorded hosts that the file lacks, and to the request's hosts. One that neither the file nor

@@ -88,7 +88,11 @@ struct RolloutActions: Sendable {
         if case .boot(let name) = probe,
             let target = topology.sshTargets.first(where: { $0.name == name })
         {
-            seen.bootID = try fleet.reconnect(target).bootID()
+            do throws(DeployError) {
+                seen.bootID = try fleet.reconnect(target).bootID()
+            } catch {
+                throw DeployError(error.kind, host: name, "it is not back yet: \(error.message)")
+            }
             return seen
         }
         do throws(DeployError) {

@@ -77,6 +77,15 @@ struct FileHistoryTests {
         .init(
             "a job that only deletes", ["job1 10 db1 x", "job2 20 db1 x db4"], "job3 30 db1",
             .current, removesDB4: true),
+        .init(
+            "a new copy beside the only file", ["pc:/anna/new 20 db1 db4"], "pc:/anna/old 30 db1",
+            .copy(basis: 0), removesDB4: false),
+        .init(
+            "a second job that only deletes", ["ci:/1/file 20 db1 db4"], "ci:/2/file 30 db1",
+            .current, removesDB4: true),
+        .init(
+            "a script with temporary files", ["pc:/tmp/a 10 db1", "pc:/tmp/b 20 db1 db4"],
+            "pc:/tmp/c 30 db1", .current, removesDB4: true),
         .init("a job that was overtaken", jobs, "job3 15 db1", first, removesDB4: false),
         .init(
             "an edit of an old copy among jobs", jobs, "bob 30 db1 x", .copy(basis: 0),

@@ -95,8 +95,8 @@ struct LifecycleModel {
         return try StopPlanner.plan(request, observed)
     }
 
-    func start(_ names: [String] = []) -> LifecyclePlan {
-        StartPlanner.plan(hosts: names, observed)
+    func start(_ names: [String] = []) throws -> LifecyclePlan {
+        try StartPlanner.plan(hosts: names, observed)
     }
 
     func destroy(_ names: [String] = [], data: Bool = false, backups: Bool = false) throws

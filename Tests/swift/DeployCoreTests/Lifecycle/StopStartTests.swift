@@ -16,7 +16,7 @@ struct StopStartTests {
         model.run(stop)
         #expect(try model.stop().steps == [])
         #expect(
-            model.start().outline == [
+            try model.start().outline == [
                 "enable", "start controller", "pauseRepair", "start node", "start router",
                 "start services", "wait", "wait", "resumeRepair", "wait",
             ])
@@ -29,12 +29,12 @@ struct StopStartTests {
                 var changed = model
                 changed.run(try changed.stop(names), limit: stopLimit)
                 if startLimit % 2 == 0 { changed.run(try changed.stop(names)) }
-                changed.run(changed.start(names), limit: startLimit)
-                changed.run(changed.start(names))
+                changed.run(try changed.start(names), limit: startLimit)
+                changed.run(try changed.start(names))
                 #expect(changed.hosts == model.hosts, "\(stopLimit), \(startLimit)")
                 #expect(
                     changed.maintenance == [] && !changed.isRepairPaused && changed.exposed == [])
-                #expect(changed.start().steps == [])
+                #expect(try changed.start().steps == [])
             }
         }
     }
@@ -45,7 +45,7 @@ struct StopStartTests {
         model.hosts["db4"]?.units[Topology.Prometheus.unit]?.isEnabled = false
         let before = model.hosts
         model.run(try model.stop(names))
-        let start = model.start()
+        let start = try model.start()
         model.run(start)
         #expect(model.hosts == before && model.maintenance == ["node-db4"])
         #expect(start.warnings.count == 1 && !start.steps.contains(.awaitHealth))
@@ -80,13 +80,37 @@ struct StopStartTests {
     mutating func repairStaysOffUntilEveryHostIsBack(isUnreachable: Bool) throws {
         let before = model.hosts
         model.run(try model.stop())
-        if isUnreachable { model.unreachable = ["db4"] } else { model.run(model.start(["db1"])) }
-        let partial = model.start(isUnreachable ? [] : ["db2", "db3"])
+        if isUnreachable {
+            model.unreachable = ["db4"]
+        } else {
+            model.run(try model.start(["db1"]))
+        }
+        let partial = try model.start(isUnreachable ? [] : ["db2", "db3"])
         model.run(partial)
         #expect(model.isRepairPaused && partial.unreachable == (isUnreachable ? ["db4"] : []))
         model.unreachable = []
-        model.run(model.start())
+        model.run(try model.start())
         #expect(model.hosts == before && !model.isRepairPaused && model.exposed == [])
+    }
+
+    @Test mutating func aStartWithoutALostHostResumesRepairAndEnds() throws {
+        model.run(try model.stop())
+        model.unreachable = ["db4"]
+        model.run(try model.start())
+        model.topology.hosts.removeLast()
+        model.topology.prometheus = nil
+        let plan = try StartPlanner.plan(hosts: [], model.observed, omitsMembers: true)
+        #expect(plan.steps.contains(.resumeRepair) && !plan.steps.contains(.awaitHealth))
+    }
+
+    @Test mutating func aStartIsRefusedIfNothingWouldRun() throws {
+        model.run(try model.destroy())
+        #expect(#expect(throws: DeployError.self) { try model.start() }?.kind == .refused)
+    }
+
+    @Test func stoppingTheMonitoringHostWarns() throws {
+        #expect(try model.stop(["db4"]).warnings.count == 1)
+        #expect(try model.stop(["db3"]).warnings == [])
     }
 
     @Test mutating func applyIsRefusedUntilTheUnitsAreEnabledAgain() throws {
@@ -98,7 +122,7 @@ struct StopStartTests {
         }
         model.run(try model.stop(["db4"]))
         #expect(refusedHosts() == ["db4"])
-        model.run(model.start(), limit: 1)
+        model.run(try model.start(), limit: 1)
         #expect(refusedHosts() == [])
     }
 

@@ -14,12 +14,14 @@ enum DoctorCommand {
         do throws(Failure) {
             let result = try cluster.call(API.Doctor())
             invocation.output.print(result) {
-                OperationReport.findings(file?.advising($0) ?? $0, $1)
+                OperationReport.findings(file?.advising($0) ?? $0, $1) + (file?.stopHint($0) ?? [])
             }
             return result.knownVerdict == .healthy ? .ok : .unhealthy
         } catch {
             if let outage = ControllerOutage.diagnose(error, in: cluster) {
-                invocation.output.print(local: outage, OperationReport.findings)
+                invocation.output.print(local: outage) {
+                    OperationReport.findings($0, $1) + (file?.stopHint($0) ?? [])
+                }
             }
             throw error
         }

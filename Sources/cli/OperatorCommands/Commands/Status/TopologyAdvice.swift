@@ -2,8 +2,20 @@
 
 import DeployCore
 import HealthCore
+import KVBase
 
 extension KnownTopology {
+    /// A line for findings that `kvctl cluster stop` causes too. Only the hosts know whether it has.
+    func stopHint(_ view: DoctorView) -> [String] {
+        let codes: [FindingCode] = [.noActiveController, .nodeInMaintenance, .repairOff]
+        guard view.findings.contains(where: { codes.map(\.rawValue).contains($0.code) })
+        else { return [] }
+        return [
+            "if hosts were stopped with kvctl cluster stop, first run: "
+                + Shell.kvctl(words: ["cluster", "start", path], flags: [])
+        ]
+    }
+
     /// Returns `view` with the file's commands in the advice for each host on which all daemons are down.
     func advising(_ view: DoctorView) -> DoctorView {
         let outages = [FindingCode.nodeDown, .routerDown, .controllerMissing].map(\.rawValue)

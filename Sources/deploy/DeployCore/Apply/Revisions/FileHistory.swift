@@ -104,9 +104,13 @@ struct FileHistory: Equatable, Codable, Sendable {
 
     /// Returns whether the file looks like a commit that only undoes or deletes something, applied by a job that checks
     /// it out at a new place each time. If the file has a home, or this place has had an earlier revision, it is more
-    /// likely a copy that was left behind. So is a file that also adds something.
+    /// likely a copy that was left behind. So is a file that also adds something, or that lies beside the only revision.
     private func isCheckout(_ file: FileStamp, after latest: Revision) -> Bool {
-        !revisions.dropLast().contains { $0.place == latest.place || $0.place == file.place }
+        let directories = [file.place, latest.place].map {
+            $0[..<($0.lastIndex(of: "/") ?? $0.endIndex)]
+        }
+        if revisions.count == 1, directories[0] == directories[1] { return false }
+        return !revisions.dropLast().contains { $0.place == latest.place || $0.place == file.place }
             && (revision(matching: file) != nil || file.entries.allSatisfy { entries[$0] != nil })
     }
 }
