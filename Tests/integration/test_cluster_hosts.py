@@ -91,7 +91,7 @@ def check_dead_host(lab):
     # From another directory, so that only the context can name the file.
     wait_for(lambda: "/srv/anna/cluster.yaml --rejoin db2" in lab.operator.run("env", "--chdir=/", "kvctl", "doctor").stdout,
              90, "the advice for db2")
-    text = lab.kvctl("doctor", code=5).stdout
+    text = lab.kvctl("doctor", "--topology", "cluster.yaml", code=5).stdout
     assert text.count("--rejoin") == 1 and " remove " not in text, text
     files, missing = bundle(lab, "partial.tar.gz")
     assert "hosts/db2" in missing and "hosts/db3/system.txt" in files

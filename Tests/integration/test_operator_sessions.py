@@ -262,7 +262,8 @@ def test_every_command_and_flag_ends_as_documented(cluster, tmp_path):
     judge = Judge(operator)
     never = []
     for command in operator.table.commands:
-        missing = {None, *(flag["name"] for flag in command["flags"])}
+        # `--topology` needs a file with hosts, which test_cluster_hosts.py provides.
+        missing = {None, *(flag["name"] for flag in command["flags"])} - {"topology"}
         for _ in range(10 * len(missing)):
             wanted = next((flag for flag in command["flags"] if flag["name"] in missing), None)
             words = operator.draw(command, wanted)

@@ -15,11 +15,10 @@ import Testing
     /// Together they have 9 MiB.
     private static let jobs = (0..<18).map { "\($0)" + String(repeating: "x", count: 512 << 10) }
 
-    /// Sends a transaction that pushes and pops all jobs, and calls `fault` with the group's members in the phase.
-    private func run(
-        until phase: Phase, _ fault: (TestCluster, Members) throws -> Void
-    ) throws {
-        let cluster = try TestCluster(groups: 1)
+    /// Sends a transaction that pushes and pops all jobs, and returns the group's members once it is in the phase.
+    private func send(
+        to cluster: TestCluster, until phase: Phase, _ receive: @escaping (RESPReply?) -> Void
+    ) throws -> Members {
         try cluster.redis("SELECT", "1")
         try cluster.redis("SET", "runs", "0")
         let members = try cluster.members(of: Self.table)
@@ -32,9 +31,7 @@ import Testing
             [["SELECT", "1"], ["MULTI"], ["INCR", "runs"]]
             + Self.jobs.map { ["RPUSH", "jobs", $0] }
             + Self.jobs.map { _ in ["LPOP", "jobs"] } + [["EXEC"]]
-        var reply: RESPReply?
-        let connection = cluster.simulation.connect()
-        connection.send(commands) { reply = $0?.last }
+        cluster.simulation.connect().send(commands) { receive($0?.last) }
         switch phase {
         case .sending: try cluster.wait("a piece") { leader.pieceBytes > 0 }
         case .staging: try cluster.wait("a part") { commit?.stagedPartCount ?? 0 >= 10 }
@@ -42,6 +39,15 @@ import Testing
             try cluster.wait("a record") { commit?.appliedPartCount ?? 0 >= 10 }
             if phase == .returning { try cluster.wait("the end") { commit == nil } }
         }
+        return members
+    }
+
+    private func run(
+        until phase: Phase, _ fault: (TestCluster, Members) throws -> Void
+    ) throws {
+        let cluster = try TestCluster(groups: 1)
+        var reply: RESPReply?
+        let members = try send(to: cluster, until: phase) { reply = $0 }
         try #require(reply == nil)
         try fault(cluster, members)
         try cluster.wait("the reply") { reply != nil }
@@ -57,6 +63,17 @@ import Testing
     @Test(arguments: Phase.allCases)
     func itRunsOnceAndReturnsAllThroughACrashOfTheLeader(phase: Phase) throws {
         try run(until: phase) { cluster, members in try cluster.crash(members.leader) }
+    }
+
+    @Test(arguments: [Phase.sending, .applying])
+    func itIsWholeOrAbsentAndFreesItsMemoryAfterACrashOfTheRouter(phase: Phase) throws {
+        let cluster = try TestCluster(groups: 1)
+        _ = try send(to: cluster, until: phase) { _ in }
+        try cluster.restart(["router-1"])
+        try cluster.run(for: .seconds(30))
+        let replies = try cluster.pipeline([["SELECT", "1"], ["GET", "runs"], ["DBSIZE"]])
+        #expect(replies.suffix(2).map(\.string) == [phase == .sending ? "0" : "1", "1"])
+        #expect(cluster.simulation.nodes.allSatisfy { $0.pieceBytes == 0 })
     }
 
     @Test(arguments: [Phase.sending, .applying])
