@@ -137,6 +137,9 @@ def can_be_wrong(session, words):
         for name, (command, *rest) in zip(names, states):
             surely(session, b"DEL", name)
             surely(session, command, name, *rest)
+            # As in Redis, XACK reads its IDs only if its group exists.
+            if command == b"XADD" and words[0].upper() == b"XACK":
+                surely(session, b"XGROUP", b"CREATE", name, words[2], b"0")
         if str(surely(session, *words)).startswith("ERR "):
             return True
     return False
