@@ -15,10 +15,11 @@ import Testing
     /// Together they have 9 MiB.
     private static let jobs = (0..<18).map { "\($0)" + String(repeating: "x", count: 512 << 10) }
 
-    /// Sends a transaction that pushes and pops all jobs, and returns the group's members once it is in the phase.
+    /// Sends a transaction that pushes and pops all jobs, and returns once it is in the phase. The caller must keep the
+    /// connection.
     private func send(
         to cluster: TestCluster, until phase: Phase, _ receive: @escaping (RESPReply?) -> Void
-    ) throws -> Members {
+    ) throws -> (members: Members, connection: AnyObject) {
         try cluster.redis("SELECT", "1")
         try cluster.redis("SET", "runs", "0")
         let members = try cluster.members(of: Self.table)
@@ -31,7 +32,8 @@ import Testing
             [["SELECT", "1"], ["MULTI"], ["INCR", "runs"]]
             + Self.jobs.map { ["RPUSH", "jobs", $0] }
             + Self.jobs.map { _ in ["LPOP", "jobs"] } + [["EXEC"]]
-        cluster.simulation.connect().send(commands) { receive($0?.last) }
+        let connection = cluster.simulation.connect()
+        connection.send(commands) { receive($0?.last) }
         switch phase {
         case .sending: try cluster.wait("a piece") { leader.pieceBytes > 0 }
         case .staging: try cluster.wait("a part") { commit?.stagedPartCount ?? 0 >= 10 }
@@ -39,7 +41,7 @@ import Testing
             try cluster.wait("a record") { commit?.appliedPartCount ?? 0 >= 10 }
             if phase == .returning { try cluster.wait("the end") { commit == nil } }
         }
-        return members
+        return (members, connection)
     }
 
     private func run(
@@ -47,7 +49,8 @@ import Testing
     ) throws {
         let cluster = try TestCluster(groups: 1)
         var reply: RESPReply?
-        let members = try send(to: cluster, until: phase) { reply = $0 }
+        let (members, connection) = try send(to: cluster, until: phase) { reply = $0 }
+        defer { withExtendedLifetime(connection) {} }
         try #require(reply == nil)
         try fault(cluster, members)
         try cluster.wait("the reply") { reply != nil }
@@ -68,7 +71,8 @@ import Testing
     @Test(arguments: [Phase.sending, .applying])
     func itIsWholeOrAbsentAndFreesItsMemoryAfterACrashOfTheRouter(phase: Phase) throws {
         let cluster = try TestCluster(groups: 1)
-        _ = try send(to: cluster, until: phase) { _ in }
+        let connection = try send(to: cluster, until: phase) { _ in }.connection
+        defer { withExtendedLifetime(connection) {} }
         try cluster.restart(["router-1"])
         try cluster.run(for: .seconds(30))
         let replies = try cluster.pipeline([["SELECT", "1"], ["GET", "runs"], ["DBSIZE"]])
