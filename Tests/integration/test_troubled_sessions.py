@@ -137,8 +137,8 @@ def can_be_wrong(session, words):
         for name, (command, *rest) in zip(names, states):
             surely(session, b"DEL", name)
             surely(session, command, name, *rest)
-            # As in Redis, XACK reads its IDs only if its group exists.
-            if command == b"XADD" and words[0].upper() == b"XACK":
+            # As in Redis, these commands read their other arguments only if their group exists.
+            if command == b"XADD" and words[0].upper() in (b"XACK", b"XCLAIM", b"XAUTOCLAIM", b"XPENDING") and len(words) > 2:
                 surely(session, b"XGROUP", b"CREATE", name, words[2], b"0")
         if str(surely(session, *words)).startswith("ERR "):
             return True
