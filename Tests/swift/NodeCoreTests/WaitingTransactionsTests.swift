@@ -10,7 +10,9 @@ private final class Leader {
     private var token: UInt64 = 0
 
     @discardableResult
-    func add(_ name: UInt64, _ needs: [(Int, WaitingTransactions.Need)]) -> Bool {
+    func add(_ name: UInt64, _ needs: [(Int, WaitingTransactions.Need)], user: UserTag = .untagged)
+        -> Bool
+    {
         let needs = needs.map { number, need in
             let key = WaitingTransactions.Key(
                 shard: ShardID(1), epoch: Epoch(1), source: GroupID(2),
@@ -18,7 +20,7 @@ private final class Leader {
             return (key: key, need: need)
         }
         return waiting.add(
-            [], Waiter(slot: 0, generation: 0, token: name), needs: needs,
+            [], Waiter(slot: 0, generation: 0, token: name, user: user), needs: needs,
             deadline: .origin + .seconds(3))
     }
 
@@ -168,5 +170,14 @@ struct WaitingTransactionsTests {
         let removed = leader.waiting.removeAll().map(\.token)
         #expect(removed == [0] + taken)
         #expect(leader.waiting.isEmpty)
+    }
+
+    @Test func onlyTheUserThatFilledTheQueueIsRefused() {
+        let (first, second) = (UserTag(position: 1), UserTag(position: 2))
+        #expect((1...5_000).count { leader.add($0, [(1, .value)], user: first) } == 4_096)
+        #expect(leader.add(5_001, [(1, .value)], user: second))
+        #expect(!leader.add(5_002, [(1, .value)], user: first))
+        _ = leader.tick(3_000)
+        #expect(leader.add(5_003, [(1, .value)], user: first))
     }
 }
