@@ -90,6 +90,19 @@ struct SnapshotPolicyTests {
         #expect(admission.claimedBytes == 40 * unit)
     }
 
+    @Test func aCopyOfUnknownSizeStopsPullingBeforeTheReservedSpace() {
+        var (admission, room) = (SnapshotAdmission(), SnapshotCapacity())
+        (room.freeBytes, room.reservedBytes, room.reusableBytes) = (35 << 20, 25 << 20, 36 << 10)
+        #expect(!admission.allowsPull(room: room, bufferedBytes: 0))
+        admission.review(SnapshotLease(), room: room, copiedBytes: 0, otherClaims: 0, now: at(1))
+        #expect(admission.allowsPull(room: room, bufferedBytes: 8 << 20))
+        #expect(!admission.allowsPull(room: room, bufferedBytes: 16 << 20))
+        room.freeBytes = 25 << 20
+        #expect(!admission.allowsPull(room: room, bufferedBytes: 0))
+        room.reusableBytes = 100 << 20
+        #expect(admission.allowsPull(room: room, bufferedBytes: 0))
+    }
+
     @Test func onlyResponsiveVotersThatAreUpToDateMakeAMajority() {
         let all = (UInt32(1)...5).map { Member(replica: ReplicaID($0), node: NodeID($0)) }
         func renewed(

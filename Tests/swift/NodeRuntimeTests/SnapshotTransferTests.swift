@@ -78,6 +78,20 @@ struct SnapshotTransferTests {
         #expect(pulls == 6)
     }
 
+    @Test func pulledBytesAreBufferedUntilTheirSliceIsIngested() throws {
+        let source = try source()
+        var plan = SnapshotPlan<Int>(now: .origin)
+        for _ in 0..<4 {
+            let response = try pull(from: source, after: plan.pulled)
+            plan.receive(response, blocks: [1], byteCount: 1, sliceBytes: 3, now: .origin)
+        }
+        #expect(plan.bufferedBytes == 4)
+        plan.didFinishStep()
+        #expect(plan.bufferedBytes == 1 && plan.steps.count == 1)
+        plan.didFinishStep()
+        #expect(plan.bufferedBytes == 1 && plan.steps.isEmpty)
+    }
+
     @Test(arguments: [13, 14, 15] as [UInt64])
     func aRevivedGroupDoesNotContinueACopyOfLostEntries(index: UInt64) throws {
         let (lost, revived) = (try source(), try source())

@@ -54,6 +54,13 @@ public struct SnapshotAdmission: Sendable {
 
     public init() {}
 
+    /// Whether the copy may pull more once its `bufferedBytes` are written. A copy that outgrows its estimate could
+    /// otherwise fill the disk between reviews, and leave no room to drop the old records. The last few reusable bytes
+    /// do not count, because a B+ tree always has some free pages that it cannot use yet.
+    public func allowsPull(room: SnapshotCapacity, bufferedBytes: Int) -> Bool {
+        claimedBytes > 0 && room.availableBytes >= Self.neededBytesMin + UInt64(bufferedBytes)
+    }
+
     /// Decides whether the rest of the copy fits, ignoring `room.neededBytes`. `otherClaims` is reserved by other
     /// transfers.
     public mutating func review(

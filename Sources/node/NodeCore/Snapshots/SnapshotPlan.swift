@@ -56,6 +56,13 @@ public struct SnapshotPlan<Block> {
 
     public var wantsPull: Bool { !isComplete && slices.hasSpace }
 
+    /// The bytes that were pulled, and will take disk space once they are ingested.
+    public var bufferedBytes: Int {
+        let isFirstWritten = !steps.contains { if case .ingest = $0 { true } else { false } }
+        return slices.closed.dropFirst(isFirstWritten ? 1 : 0)
+            .reduce(slices.open?.summary.byteCount ?? 0) { $0 + $1.summary.byteCount }
+    }
+
     /// Whether the next pull will return changed records. These are not rate-limited, or a busy group would never be
     /// copied.
     public var expectsChanges: Bool { pulled.round != nil || pulled.missing.isEmpty }

@@ -29,8 +29,10 @@ final class SnapshotSpace {
     /// The needed and available bytes while the snapshot does not fit on the disk; otherwise nil.
     var shortage: SpaceShortage? { admission.shortage }
 
-    /// Whether the snapshot has reserved space and some is still free. A fast copy can fill a disk between reviews.
-    var allowsPull: Bool { admission.claimedBytes > 0 && room.availableBytes > 0 }
+    /// Whether the snapshot has reserved space, and some will be left after `bufferedBytes` are written.
+    func allowsPull(after bufferedBytes: Int) -> Bool {
+        admission.allowsPull(room: room, bufferedBytes: bufferedBytes)
+    }
 
     var claimedBytes: UInt64 { admission.claimedBytes }
 

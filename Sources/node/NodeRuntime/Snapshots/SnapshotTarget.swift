@@ -136,8 +136,8 @@ final class SnapshotTarget {
 
     private var allowance: SnapshotCopy.Allowance? {
         guard let (lease, leader, _) = order.current, lease.term >= replica.core.term,
-            !lease.isPaused,
-            space.allowsPull, !replica.isInstallingSnapshot
+            !lease.isPaused, space.allowsPull(after: copy?.plan.bufferedBytes ?? 0),
+            !replica.isInstallingSnapshot
         else { return nil }
         let (nodes, own) = (context.cluster.map.nodes, context.cluster.node)
         let isVoter = replica.core.membership.isVoter(replica.id)
