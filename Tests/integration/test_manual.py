@@ -27,7 +27,7 @@ FOR_USERS = [page for page in PAGES if page.parent.name != "internals"]
 WITH_RELEASED_PATHS = [path for pattern in ("systemd/examples/*.ini", "debian/*.conf", "debian/*.links",
                                             "debian/changelog") for path in REPOSITORY.glob(pattern)]
 #: Names with a dot that are files, units or credentials.
-FILES = re.compile(r"kv|.*\.(cfg|conf|d|ini|json|lock|pem|service|slice|swift|target|yaml|yml)$")
+FILES = re.compile(r"kv|.*\.(cfg|conf|d|ini|json|lock|pem|pl|service|slice|swift|target|yaml|yml)$")
 #: By the beginning of their row in docs/reference/limits.md or docs/internals/size-limits.md.
 LIMITS = {
     "key; value": "keyBytesMax", "table name": "tableNameBytesMax", "fields or keys per command": "commandFieldsMax",

@@ -69,6 +69,8 @@ RELEASED = {
     "who": "load who",
     "why node n": "cluster why node n",
 }
+#: What commands read today before they send what the release sent.
+EARLIER_READS = {"certs rotate --new-seal --yes": [("certs.list", {})]}
 SHORT_FORMS = ("status", "doctor", "split", "replace")
 #: What users read. The changelog names former spellings on purpose.
 TEXTS = ["Sources/**/*.swift", "Tests/golden/help-*.txt", "README.md", "CONTRIBUTING.md", "docs/**/*.md", "Runbooks/*.md",
@@ -85,7 +87,8 @@ def test_both_spellings_send_what_the_release_sent(released):
             return run("kvctl", *line.split(), *fake.flags, **options).returncode, [*fake.asked]
 
         for former, current in RELEASED.items():
-            assert outcome(former, binaries=released / "programs") == outcome(former) == outcome(current), former
+            code, sent = outcome(former, binaries=released / "programs")
+            assert (code, EARLIER_READS.get(former, []) + sent) == outcome(former) == outcome(current), former
 
 
 @release_0_4
