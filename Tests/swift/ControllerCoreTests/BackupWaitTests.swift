@@ -57,6 +57,14 @@ import Testing
         #expect(advance() == (true, false) && !BackupWait.delays(record, in: cluster))
     }
 
+    @Test mutating func aMemberThatIsBehindTheNewReplicaDoesNotCount() {
+        report(BackupReport(), on: 2)
+        cluster.report(members: [(12, .voter, match: 900), (14, .learner, match: 1_000)])
+        #expect(advance() == (false, false) && BackupWait.delays(record, in: cluster))
+        cluster.report(members: [(12, .voter, match: 1_000), (14, .learner, match: 1_000)])
+        #expect(advance() == (true, false))
+    }
+
     @Test mutating func aReportFromBeforeTheSnapshotDoesNotCount() {
         var empty = FakeClusterState.report(of: record.new.replica)
         empty.applied = .none

@@ -57,8 +57,22 @@ struct BackupWait: Sendable {
         else { return false }
         let new = cluster.groups.joiningReplicas[record.new.replica]
         let members = Array(zip(group.record.placements, group.reports)) + [(record.new, new)]
-        let holders = members.filter { hasAllChanges($0.1, on: $0.0.node, in: cluster) }
+        let behind = membersBehindNewReplica(of: record, in: cluster)
+        let holders = members.filter {
+            !behind.contains($0.0.replica) && hasAllChanges($0.1, on: $0.0.node, in: cluster)
+        }
         return holders.map(\.0.replica) == [record.old.replica]
+    }
+
+    /// The remaining members that have fewer entries than the new replica. After the swap, no log may have the entries
+    /// that they need next, and they would skip those with a snapshot.
+    private static func membersBehindNewReplica(
+        of record: OperationRecord, in cluster: some ClusterState
+    ) -> [ReplicaID] {
+        let members = cluster.leaderView(of: record)?.report.members ?? []
+        let reached = members.first { $0.replica == record.new.replica }?.match ?? .none
+        return members.filter { $0.match < reached && $0.replica != record.old.replica }
+            .map(\.replica)
     }
 
     /// Whether the operation waits for nothing but the backup. Unlike `isNeeded`, it is false during the copy.
