@@ -47,6 +47,9 @@ public final class TCPConnection {
     public var peerDidEnd: (() -> Void)?
     /// The time allowed for the TLS handshake, from its first byte on.
     public var handshakeTimeout = Nanoseconds.seconds(10)
+    /// Whether the connection gets only one read in each turn of the loop. Otherwise a fast sender gets up to 32, and
+    /// all other connections wait while those are processed.
+    public var readsOncePerTurn = false
 
     private enum Phase {
         case connecting
@@ -69,6 +72,8 @@ public final class TCPConnection {
     private var isAboveHighWater = false
     private var isPaused = false
     private var isReading = false
+    /// The turn of the last read, if `readsOncePerTurn` is set.
+    private var readTurn: UInt64?
     private var hasPeerEnded = false
     private var closeReason: DatabaseError?
     private var lingerTime = Nanoseconds.zero
@@ -197,13 +202,16 @@ public final class TCPConnection {
     /// The buffer for the next read. With TLS, plaintext is decrypted in front of its ciphertext.
     private var readBuffer: UnsafeMutableRawBufferPointer {
         let whole = loop.readBuffer
-        guard let layer else { return whole }
-        guard layer.mayRead else { return UnsafeMutableRawBufferPointer(rebasing: whole[..<0]) }
+        guard readTurn != loop.turns, layer?.mayRead != false else {
+            return UnsafeMutableRawBufferPointer(rebasing: whole[..<0])
+        }
+        guard layer != nil else { return whole }
         return UnsafeMutableRawBufferPointer(rebasing: whole[TLSSession.bufferedBytesMax...])
     }
 
     private func didRead(_ bytes: UnsafeRawBufferPointer) {
         guard phase != .lingering else { return }
+        if readsOncePerTurn { readTurn = loop.turns }
         if let layer { return layer.receive(bytes) }
         delegate?.connection(self, didReceive: bytes)
     }
@@ -449,12 +457,13 @@ extension TCPConnection {
 
         public func didConnect() { connection.didConnect() }
 
-        /// Where the next read goes. Empty while a TLS handshake has to wait for its turn.
+        /// Where the next read goes. Empty while the connection or its TLS handshake has to wait for its turn.
         var readBuffer: UnsafeMutableRawBufferPointer { connection.readBuffer }
 
-        /// Stops reading until the TLS handshake may continue. Returns false if there is no
-        /// handshake to wait for.
+        /// Leaves the read to the loop's next turn, or stops reading until the TLS handshake may continue. Returns
+        /// false if there is nothing to wait for.
         func deferRead() -> Bool {
+            if connection.readTurn == connection.loop.turns { return true }
             guard connection.phase != .lingering, let layer = connection.layer else { return false }
             connection.stopReading()
             layer.enqueue()

@@ -28,6 +28,7 @@ final class ClientConnection: ClientTransport, TCPConnectionDelegate {
         tcp.writeHighWaterBytes = FlowControl.unreadBytesHigh
         tcp.writeLowWaterBytes = FlowControl.unreadBytesLow
         tcp.writeBytesMax = FlowControl.outputBytesMax
+        tcp.readsOncePerTurn = true
         tcp.delegate = self
         tcp.peerDidEnd = { [unowned self] in session?.drain() }
         if isProxy {

@@ -41,6 +41,30 @@ import Testing
         #expect(connection.pendingWriteBytes == 0)
     }
 
+    /// The sender closes right after its last byte, so the end of the stream must not overtake a deferred read.
+    @Test func aConnectionThatReadsOncePerTurnReceivesEverything() throws {
+        let loop = try EventLoop()
+        loop.stopInTime()
+        let (server, client) = (ConnectionRecorder(), ConnectionRecorder())
+        var reads: [(turn: UInt64, count: Int)] = []
+        server.onReceive = { _, bytes in reads.append((loop.turns, bytes.count)) }
+        server.onClose = { _ in loop.stop() }
+        let listener = try TCPListener(loop: loop, address: .loopback) {
+            ($0.delegate, $0.readsOncePerTurn) = (server, true)
+        }
+        let sent = (0..<16 << 20).map { UInt8(truncatingIfNeeded: $0 / 1_000) }
+        client.onConnect = { connection in
+            connection.write(sent)
+            connection.closeAfterWrites()
+        }
+        _ = TCPConnection.connect(
+            loop: loop, to: listener.localAddress, timeout: loopTimeMax, delegate: client)
+        loop.run()
+        #expect(server.received.elementsEqual(sent))
+        #expect(reads.contains { $0.count == EventLoop.readBytesMax })
+        #expect(Set(reads.map(\.turn)).count == reads.count)
+    }
+
     /// The peer reads nothing until all is written: what waits must neither be overwritten nor hold spare memory.
     @Test func memoryIsReusedOnlyWhileTheKernelTakesAll() throws {
         let loop = try EventLoop()
