@@ -151,7 +151,9 @@ class SocketIO:
         from aiohttp import web
 
         application = web.Application()
-        socketio.AsyncServer(async_mode="aiohttp", client_manager=socketio.AsyncRedisManager(self.url)).attach(application)
+        # Tests freeze this process, and a client disconnects if a ping is 5 s late.
+        socketio.AsyncServer(
+            async_mode="aiohttp", client_manager=socketio.AsyncRedisManager(self.url), ping_interval=600).attach(application)
         web.run_app(application, host="127.0.0.1", port=self.port, print=None)
 
 
