@@ -113,7 +113,7 @@ final class TransactionExecutor {
         case .queue
         where keyspace.isBarrier(command, id) && (router.knowsFormatVersion || !id.traits.scansHash)
             && !id.listsKeys
-            && (id.traits.handler != .exchange || router.formatVersion < .tableSwaps):
+            && (id.traits.handler != .exchange || !mayHave(.tableSwaps)):
             refuse(.refusedInTransaction(id.spec))
         case .queue where databases.selectsAnother(command, id):
             refuse(DatabaseCommands.spansDatabases)
