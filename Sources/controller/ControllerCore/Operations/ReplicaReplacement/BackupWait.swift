@@ -64,8 +64,8 @@ struct BackupWait: Sendable {
         return holders.map(\.0.replica) == [record.old.replica]
     }
 
-    /// The remaining members that have fewer entries than the new replica. After the swap, no log may have the entries
-    /// that they need next, and they would skip those with a snapshot.
+    /// The remaining members that have fewer entries than the new replica. The old replica's log may be the only one
+    /// with the entries that they need next, so after the swap they would skip those with a snapshot.
     private static func membersBehindNewReplica(
         of record: OperationRecord, in cluster: some ClusterState
     ) -> [ReplicaID] {
