@@ -60,7 +60,7 @@ extension Fleet {
 }
 
 extension SSHOptions {
-    fileprivate init(_ invocation: Invocation) throws(Failure) {
+    init(_ invocation: Invocation) throws(Failure) {
         self.init()
         configFile = invocation.string("ssh-config")
         if let configFile, configFile != "none", access(configFile, R_OK) != 0 {

@@ -86,6 +86,8 @@ enum DebugCommands {
     private static func collect(_ invocation: Invocation) throws(Failure) -> DebugBundle {
         let file = invocation.has("no-ssh") ? nil : try KnownTopology.find(invocation)
         _ = try invocation.requestTimeout()
+        // A wrong flag is reported even if this run has no use for it.
+        if file == nil { _ = try SSHOptions(invocation) }
         var bundle = DebugBundle()
         do throws(Failure) {
             bundle.addDaemons(of: try Cluster(invocation), playground: invocation.string("dir")) {
