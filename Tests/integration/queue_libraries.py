@@ -16,6 +16,8 @@ PADDING = "x" * 1_000
 #: The jobs that a worker runs at once.
 CONCURRENCY = 8
 DEAD_AFTER_MILLISECONDS = 3_000
+#: BullMQ sends a bulk again if redis-py has no reply within 5 s, which adds its jobs twice. This many fit on a busy machine.
+BULK_JOBS = 250
 
 
 class Dramatiq:
@@ -69,8 +71,8 @@ class BullMQ:
         return asyncio.run(run())
 
     def submit(self, numbers):
-        for first in range(0, len(numbers), 5_000):
-            self.call("addBulk", [{"name": "job", "data": [number, PADDING]} for number in numbers[first:first + 5_000]])
+        for first in range(0, len(numbers), BULK_JOBS):
+            self.call("addBulk", [{"name": "job", "data": [number, PADDING]} for number in numbers[first:first + BULK_JOBS]])
 
     def purge(self):
         self.call("drain")
