@@ -37,6 +37,8 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent
 COPY = ROOT / ".build" / "mutations"
 PROGRAMS = COPY / ".build" / "release"
+#: Debug information would only lengthen the build.
+SWIFT_FLAGS = ["-c", "release", "-debug-info-format", "none", "--package-path", str(COPY)]
 SWITCH = "RANGEKEEPER_FAULT"
 SHARE = 0.95
 #: Arguments of kvsim; there are more seeds than time. `cluster` forks for each seed, so it must limit its own total.
@@ -135,7 +137,7 @@ def changed_sources(faults: list[Fault]) -> dict[str, str]:
 
 
 def build(texts: dict[str, str], wanted_faults: list[Fault]) -> None:
-    """Writes only what differs, so that little is built anew, and builds only what these faults need."""
+    """Writes only what differs, so that little is rebuilt, and builds only what these faults need."""
     folders = ("Sources", "Tests/support", "Tests/swift", "dashboards/console")
     wanted = {
         str(source.relative_to(ROOT)): source.read_bytes()
@@ -154,7 +156,7 @@ def build(texts: dict[str, str], wanted_faults: list[Fault]) -> None:
             target.write_bytes(content)
     tests = {fault.test for fault in wanted_faults} - {""}
     parts = ["--build-tests"] if any(map(is_swift, tests)) else [] if tests else ["--product", "kvsim"]
-    subprocess.run(["swift", "build", "-c", "release", *parts, "--package-path", COPY], check=True)
+    subprocess.run(["swift", "build", *SWIFT_FLAGS, *parts], check=True)
 
 
 def is_swift(test: str) -> bool:
@@ -172,7 +174,7 @@ def failure(test: str, seed: int, fault: int, root: Path = ROOT) -> str | None:
         ROOT / ".build/venv/bin/python", "-m", "pytest", "--exitfirst", "--untuned", "-m", "",
         root / f"Tests/integration/{test}.py"]
     if is_swift(test):
-        command = ["swift", "test", "-c", "release", "--skip-build", "--package-path", COPY, "--filter", test]
+        command = ["swift", "test", *SWIFT_FLAGS, "--skip-build", "--filter", test]
     ended = subprocess.run(
         command, env=environment(fault) | {"RANGEKEEPER_BIN": str(PROGRAMS), "RANGEKEEPER_SEED": str(seed)}, cwd=root,
         stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace", check=False)
