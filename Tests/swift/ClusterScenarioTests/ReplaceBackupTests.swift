@@ -40,16 +40,25 @@ import Testing
             return state
         }
 
-        /// Replaces all replicas, and returns the last replacement while its replica catches up.
-        func replaceAll() throws -> TrackedOperation {
-            let requests = zip(members.all, cluster.nodeNames.filter { !members.all.contains($0) })
+        func whileDestinationIsUnreachable<Result>(_ body: () throws -> Result) throws -> Result {
+            let path = cluster.simulation.directory.path + "/backup"
+            // A file in its place keeps the nodes from creating the directory again.
+            try #require(rename(path, path + "-away") == 0 && close(creat(path, 0o600)) == 0)
+            let result = try body()
+            try #require(unlink(path) == 0 && rename(path + "-away", path) == 0)
+            return result
+        }
+
+        /// Replaces the replicas on these nodes, and returns the last replacement while its replica catches up.
+        func replace(_ names: [String]) throws -> TrackedOperation {
+            let requests = zip(names, cluster.nodeNames.filter { !members.all.contains($0) })
                 .map { API.Replace(node: $0, group: members.group, with: $1) }
             for request in requests.dropLast() { try cluster.complete(request) }
             return try cluster.begin(requests[requests.count - 1], until: .catchingUp)
         }
 
         func expectRestore(of state: (point: String, records: Records)) throws {
-            for name in try cluster.members().all {
+            for name in try cluster.members().all where !members.all.contains(name) {
                 try #require(!cluster.logged(.snapshotInstalled, by: name).isEmpty)
             }
             try backup.backUp()
@@ -64,7 +73,7 @@ import Testing
         try setup.cluster.run(for: .seconds(2))
         let state = try setup.write()
         let began = setup.cluster.simulation.wallClock
-        try setup.replaceAll().waitForEnd()
+        try setup.replace(setup.members.all).waitForEnd()
         // The wait shortens the interval.
         #expect(setup.cluster.simulation.wallClock - began < Nanoseconds.seconds(15).count)
         try setup.expectRestore(of: state)
@@ -73,14 +82,30 @@ import Testing
     @Test(arguments: [1, 3])
     func theLastReplacementWaitsForAnUnreachableDestination(nodes: Int) throws {
         let setup = try Setup(nodes: nodes)
-        let path = setup.cluster.simulation.directory.path + "/backup"
-        // A file in its place keeps the nodes from creating the directory again.
-        try #require(rename(path, path + "-away") == 0 && close(creat(path, 0o600)) == 0)
-        let state = try setup.write()
-        let last = try setup.replaceAll()
-        try setup.cluster.run(for: .seconds(4))
-        #expect(try last.step == .catchingUp && !last.view().note.isEmpty)
-        try #require(unlink(path) == 0 && rename(path + "-away", path) == 0)
+        let (state, last) = try setup.whileDestinationIsUnreachable {
+            let (state, last) = (try setup.write(), try setup.replace(setup.members.all))
+            try setup.cluster.run(for: .seconds(4))
+            #expect(try last.step == .catchingUp && !last.view().note.isEmpty)
+            return (state, last)
+        }
+        try last.waitForEnd()
+        try setup.expectRestore(of: state)
+    }
+
+    @Test func aLaggingFollowerDoesNotEndTheWait() throws {
+        let setup = try Setup(nodes: 3)
+        let (simulation, members) = (setup.cluster.simulation, setup.members)
+        let (state, last) = try setup.whileDestinationIsUnreachable {
+            // The follower receives no entries, but still reports to the controller.
+            let lagging = try #require(simulation.node(named: members.followers[0]))
+            for node in simulation.nodes { simulation.block(from: node, to: lagging) }
+            let state = try setup.write()
+            let last = try setup.replace([members.followers[1], members.leader])
+            try setup.cluster.run(for: .seconds(4))
+            #expect(try last.step == .catchingUp && last.view().note.contains("data backup"))
+            simulation.healNetwork()
+            return (state, last)
+        }
         try last.waitForEnd()
         try setup.expectRestore(of: state)
     }
