@@ -32,6 +32,8 @@ import Testing
         cluster.nodes.update(NodeID(node)) { $0.backup = report }
     }
 
+    private var isDelayed: Bool { machine.backupWait.delays(record, in: cluster) }
+
     private mutating func advance(after seconds: UInt64 = 0) -> (swaps: Bool, warns: Bool) {
         let actions = machine.advance(
             OperationSnapshot(starting: record), in: cluster,
@@ -43,7 +45,7 @@ import Testing
 
     @Test(arguments: Exemption.allCases)
     mutating func theWaitEnds(because exemption: Exemption) {
-        #expect(advance() == (false, false) && BackupWait.delays(record, in: cluster))
+        #expect(advance() == (false, false) && isDelayed)
         switch exemption {
         case .anotherHasTheChanges: report(BackupReport(), on: 2)
         case .theNewOneHasThem: report(BackupReport(), on: 4)
@@ -54,15 +56,23 @@ import Testing
         case .memberIsDown: cluster.stop(2)
         case .memberHasFailed: cluster.groups.update(group) { $0.reports[1]?.state = .failed }
         }
-        #expect(advance() == (true, false) && !BackupWait.delays(record, in: cluster))
+        #expect(advance() == (true, false) && !isDelayed)
     }
 
     @Test mutating func aMemberThatIsBehindTheNewReplicaDoesNotCount() {
         report(BackupReport(), on: 2)
         cluster.report(members: [(12, .voter, match: 900), (14, .learner, match: 1_000)])
-        #expect(advance() == (false, false) && BackupWait.delays(record, in: cluster))
+        #expect(advance() == (false, false) && isDelayed)
         cluster.report(members: [(12, .voter, match: 1_000), (14, .learner, match: 1_000)])
         #expect(advance() == (true, false))
+    }
+
+    @Test mutating func aMemberThatTrailsUnderSteadyWritesCounts() {
+        report(BackupReport(), on: 2)
+        cluster.report(members: [(12, .voter, match: 989), (14, .learner, match: 990)])
+        #expect(advance() == (false, false))
+        cluster.report(members: [(12, .voter, match: 999), (14, .learner, match: 1_000)])
+        #expect(advance() == (true, false) && !isDelayed)
     }
 
     @Test mutating func aReportFromBeforeTheSnapshotDoesNotCount() {
@@ -70,7 +80,7 @@ import Testing
         empty.applied = .none
         cluster.groups.observe(newcomer: empty)
         report(BackupReport(), on: 4)
-        #expect(advance() == (false, false) && !BackupWait.delays(record, in: cluster))
+        #expect(advance() == (false, false) && !isDelayed)
     }
 
     @Test mutating func aBackupThatDoesNotCatchUpIsGivenUpWithAnEvent() {
@@ -79,11 +89,13 @@ import Testing
         #expect(advance(after: 300) == (true, true))
     }
 
-    @Test mutating func aLongOutageIsNotAwaitedAgain() {
+    @Test(arguments: [2, 3] as [UInt32])
+    mutating func aLongOutageIsNotAwaitedAgain(uploader: UInt32) {
+        cluster.report(members: [(12, .voter, match: 900), (14, .learner, match: 1_000)])
         let upload = UploadReport(group: group, number: 1, lag: BackupWait.patience)
-        report(BackupReport(assignments: [upload]), on: 3)
+        report(BackupReport(assignments: [upload]), on: uploader)
         #expect(advance() == (false, false))
-        report(BackupReport(assignments: [upload], problem: "unreachable"), on: 3)
+        report(BackupReport(assignments: [upload], problem: "unreachable"), on: uploader)
         #expect(advance() == (true, true))
     }
 }

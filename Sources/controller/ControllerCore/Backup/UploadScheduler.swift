@@ -176,7 +176,7 @@ enum UploadScheduler {
             cluster.operations.open.contains {
                 [.backupData, .drill, .restoreTable].contains($0.record.kind) && !$0.record.isPaused
             }
-            || cluster.operations.open.contains { BackupWait.delays($0.record, in: cluster) }
+            || cluster.operations.open.contains { BackupWait.delays($0, in: cluster) }
             || cluster.dataBackup.elements.contains { $0.hasLostChanges && !$0.isAway }
         let configured = cluster.dataBackupInterval
         let isNew = cluster.dataBackup.uploads.update(

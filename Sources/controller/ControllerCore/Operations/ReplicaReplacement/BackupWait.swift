@@ -18,17 +18,25 @@ struct BackupWait: Sendable {
     static let patience = Nanoseconds.seconds(300)
 
     private var since: Instant?
+    /// The first index that the new replica matched after its snapshot. Its log has all later entries.
+    private var firstMatch: LogIndex?
+
+    /// Records the leader's report on the new replica.
+    mutating func observe(_ learner: MemberReport) {
+        let hasLog = learner.snapshotBytes == nil && learner.match != .none
+        firstMatch = hasLog ? firstMatch ?? learner.match : nil
+    }
 
     /// Decides on the swap. Call it once the new replica has caught up.
     mutating func review(
         _ record: OperationRecord, in cluster: some ReplacementCluster, now: Instant
     ) -> Verdict {
-        guard Self.isNeeded(by: record, in: cluster),
-            let backup = cluster.nodes[record.old.node]?.backup
+        guard isNeeded(by: record, in: cluster),
+            let backup = Self.uploaderReport(for: record, in: cluster)
         else { return .proceed }
         var waited = now - (since ?? now)
         since = since ?? now
-        // An outage counts from its start, so that a drain does not wait anew for each group.
+        // An outage counts from its start, so that a drain does not wait again for each group.
         if !backup.problem.isEmpty,
             let upload = backup.assignments.first(where: { $0.group == record.group })
         {
@@ -46,39 +54,52 @@ struct BackupWait: Sendable {
         return .wait("waits up to \(left) s for the data backup to store \(changes)\(cause)")
     }
 
-    /// Whether the swap would lose changes that the backup lacks, and may wait for that reason.
-    private static func isNeeded(by record: OperationRecord, in cluster: some ReplacementCluster)
-        -> Bool
+    /// Returns the backup report of the node that uploads the group's changes, or else of the old replica's node.
+    private static func uploaderReport(for record: OperationRecord, in cluster: some ClusterState)
+        -> BackupReport?
     {
+        let placements = cluster.groups[record.group]?.record.placements ?? []
+        let uploader = placements.compactMap { cluster.nodes[$0.node]?.backup }
+            .first { $0.assignments.contains { $0.group == record.group } }
+        return uploader ?? cluster.nodes[record.old.node]?.backup
+    }
+
+    /// Whether the swap would lose changes that the backup lacks, and may wait for that reason.
+    private func isNeeded(by record: OperationRecord, in cluster: some ReplacementCluster) -> Bool {
         guard record.kind == .replaceReplica, record.step == .catchingUp, !record.isRepair,
             cluster.nodes[record.new.node]?.backup != nil,
             let group = cluster.groups[record.group], group.record.isRaftGroup,
-            !needsRepair(group, in: cluster)
+            !Self.needsRepair(group, in: cluster)
         else { return false }
         let new = cluster.groups.joiningReplicas[record.new.replica]
         let members = Array(zip(group.record.placements, group.reports)) + [(record.new, new)]
         let behind = membersBehindNewReplica(of: record, in: cluster)
         let holders = members.filter {
-            !behind.contains($0.0.replica) && hasAllChanges($0.1, on: $0.0.node, in: cluster)
+            !behind.contains($0.0.replica) && Self.hasAllChanges($0.1, on: $0.0.node, in: cluster)
         }
         return holders.map(\.0.replica) == [record.old.replica]
     }
 
-    /// The remaining members that have fewer entries than the new replica. The old replica's log may be the only one
-    /// with the entries that they need next, so after the swap they would skip those with a snapshot.
-    private static func membersBehindNewReplica(
-        of record: OperationRecord, in cluster: some ClusterState
-    ) -> [ReplicaID] {
+    /// The remaining members that have not reached `firstMatch`. The old replica's log may be the only one with the
+    /// entries that they need next, so after the swap they would skip those with a snapshot.
+    private func membersBehindNewReplica(of record: OperationRecord, in cluster: some ClusterState)
+        -> [ReplicaID]
+    {
         let members = cluster.leaderView(of: record)?.report.members ?? []
-        let reached = members.first { $0.replica == record.new.replica }?.match ?? .none
-        return members.filter { $0.match < reached && $0.replica != record.old.replica }
+        return members.filter { $0.match < firstMatch ?? .none && $0.replica != record.old.replica }
             .map(\.replica)
     }
 
     /// Whether the operation waits for nothing but the backup. Unlike `isNeeded`, it is false during the copy.
-    static func delays(_ record: OperationRecord, in cluster: some ReplacementCluster) -> Bool {
-        hasLog(cluster.groups.joiningReplicas[record.new.replica])
+    func delays(_ record: OperationRecord, in cluster: some ReplacementCluster) -> Bool {
+        Self.hasLog(cluster.groups.joiningReplicas[record.new.replica])
             && isNeeded(by: record, in: cluster)
+    }
+
+    /// Whether `operation` is a replacement that waits for nothing but the backup.
+    static func delays(_ operation: OperationStatus, in cluster: some ReplacementCluster) -> Bool {
+        (operation.machine as? ReplicaReplacement)?.backupWait.delays(operation.record, in: cluster)
+            ?? false
     }
 
     /// A group has one operation at a time, so its repair would have to wait too.

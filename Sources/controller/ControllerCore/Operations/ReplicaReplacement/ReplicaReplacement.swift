@@ -35,7 +35,7 @@ struct ReplicaReplacement: OperationMachine {
 
     let step: Step
     private var watch = NewReplicaWatch()
-    private var backupWait = BackupWait()
+    private(set) var backupWait = BackupWait()
     /// When the new replica is next told which members to copy from.
     private var sendSourcesAt = Instant.origin
 
@@ -234,6 +234,7 @@ struct ReplicaReplacement: OperationMachine {
         guard let report = leader?.report,
             let learner = report.members.first(where: { $0.replica == record.new.replica })
         else { return [.measure(.idle)] }
+        backupWait.observe(learner)
         let isLive = cluster.isLive(node: record.new.node)
         let ownReport = cluster.groups.joiningReplicas[record.new.replica]
         let shortage = ownReport?.shortage.map {
