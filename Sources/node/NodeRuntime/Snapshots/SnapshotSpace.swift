@@ -29,9 +29,10 @@ final class SnapshotSpace {
     /// The needed and available bytes while the snapshot does not fit on the disk; otherwise nil.
     var shortage: SpaceShortage? { admission.shortage }
 
-    /// Whether the snapshot has reserved space, and some will be left after `bufferedBytes` are written.
+    /// Whether the snapshot has reserved space, and some will be left after `bufferedBytes` are written. The disk's other
+    /// incoming snapshots are assumed to buffer as much.
     func allowsPull(after bufferedBytes: Int) -> Bool {
-        admission.allowsPull(room: room, bufferedBytes: bufferedBytes)
+        admission.allowsPull(room: room, bufferedBytes: bufferedBytes * snapshotCount)
     }
 
     var claimedBytes: UInt64 { admission.claimedBytes }
@@ -72,7 +73,7 @@ final class SnapshotSpace {
             DiskSpace.floor(of: disk.size.totalBytes) + disk.engineFigures.unflushedBytes
         if replica.store.engineKind == .btree {
             let statistics = replica.store.engine.statistics
-            room.engineKeepsSpace = true
+            (room.engineKeepsSpace, room.fileBytes) = (true, statistics.diskBytes)
             room.reusableBytes = statistics.diskBytes - statistics.liveBytesOnDisk
         }
         return room
