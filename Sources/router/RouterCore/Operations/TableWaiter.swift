@@ -152,8 +152,7 @@ final class TableWaiter {
     func awaitTableOfHash(_ table: TableID) {
         router.host.schedule(after: CommandReplay.tablePollInterval) { [weak self] in
             guard let self, pipeline.mode == .working, transaction.isOpen else { return }
-            if keyspace.isAppearing(table), pipeline.timeoutError(since: connection.openedAt) == nil
-            {
+            if keyspace.isAppearing(table), pipeline.admitsRetry() {
                 awaitTableOfHash(table)
             } else {
                 pipeline.startOver()
@@ -214,9 +213,7 @@ final class TableWaiter {
     /// are in that table already, and must not be reported missing meanwhile.
     private func awaitAppearance(of table: TableID) {
         guard keyspace.isAppearing(table) else { return pipeline.proceed() }
-        guard pipeline.timeoutError(since: connection.openedAt) == nil else {
-            return pipeline.giveUp(.conversionPending)
-        }
+        guard pipeline.admitsRetry() else { return pipeline.giveUp(.conversionPending) }
         router.host.schedule(after: CommandReplay.tablePollInterval) { [weak self] in
             guard let self, pipeline.mode == .waitingForTable else { return }
             awaitAppearance(of: table)

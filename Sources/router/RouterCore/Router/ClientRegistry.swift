@@ -116,7 +116,7 @@ public final class ClientRegistry {
     private func closeIdlest(of user: UserKey) {
         func rank(_ session: ClientSession) -> (Int, Instant) {
             let isIdle = session.pipeline.isAnswered && !session.isSubscribed
-            return (isIdle ? 0 : 1, session.pipeline.deadline.arrivedAt)
+            return (isIdle ? 0 : 1, session.pipeline.deadline.readAt)
         }
         let own = all.filter { $0.connection.user == user && $0.connection.standing == .counted }
         guard let session = own.min(by: { rank($0) < rank($1) }) else { return }

@@ -270,7 +270,7 @@ extension ClientSession {
             ("id", "\(connection.serial)"), ("addr", "\(connection.address)"),
             ("laddr", localAddress), ("fd", "\(connection.transport.descriptor ?? -1)"),
             ("name", String(decoding: connection.profile.name, as: UTF8.self)), ("age", "\(age)"),
-            ("idle", "\((router.now - pipeline.deadline.arrivedAt).count / 1_000_000_000)"),
+            ("idle", "\((router.now - pipeline.deadline.readAt).count / 1_000_000_000)"),
             ("flags", isSubscribed ? "P" : isBlocked ? "b" : "N"),
             ("db", "\(keyspace.database)"),
             ("sub", "\(subscriptions(.channel))"), ("psub", "\(subscriptions(.pattern))"),

@@ -365,7 +365,7 @@ final class Pipeline {
     /// Fails it instead if its deadline has passed.
     func startOver() {
         dropSlots()
-        guard timeoutError(since: connection.openedAt) == nil else { return giveUp(.keepsChanging) }
+        guard admitsRetry() else { return giveUp(.keepsChanging) }
         proceed()
     }
 
@@ -434,6 +434,11 @@ final class Pipeline {
             .deadlineExceeded,
             "the command timed out while queued behind others on its connection; nothing was applied"
         )
+    }
+
+    /// Whether time is left to restart a command, or to poll for its table.
+    func admitsRetry() -> Bool {
+        deadline.admitsRetry(within: router.core.tuning.requestDeadline, now: router.now)
     }
 
     /// The timeout error for a command that would ask a controller; nil while time is left.

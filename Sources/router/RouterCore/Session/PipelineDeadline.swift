@@ -5,17 +5,30 @@ import KVBase
 struct PipelineDeadline {
     /// The latest time at which the buffered commands can have arrived.
     private(set) var arrivedAt: Instant
+    /// The time of the last read.
+    private(set) var readAt: Instant
     /// A command of the last read got no response from a controller. Other connections may have had one since.
     private(set) var hasControllerTimedOut = false
     private var wasReadFull = false
+    /// The start of the time in which commands may be restarted. Unlike `arrivedAt`, it advances while a client streams
+    /// commands that succeed.
+    private var retriesBeganAt: Instant
+    private var haveRetriesExpired = false
 
-    init(now: Instant) { arrivedAt = now }
+    init(now: Instant) { (arrivedAt, readAt, retriesBeganAt) = (now, now, now) }
 
     /// Records a read. `isFull` means that it filled its buffer, so the bytes of the next one have arrived already.
     mutating func didRead(isFull: Bool, now: Instant) {
         if !wasReadFull { arrivedAt = now }
-        wasReadFull = isFull
-        hasControllerTimedOut = false
+        if !wasReadFull || !haveRetriesExpired { retriesBeganAt = now }
+        (readAt, wasReadFull) = (now, isFull)
+        (hasControllerTimedOut, haveRetriesExpired) = (false, false)
+    }
+
+    /// Whether a command may still be restarted. After a refusal, the commands that have already arrived get none either.
+    mutating func admitsRetry(within timeout: Nanoseconds, now: Instant) -> Bool {
+        haveRetriesExpired = now - retriesBeganAt >= timeout
+        return !haveRetriesExpired
     }
 
     mutating func controllerDidTimeOut() { hasControllerTimedOut = true }

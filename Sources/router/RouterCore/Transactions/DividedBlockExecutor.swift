@@ -82,9 +82,7 @@ final class DividedBlockExecutor {
 
     /// The error that prevents resending a part, if any. A change of permissions also makes a part return with a stale epoch.
     private var obstacleToRetry: DatabaseError? {
-        guard pipeline.timeoutError(since: connection.openedAt) == nil else {
-            return .keepsChanging
-        }
+        guard pipeline.admitsRetry() else { return .keepsChanging }
         guard account !== connection.account else { return nil }
         var isDenied = false
         CommandReader.read(transaction.commands) {
