@@ -2,6 +2,7 @@
 
 import KVBase
 import QuorumCore
+import SecurityCore
 import ShardCore
 import Testing
 
@@ -87,14 +88,15 @@ struct QuorumFixture {
     /// Returns the slot that the answer is for.
     @discardableResult
     mutating func submit(
-        _ goal: QuorumOperation.Goal, _ key: String, client: UInt32 = 0
+        _ goal: QuorumOperation.Goal, _ key: String, client: UInt32 = 0, user: UserKey = .default
     ) -> UInt32 {
         slot += 1
         let error = Bytes(key.utf8).withUnsafeBytes { key in
             let route = Bytes("t".utf8).withUnsafeBytes { map.route(tableNamed: $0, key: key)! }
             return router.submit(
                 goal, key: key, route: route,
-                for: Destination(client: client, slot: slot, part: 0), now: now, map, into: &effects
+                for: Destination(client: client, slot: slot, part: 0), of: user, now: now, map,
+                into: &effects
             )
         }
         #expect(error == nil, "\(goal) \(key)")

@@ -3,6 +3,7 @@
 import KVBase
 import QuorumCore
 import RedisCommands
+import SecurityCore
 import ShardCore
 import Testing
 
@@ -72,13 +73,14 @@ import Testing
     @Test func quorumOperationsFollowTheName() {
         var fixture = QuorumFixture()
         fixture.place(fixture.placement.following())
-        fixture.submit(.write([1]), "a")
-        fixture.submit(.read, "a")
+        fixture.submit(.write([1]), "a", user: UserKey("shop"))
+        fixture.submit(.read, "a", user: UserKey("shop"))
         fixture.settle()
         _ = fixture.map.apply(swap(in: fixture.map, group: QuorumFixture.group))
         fixture.router.follow(fixture.map, now: fixture.now, into: &fixture.effects)
         #expect(fixture.answers.isEmpty && fixture.effects.endings.isEmpty)
         #expect(fixture.router.pendingOperations == 2)
+        #expect(fixture.router.pendingBytesByUser[UserKey("shop")] == fixture.router.pendingBytes)
         // The write queries two owners, and the read waits for it.
         #expect(fixture.effects.requests.map { $0.request.shard >= ShardID(11) } == [true, true])
     }

@@ -142,7 +142,7 @@ public struct QuorumRouter {
     /// The total bytes of all running operations. `pendingOperations` counts those that a client still waits for.
     public var pendingBytes: Int { pendingBytesByUser.total }
     public private(set) var pendingOperations = 0
-    private var pendingBytesByUser = FairShares<UserKey>()
+    private(set) var pendingBytesByUser = FairShares<UserKey>()
 
     private var clock = QuorumOperation.Clock(number: .none)
     private var hasNumber = false
@@ -195,7 +195,7 @@ public struct QuorumRouter {
     /// Submits an operation on one key, and copies the key. A returned error means that it was not accepted.
     mutating func submit(
         _ goal: QuorumOperation.Goal, key: UnsafeRawBufferPointer, route: ClusterMap.Route,
-        for destination: Destination, of user: UserKey = .default, now: Instant, _ map: ClusterMap,
+        for destination: Destination, of user: UserKey, now: Instant, _ map: ClusterMap,
         into effects: inout QuorumEffects
     ) -> DatabaseError? {
         guard let table = map.tables[route.table], let policy = table.quorum else {
@@ -402,7 +402,8 @@ public struct QuorumRouter {
         return one.key.dropFirst(2).withUnsafeBytes { key in
             let route = ClusterMap.Route(table: named.table.id, location: named.locate(key: key))
             return submit(
-                goal, key: key, route: route, for: destination, now: now, map, into: &effects)
+                goal, key: key, route: route, for: destination, of: one.user, now: now, map,
+                into: &effects)
         }
     }
 
