@@ -29,7 +29,7 @@ public enum Quantity {
     public static func grouped(_ count: Int) -> String {
         var text = ""
         for (index, digit) in String(count).reversed().enumerated() {
-            if index > 0, index % 3 == 0 { text = "," + text }
+            if index > 0, index % 3 == 0, digit != "-" { text = "," + text }
             text = String(digit) + text
         }
         return text

@@ -69,6 +69,7 @@ struct ReplyScanner {
         var other: Reply?
         while remaining > 0 {
             guard let end = lineEnd(bytes, from: offset) else { return .incomplete }
+            guard end > offset else { return .malformed }
             let isWhole = offset == start
             let kind = bytes[offset]
             let line = UnsafeRawBufferPointer(rebasing: bytes[offset + 1..<end])

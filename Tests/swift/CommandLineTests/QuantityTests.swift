@@ -16,5 +16,6 @@ import Testing
         #expect(Quantity.bytes(1_536) == "1.5 KiB")
         #expect(Quantity.count(12_345) == "12.3k")
         #expect(Quantity.grouped(1_234_567) == "1,234,567")
+        #expect(Quantity.grouped(-123) == "-123")
     }
 }

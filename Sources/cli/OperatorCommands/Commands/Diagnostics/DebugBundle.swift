@@ -168,7 +168,13 @@ struct DebugBundle {
         // Inherited by tar, so that the archive is private from its creation.
         let previousMask = umask(0o077)
         defer { umask(previousMask) }
-        let folder = FileManager.default.temporaryDirectory.path + "/\(name)-\(getpid())"
+        // Another user could prepare a folder whose name is predictable, and read what is written there.
+        let parent = FileManager.default.temporaryDirectory.path
+        var template = Array("\(parent)/\(name)-XXXXXX".utf8CString)
+        let created = template.withUnsafeMutableBufferPointer {
+            mkdtemp($0.baseAddress!).map { String(cString: $0) }
+        }
+        guard let folder = created else { throw .system("cannot create a folder in \(parent)") }
         defer { try? FileManager.default.removeItem(atPath: folder) }
         do {
             for file in files {

@@ -346,7 +346,8 @@ enum PlaygroundCommands {
         }
         let lock = try directory.lock()
         defer { withExtendedLifetime(lock) {} }
-        var playground = Playground(directory, state)
+        // Another kvctl may have started daemons while the prompt was open.
+        var playground = Playground(directory, try directory.state() ?? state)
         let stopped = try playground.stop(playground.daemons)
         Terminal.say(
             stopped.isEmpty
