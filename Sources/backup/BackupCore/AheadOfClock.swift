@@ -10,8 +10,8 @@ extension Archive {
         public var last: Sequencer
     }
 
-    /// Returns earlier writes that a restore to `recoveryPoint` may lack because their group's sequencers
-    /// are ahead of the clock, or nil. `clock` is in nanoseconds since 1970.
+    /// Finds writes that a restore to `recoveryPoint` may lack although they were made before it, because their
+    /// sequencers are ahead of `clock` (nanoseconds since 1970). Returns nil if the key range has no such writes.
     public func ahead(
         of clock: UInt64, _ table: TableID, _ range: KeyRange, at recoveryPoint: Sequencer
     ) -> Ahead? {

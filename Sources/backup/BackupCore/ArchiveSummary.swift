@@ -3,7 +3,8 @@
 import KVBase
 
 extension Archive {
-    /// The newest time that any data in the backup covers.
+    /// The highest sequencer that the backup's change sets and pages (full copies of key ranges) reach; zero if it is
+    /// empty.
     public var newest: Sequencer {
         max(
             sets.reduce(.zero) { max($0, $1.last) },
@@ -32,8 +33,8 @@ extension Archive {
         return (objects.count, objects.values.reduce(0, +))
     }
 
-    /// Returns a group whose backed-up log ends before the entry that its uploader reported in
-    /// `stored`. Nil if there is none, or if an unreadable object may hold the rest.
+    /// Returns a group whose backed-up log ends before the index in `stored`, up to which its node claims to have
+    /// uploaded. Returns nil if there is no such group, or if an unreadable object may hold the missing entries.
     public func groupBehind(_ stored: [GroupID: LogIndex]) -> GroupID? {
         guard unknownObjects.isEmpty else { return nil }
         var ends: [GroupID: LogIndex] = [:]

@@ -7,8 +7,8 @@ import ShardCore
 public struct ListingFacts: Sendable {
     /// Data objects with unknown contents, and when each was written, in nanoseconds since 1970.
     public var unreadable: [(name: String, written: UInt64)] = []
-    /// When the newest data object was written. This is kept apart from sequencers, which can be
-    /// ahead of the clock.
+    /// When the newest data object was written, in nanoseconds since 1970. Sequencers cannot show this, because they
+    /// can be ahead of the clock.
     public var newestWrite = UInt64.max
     /// Why table names may be outdated: the newest catalog is unreadable, or there is none.
     public var catalogProblem: String?
@@ -23,17 +23,17 @@ public struct ListingFacts: Sendable {
 /// tolerances below, in nanoseconds, keep that from counting as a break.
 struct BreakEvidence {
     private static let clockSkewMax: UInt64 = 5_000_000_000
-    /// The longest time from a shard's activation in its new group until the old group uploads its
-    /// fence.
+    /// The longest expected time, in nanoseconds, from a moved shard's activation in its new group until the old group
+    /// uploads its fence (the log entry that ends its writes to the shard).
     private static let fenceDelayMax: UInt64 = 10_000_000_000
-    /// The longest delay of an upload, including its interval and retries.
+    /// The longest expected delay of an upload, in nanoseconds, including the upload interval and retries.
     private static let uploadDelayMax: UInt64 = 60_000_000_000
-    /// The longest normal pause in a group's log. Even an idle group logs a watermark every minute.
+    /// The longest normal pause in a group's log, in nanoseconds. Even an idle group logs a watermark every minute.
     private static let silenceMax: UInt64 = 180_000_000_000
 
     private let coverage: Coverage
     private let listing: ListingFacts
-    /// The last time at which the cluster is known to have run.
+    /// The last time at which the cluster is known to have run, in nanoseconds since 1970.
     private let end: UInt64
     private let pages: [GroupID: [StoredPage]]
     private let unusablePages: [TableID: [StoredPage]]
@@ -148,8 +148,8 @@ struct BreakEvidence {
 
     // MARK: Quorum tables
 
-    /// Returns the breaks in the backups of a quorum table's replicas that lose writes when `keys`
-    /// are restored at `point`. Most breaks do not, since the other replicas have the same writes.
+    /// Returns the gaps in the backups of a quorum table's replicas if a restore of `keys` at `point` would lose writes
+    /// through them, and otherwise none. Most gaps lose nothing, since the other replicas have the same writes.
     func breaks(in keys: KeyRange, _ copies: StoredCopies, at point: Sequencer) -> [CoverageGap] {
         guard let ownership = copies.ownership else { return [] }
         var breaks: [CoverageGap] = []

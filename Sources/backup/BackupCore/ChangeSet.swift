@@ -26,7 +26,8 @@ public struct ChangeSet: Hashable, Sendable, ByteCodable {
         self.replaced = replaced
     }
 
-    /// An upper bound on the sequencers of the set's changes, except while a large commit holds a watermark back.
+    /// The highest watermark (`GroupRun.mark`) of the set's log ranges. No change in the set has a higher sequencer,
+    /// except while a large commit holds a watermark back.
     var last: Sequencer { runs.reduce(.zero) { max($0, $1.mark) } }
 }
 
@@ -41,11 +42,11 @@ public struct ChangePart: Hashable, Sendable, ByteCodable {
     public var table: TableID
     /// The smallest range that contains all keys of the part.
     public var range: KeyRange
-    /// The lowest and the highest sequencer.
+    /// The lowest sequencer of the part's changes; `last` is the highest.
     public var first: Sequencer
     public var last: Sequencer
     public var changes: UInt64
-    /// The stored size of the changes.
+    /// The stored size of the changes, in bytes.
     public var bytes: UInt64
 
     public init(

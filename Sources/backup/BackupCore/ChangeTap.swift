@@ -5,20 +5,21 @@ import KVBase
 import ReplicationCore
 import ShardCore
 
-/// Buffers a node's applied changes for the data backup. It decides what to upload or spool to
-/// disk, and releases what is uploaded. It performs no I/O.
+/// Buffers a node's applied changes for the data backup. It decides what to upload or spool to disk, and releases what
+/// is uploaded. It performs no I/O.
 ///
-/// If a group's changes can no longer be held, it starts over. Changes after the hole restore
-/// nothing until new pages have been copied.
+/// If a group's changes fit neither in memory nor on disk, they are dropped, which may leave a gap in the backup.
+/// Changes after a gap restore nothing until new pages (full copies of key ranges) have been uploaded.
 public struct ChangeTap: Sendable {
     public struct Bounds: Sendable {
-        /// The most bytes of changes in memory for one group, and (`nodeBytes`) for all. The rest is spooled to disk.
+        /// The most bytes of changes that one group keeps in memory; `nodeBytes` is the limit for all groups together.
+        /// The excess is spooled to disk.
         public var groupBytes = 64 << 20
         public var nodeBytes: Int
         /// The limit on spooled bytes that wait for upload. 0 turns spooling off.
         public var spoolBytes: UInt64
-        /// The uncompressed size limit of a backup object. An object exceeds it only if it consists of a single
-        /// `HeldChanges.Piece` that is larger.
+        /// The limit on the uncompressed bytes of changes in one backup object. A single `HeldChanges.Piece` that is
+        /// larger is not divided, and gets an object of its own.
         public var objectBytes = 16 << 20
         /// With this many bytes pending, an upload starts without waiting for the interval.
         public var eagerBytes = 4 << 20
@@ -68,8 +69,8 @@ public struct ChangeTap: Sendable {
     private static let pieceBytes = 1 << 20
     private static let retryMax = Nanoseconds.seconds(30)
     private static let spoolRetry = Nanoseconds.seconds(10)
-    /// How long an assigned node that lacks earlier changes waits before it uploads, so that a node
-    /// that has them can take over.
+    /// How long a group's uploader waits before uploading if it lacks some of the group's earlier changes, so that a
+    /// node that has those changes can take over.
     private static let takeoverDelay = Nanoseconds.seconds(5)
 
     public let bounds: Bounds
@@ -98,7 +99,8 @@ public struct ChangeTap: Sendable {
         return held
     }
 
-    /// Registers a replica that has applied everything up to `position`.
+    /// Starts buffering the changes of the local replica of `group`, which has applied its log up to `position`.
+    /// Changes that are already buffered are dropped if they end before `position`.
     public mutating func begin(_ group: GroupID, at position: LogPosition) {
         // If the group's replica was removed, this is a new replica of it.
         var held =
@@ -119,7 +121,8 @@ public struct ChangeTap: Sendable {
     /// unknown group.
     public func end(of group: GroupID) -> LogPosition? { groups[group]?.end }
 
-    /// Forgets a removed replica. The changes that this node must upload for it are still uploaded.
+    /// Drops the buffer of a group whose local replica was removed. If this node is the group's uploader and the
+    /// buffered changes follow the uploaded ones without a gap, the buffer is kept until it has been uploaded.
     public mutating func forget(_ group: GroupID) {
         guard let held = groups[group] else { return }
         if held.assignment != nil, held.isContiguous, !held.pieces.isEmpty {
@@ -179,14 +182,16 @@ public struct ChangeTap: Sendable {
         }
     }
 
-    /// Records that a group's changes are uploaded, as reported by another node or a local record.
+    /// Records that the group's changes up to `position` are in the backup, as reported by another node or a local
+    /// record, and drops them from the buffer.
     public mutating func didStore(_ group: GroupID, through position: LogPosition) {
         groups.update(group) { $0.didStore(position) }
     }
 
     // MARK: Storing
 
-    /// Returns the next upload. Call `didSend` for it before asking for another.
+    /// Returns the next changes to upload, or nil if none are due or an upload is in progress. The caller must report
+    /// the result with `didSend`.
     public mutating func nextToSend(at now: Instant) -> Upload? {
         guard !isSending, now >= sendNotBefore else { return nil }
         for held in groups.elements where held.lacksChanges || held.missingChangesSince != nil {
@@ -208,7 +213,8 @@ public struct ChangeTap: Sendable {
             || held.missingChangesSince.map { now - $0 >= takeoverDelay } == true
     }
 
-    /// Builds an upload from memory for the `due` groups with nothing spooled. Nil if it is too early to send one.
+    /// Builds an upload from the in-memory changes of the `due` groups whose oldest changes are not spooled to disk.
+    /// Returns nil if there are none, or if it is too early for another upload.
     private mutating func newest(of due: [HeldChanges], at now: Instant) -> Upload? {
         let ready = due.filter { $0.pieces[0].spooled == nil }
         let bytes = ready.reduce(0) { $0 + $1.byteCount }
@@ -232,8 +238,8 @@ public struct ChangeTap: Sendable {
         }
     }
 
-    /// Builds an upload from the oldest in-memory changes of the `chosen` groups, up to `Bounds.objectBytes`. Later
-    /// changes are not added to the pieces that it takes.
+    /// Builds an upload from the oldest in-memory changes of the `chosen` groups, up to `Bounds.objectBytes`. The
+    /// changes stay buffered, but each `HeldChanges.Piece` that is included is closed to further changes.
     private mutating func load(_ chosen: [GroupID]) -> Upload {
         var shipment = Upload()
         var bytes = 0
@@ -279,9 +285,11 @@ public struct ChangeTap: Sendable {
 
     // MARK: Disk
 
-    /// Returns the next changes to write to local disk, to bound memory and the Raft log; call it until it returns nil.
+    /// Returns the next changes to write to local disk, which bounds memory and lets the Raft log be truncated. Call it
+    /// until it returns nil. Drops changes that exceed a memory limit and cannot be spooled.
+    ///
     /// The uploaded positions (`stored`) must be durable first, since the spool continues from them. With `isEnding`
-    /// (the process is exiting) all changes are due, as are those before a group's log index in `urgent`.
+    /// (the process is exiting) all changes are due. `urgent` gives, by group, a log index up to which they are due.
     public mutating func nextToSpool(
         at now: Instant, isEnding: Bool = false, urgent: [GroupID: LogIndex] = [:]
     ) -> Upload? {
@@ -335,7 +343,8 @@ public struct ChangeTap: Sendable {
         }
     }
 
-    /// Records that a spooled object is unreadable. Later changes of its groups then follow a gap.
+    /// Forgets the spooled object with the number `object`, which is unreadable, and drops each group's buffered
+    /// changes up to the last ones in it. This leaves a gap before the group's later changes.
     public mutating func didLose(_ object: UInt64) {
         guard spool.removeValue(forKey: object) != nil else { return }
         for group in groups.elements.map(\.group) { groups.update(group) { $0.lose(object) } }
@@ -367,25 +376,26 @@ public struct ChangeTap: Sendable {
     public var spooledBytes: UInt64 { spool.values.reduce(0) { $0 + $1.bytes } }
     public var heldBytes: Int { groups.elements.reduce(0) { $0 + $1.byteCount } }
 
-    /// The uploaded position of each group for which it is known.
+    /// For each group, the log position up to which its changes are in the backup. Groups with no known position are
+    /// omitted.
     public var stored: [(group: GroupID, position: LogPosition)] {
         groups.elements.filter { $0.stored != LogPosition() }.map { ($0.group, $0.stored) }
     }
 
-    /// The uploaded position of each group that is assigned to this node.
+    /// For each group that this node must upload, the log position up to which its changes are in the backup, if known.
     public var progress: [(group: GroupID, position: LogPosition)] {
         groups.elements.filter { $0.assignment != nil && $0.stored != LogPosition() }
             .map { ($0.group, $0.stored) }
     }
 
-    /// For each group, the position after which the Raft log is the only durable copy of its
-    /// changes. Earlier entries may be truncated once `stored` is durable.
+    /// Returns, for each group, the position after which the Raft log must be kept, because it is the only durable copy
+    /// of the changes. Earlier entries may be truncated once the uploaded positions (`stored`) are durable.
     public func neededLog(at now: Instant) -> [GroupID: LogPosition] {
         var needed: [GroupID: LogPosition] = [:]
         for held in groups.elements {
-            // Changes that could not be spooled by then are given up, so that the log stays
-            // bounded. Changes count even if they are not known to follow the uploaded ones,
-            // because a crash can lose that knowledge on all nodes.
+            // Changes that are still not spooled after twice `memoryTime` are given up, so that the log stays bounded.
+            // Changes count even if they are not known to follow the uploaded ones, because a crash can lose that
+            // knowledge on all nodes.
             let first = held.pieces.first {
                 $0.spooled == nil && now - $0.since < bounds.memoryTime * 2
             }
@@ -394,8 +404,8 @@ public struct ChangeTap: Sendable {
         return needed
     }
 
-    /// Returns the backup status for a heartbeat. `problem` is why the last upload failed; it is
-    /// omitted without an assignment, since no upload would clear it.
+    /// Returns the backup status for a heartbeat. `problem` is why the last upload failed. It is omitted if this node
+    /// is the uploader of no group, since no later upload would clear it.
     public func report(_ problem: String, at now: Instant) -> BackupReport {
         BackupReport(
             assignments: groups.elements.compactMap { held in

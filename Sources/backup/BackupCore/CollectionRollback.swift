@@ -44,8 +44,8 @@ public struct CollectionRollback: Sendable {
     private struct NewRoot {
         var key: Bytes
         var sequencer: Sequencer
-        /// The page owner ID of the key's value before the gap: 0 if that had no pages, and nil if
-        /// the key did not exist.
+        /// The page owner ID (which identifies a collection's pages) of the key's value before the gap: 0 if that value
+        /// had no pages, and nil if the key did not exist.
         var earlierOwner: UInt64?
     }
 
@@ -61,7 +61,7 @@ public struct CollectionRollback: Sendable {
 
     /// The page owner IDs of the collections stored under the same key before and after the gap.
     private var unmoved: Set<UInt64> = []
-    /// The page owner IDs of the collections whose records all lie outside `gaps`. No change of theirs is missing, so
+    /// The page owner IDs of the collections whose records all lie outside `gaps`. These collections lack no change, so
     /// their newest version is restored.
     private var unaffected: Set<UInt64> = []
     private var newRoots: [UInt64: [NewRoot]] = [:]
@@ -74,11 +74,11 @@ public struct CollectionRollback: Sendable {
     /// The page owner IDs of the collections that are restored as they were before the gap.
     private var rolledBack: Set<UInt64> = []
     private var choices: [Bytes: Choice] = [:]
-    /// By page owner ID, the routed key that must be written into a collection's first page, which
-    /// may still name another.
+    /// By collection (page owner ID), the routed key under which it is restored. The key is written into the
+    /// collection's page 0, which may still hold the key from before a rename.
     private var keys: [UInt64: Bytes] = [:]
-    /// The collections that are restored outdated or not at all. Those changed only within the gap
-    /// cannot be detected, and are not listed.
+    /// The collections that are restored in an outdated version or not at all. A collection that changed only during
+    /// the gap in the backup cannot be detected, and is not listed.
     public private(set) var incomplete: [IncompleteCollection] = []
 
     public init(_ partitioning: Partitioning, gaps: [KeyRange]) {

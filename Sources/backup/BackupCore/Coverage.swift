@@ -11,7 +11,8 @@ public struct Coverage {
     struct Base {
         var range: KeyRange
         var start: WalkStart
-        /// The page with the state, or nil if the state is the table's creation.
+        /// The backup page (full copy of the keys) that holds this state, or nil for the empty state at the table's
+        /// creation.
         var page: StoredPage?
         var partitioning: Partitioning
         var isUsable: Bool
@@ -107,7 +108,8 @@ public struct Coverage {
         return plan
     }
 
-    /// Returns the nearest times before and after `recoveryPoint` at which the whole range is restorable.
+    /// Returns the nearest times before and after `recoveryPoint` to which the whole range can be restored. Each is nil
+    /// if none is found, and both are nil if `recoveryPoint` itself is restorable.
     public func nearest(
         to recoveryPoint: Sequencer, _ table: TableID, _ range: KeyRange = .all
     ) -> (before: Sequencer?, after: Sequencer?) {
@@ -174,7 +176,8 @@ public struct Coverage {
 
     // MARK: Helpers
 
-    /// Returns the restore plan, or else every gap in the range.
+    /// Plans the restore of `range` to `recoveryPoint`, or for nil to its newest state. Returns the plan and no gaps,
+    /// or a nil plan and every gap that prevents the restore.
     func evaluate(
         _ table: TableID, _ range: KeyRange, at recoveryPoint: Sequencer?
     ) -> (plan: RestorePlan?, gaps: [CoverageGap]) {
@@ -217,8 +220,8 @@ public struct Coverage {
 
     var tables: [TableID] { bases.keys.sorted() }
 
-    /// Returns the last backed-up flush of any of these keys in a period, whether or not a chain of
-    /// changes leads to it.
+    /// Returns the sequencer of the last backed-up flush that deleted keys of `range`, after `floor` and up to
+    /// `recoveryPoint`, or nil. A flush counts even if the backup has a gap before it.
     func lastFlush(
         of table: TableID, _ range: KeyRange, after floor: Sequencer,
         until recoveryPoint: Sequencer = .highest
@@ -228,7 +231,8 @@ public struct Coverage {
         }.map(\.sequencer).max()
     }
 
-    /// Divides `range` into intervals whose keys share one history. Each has its possible start states, newest first.
+    /// Divides `range` into intervals whose keys have the same backup history. Returns each interval with the known
+    /// states from which its restore could start, newest first, including unusable ones.
     func basesByInterval(
         of table: TableID, in range: KeyRange = .all
     ) -> [(interval: KeyRange, bases: [Base])] {
@@ -256,9 +260,9 @@ public struct Coverage {
         }
     }
 
-    /// Returns the base and the changes that restore `interval` at `recoveryPoint`, or the gap that
-    /// prevents it. `bases` is sorted newest first. The newest usable one reaches as far as any,
-    /// because an older one would have to pass through the same log.
+    /// Finds the starting state (one of `bases`, sorted newest first) and the later changes that restore `interval` at
+    /// `recoveryPoint`, or returns the gap that prevents the restore. Only the newest usable state up to that point is
+    /// tried, because an older state would have to pass through the same log.
     func state(
         of interval: KeyRange, _ table: TableID, _ bases: [Base], at recoveryPoint: Sequencer?
     ) -> Result<(base: Base, walk: Walk), CoverageGap> {

@@ -11,18 +11,18 @@ public struct CoverageGap: Error, Hashable, Sendable {
         case dropped(Sequencer)
         /// The group's stored log ends at this entry, at least so far.
         case ends(GroupID, LogIndex)
-        /// The keys moved to this group, whose first changes to them are not stored so far.
+        /// The keys moved to this group, and its activation of them is not in the backup yet.
         case handover(GroupID)
         /// The backup lacks the group's changes between these indexes: they were never stored, their object was
         /// deleted, or the stored log is inconsistent.
         case hole(GroupID, LogIndex, LogIndex)
-        /// After a quorum recovery, the group's records differ from what its backed-up log leads
-        /// to.
+        /// The group went through an unsafe quorum recovery, so replaying its backed-up log no longer yields its
+        /// records.
         case revived(GroupID)
         /// The group's replicas were all down around the requested time, and the backup has no states of that period.
         /// The next state that it has is at `until`.
         case span(GroupID, until: Sequencer)
-        /// The changes of that period were deleted by retention.
+        /// Retention has deleted the changes that lead to the requested time.
         case expired
         /// These objects are missing or damaged.
         case unusable([String])
@@ -30,7 +30,7 @@ public struct CoverageGap: Error, Hashable, Sendable {
         case stopsEarly(GroupID)
         /// Too few replicas of a quorum table are in the backup.
         case tooFewReplicas
-        /// A restore or drill was still filling the table.
+        /// A restore or restore drill was still filling the table when it was backed up, so it may lack records.
         case unfinished
 
         var mayClose: Bool {
@@ -45,7 +45,7 @@ public struct CoverageGap: Error, Hashable, Sendable {
     /// The affected range of routed keys.
     public var range: KeyRange
     public var reason: Reason
-    /// The last restorable time before the requested one.
+    /// The last restorable time before the requested one, or nil if there is none.
     public var known: Sequencer?
     /// The first time after the requested one at which the backup has data again.
     public var next: Sequencer?
@@ -71,7 +71,8 @@ public struct CoverageGap: Error, Hashable, Sendable {
         group.isStream ? "replica \(ReplicaID(stream: TableID(stream: group)))" : "group \(group)"
     }
 
-    /// Describes what is missing. It names no keys, because formatting them requires the table.
+    /// A message for the operator that says what the backup lacks. It names no keys, because formatting them requires
+    /// the table.
     public var message: String {
         switch reason {
         case .noPage: "the backup does not go back that far"
@@ -113,8 +114,8 @@ extension Sequencer {
     /// The sequencer's time in UTC, to the millisecond: `2026-03-01T12:00:00.250Z`.
     public var utc: String { Timestamp(self).utc }
 
-    /// The latest recovery point that can be requested as a time from a backup that ends at this
-    /// sequencer. A requested time includes its whole millisecond.
+    /// The end of the last millisecond that is complete at this sequencer. If a backup ends at this sequencer, it is
+    /// the latest recovery point that can be requested as a time, since such a time includes its whole millisecond.
     public var lastWholeMillisecond: Sequencer {
         let start = time - time % 1_000_000
         let isEnd = time - start == 999_999 && self == Sequencer(endOf: time)

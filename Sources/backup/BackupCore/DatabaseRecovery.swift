@@ -29,8 +29,9 @@ extension Coverage {
         return try plan(table.id, range, at: points)
     }
 
-    /// Returns the recovery points for a restore to `sequencer`. In a database's table they move forward, so that no
-    /// multi-key write is divided: normally to the end of the timestamp, which all entries of a leader's turn share.
+    /// Returns the recovery points for a restore of `table` to `sequencer`. For the table of a Redis database they are
+    /// moved forward so that no multi-key write is restored in part: normally to the last sequencer with the same time,
+    /// since all entries that a leader logs in one event loop turn share their time.
     public func points(of table: Table, containing sequencer: Sequencer) -> RecoveryPoints {
         let end = Sequencer(endOf: sequencer.time)
         guard table.database != nil, sequencer < end else { return RecoveryPoints(sequencer) }
@@ -75,9 +76,9 @@ extension Coverage {
         return ranges
     }
 
-    /// Returns the latest point to which all keys of `shard` can be restored. Backup pages are
-    /// uploaded independently of the log, so after a crash some are newer than its end. Their keys
-    /// then return to that end, by way of older pages.
+    /// Returns the latest point to which all keys of `shard` can be restored. Backup pages (full copies of key ranges)
+    /// are uploaded independently of the log, so after a crash some are newer than the end of the backed-up log. Their
+    /// keys are then restored to the log's end from older pages.
     private func latestCommonPoint(
         of shard: KeyRange, in latest: RestorePlan
     ) throws(CoverageGap) -> Sequencer {

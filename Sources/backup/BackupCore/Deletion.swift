@@ -19,7 +19,8 @@ public struct Deletion: Hashable, Sendable {
     public let kind: Kind
     /// The table, with the last name that it had.
     public let table: Table
-    /// The shards' events, in descending order of sequencers. Their ranges do not overlap.
+    /// The event with which each shard logged this deletion, in descending order of sequencers. The events' key ranges
+    /// do not overlap.
     private var events: [RangeEvent]
     private var uncovered: [KeyRange]
 
@@ -29,7 +30,7 @@ public struct Deletion: Hashable, Sendable {
     /// The name of the recovery point just before this deletion, such as `before-drop:SEQUENCER`.
     public var pointName: String { "\(kind.pointName):\(sequencer)" }
 
-    /// The recovery point of each shard just before its own part of the deletion.
+    /// For each shard, the recovery point just before that shard logged the deletion.
     public var precedingPoints: RecoveryPoints {
         var points = RecoveryPoints(sequencer.previous)
         for event in events { points.set(event.sequencer.previous, in: event.range) }
@@ -67,8 +68,9 @@ public struct Deletion: Hashable, Sendable {
         return deletions
     }
 
-    /// Whether an event at `earlier` may still belong to this deletion. A drop may take any time,
-    /// because it waits for groups that are down.
+    /// Whether an event with the sequencer `earlier` may belong to this deletion: some shard's event is still missing
+    /// and, for a flush, it is at most a minute before the latest event. A drop may take any time, because it waits for
+    /// groups that are down.
     private func mayContinue(at earlier: Sequencer) -> Bool {
         !uncovered.isEmpty
             && (kind == .drop || events[0].sequencer.time - earlier.time <= Self.flushSpreadMax)
@@ -84,13 +86,14 @@ public struct Deletion: Hashable, Sendable {
     }
 }
 
-/// Selects the last flush or drop of a table, up to some point.
+/// A query for a table's last flush or drop at or before `until`.
 public struct DeletionQuery: Hashable, Sendable {
     public var kind: Deletion.Kind
     /// The upper bound of the search; later deletions are ignored.
     public var until: Sequencer
-    /// Each group's commit position, read after the request arrived. The backup must reach these or `until`, or the
-    /// deletion may not be uploaded yet. Times cannot show that, because sequencers may be ahead of every clock.
+    /// Each group's commit position, read after the request arrived. Unless the backup reaches these positions or
+    /// `until`, the wanted deletion may not be uploaded yet. Positions are used instead of times because sequencers may
+    /// be ahead of every clock.
     public var committed: [GroupID: LogPosition]
     /// The table that has the requested name in the running cluster. The backup may not know it yet.
     public var liveTable: TableID?
@@ -107,8 +110,8 @@ public struct DeletionQuery: Hashable, Sendable {
 }
 
 extension Coverage {
-    /// The deletions of the catalog's tables, latest first. Quorum tables have none, because each
-    /// replica logs a drop whenever it gives up a shard.
+    /// The backed-up flushes and drops of all named tables, latest first. Quorum tables have none, because each replica
+    /// logs a drop whenever it gives up a shard.
     public var deletions: [Deletion] {
         latestNames.flatMap { table in Deletion.Kind.allCases.flatMap { deletions($0, of: table) } }
             .sorted { ($0.sequencer, $0.table.id) > ($1.sequencer, $1.table.id) }
@@ -123,7 +126,8 @@ extension Coverage {
             .filter { $0.sequencer <= query.until }
         let found = candidates.max { $0.sequencer < $1.sequencer }
         let isListed = found?.sequencer == query.until
-        // As an upper bound, the listed value of another table would silently select an earlier deletion of this one.
+        // If `until` is the sequencer of another table's deletion, using it as an upper bound would silently select an
+        // earlier deletion of this table.
         if !isListed, let other = owner(of: query), other.name != name {
             throw DatabaseError(
                 .refused,
@@ -155,15 +159,15 @@ extension Coverage {
         return found
     }
 
-    /// The table that logged a deletion exactly at the query's upper bound.
+    /// Returns the table that logged a flush or drop (`query.kind`) exactly at the sequencer `query.until`, or nil.
     private func owner(of query: DeletionQuery) -> Table? {
         let events = query.kind == .flush ? flushes : drops
         return latestNames.first { events[$0.id]?.contains { $0.sequencer == query.until } == true }
     }
 
-    /// Returns why the wanted deletion may not be uploaded yet, or nil if it must be. `tables` are
-    /// those of one name, in order of ID. `isListed` means that the query names a stored deletion
-    /// exactly, so newer tables do not matter.
+    /// Returns a message if the backup is too far behind to show which deletion `query` selects, and otherwise nil.
+    /// `tables` all have the requested name, and are in order of ID. `isListed` means that `query.until` is exactly the
+    /// sequencer of a backed-up deletion, so newer tables do not matter.
     private func lag(of tables: [Table], _ query: DeletionQuery, isListed: Bool) -> String? {
         let absent = "the table is not in the backup yet"
         if !isListed, let live = query.liveTable,
@@ -187,8 +191,8 @@ extension Coverage {
         return nil
     }
 
-    /// Returns why the table's backup is behind the `committed` positions, or nil. `ends` are the
-    /// current ends of its chains.
+    /// Returns a message if the table's backup has not reached the groups' `committed` log positions, and otherwise
+    /// nil. `ends` says where the backed-up changes of the table's key ranges currently stop.
     private func lag(
         of table: TableID, endingAt ends: [CoverageGap], _ committed: [GroupID: LogPosition]
     ) -> String? {

@@ -35,7 +35,7 @@ extension Archive {
     /// The most sets in one compaction, which keeps one block of each in memory.
     static let foldedSetsMax = 64
     static let foldedSetsMin = 32
-    /// Sets of this size are not compacted further, since larger ones would gain nothing.
+    /// The size in bytes from which a change set is not compacted further, since larger sets would gain nothing.
     private static let foldedBytesMax: UInt64 = 1 << 30
 
     /// The names of the sets whose entire contents a compaction has copied into another set.
@@ -55,7 +55,7 @@ extension Archive {
 }
 
 extension ChangeSet {
-    /// Creates the set that replaces `sets`. `parts` holds their rewritten changes.
+    /// Creates the change set that results from compacting `sets`. `parts` describes their rewritten changes.
     public init(name: String, folding sets: [ChangeSet], parts: [ChangePart]) {
         self.init(
             name: name, level: (sets.map(\.level).max() ?? 0) + 1,

@@ -12,7 +12,7 @@ struct Forks {
         var last: LogIndex
         /// The highest sequencer bound (`GroupRun.mark`) of the backed-up log ranges that end in this term.
         var mark = Sequencer.zero
-        /// The term of the preceding entry, if a run contains both.
+        /// The term of the entry just before `first`, or nil if no backed-up log range contains both entries.
         var previous: Term?
 
         /// Whether `entry`, of an earlier term, cannot be in the same log as these entries.
@@ -25,7 +25,7 @@ struct Forks {
     /// abandoned branches reached.
     private var forks: [(stretch: Stretch, lostWatermark: Sequencer)] = []
 
-    /// All `runs` must belong to one group.
+    /// Finds the forks in the backed-up log ranges `runs`, which must all belong to one group.
     init(_ runs: [GroupRun]) {
         var stretches: [Term: Stretch] = [:]
         for run in runs {
@@ -69,7 +69,8 @@ struct Forks {
         forks.contains { $0.stretch.excludes(position) }
     }
 
-    /// Returns the prefix of `run` before each fork in it, since the abandoned branch may share those entries.
+    /// For each fork inside `run`, returns the part of `run` before the fork. The abandoned branch of the log may share
+    /// those entries, so a restore along it can use them.
     func beginnings(of run: GroupRun) -> [GroupRun] {
         guard !run.isSpan else { return [] }
         return forks.map(\.stretch).filter {

@@ -3,8 +3,8 @@
 import KVBase
 import ShardCore
 
-/// The gaps in the backup of one shard and its last state before them, as `CollectionRollback`
-/// needs them.
+/// The gaps in the backup of one shard, and the plan for its last state before them. `CollectionRollback` uses both to
+/// keep collections intact in a restore that skips gaps.
 public struct ShardBreak: Sendable {
     /// The ranges of routed keys whose changes may be missing. Empty if the backed-up changes of all keys just end at
     /// the same point.
@@ -14,8 +14,8 @@ public struct ShardBreak: Sendable {
 }
 
 extension Coverage {
-    /// Returns the gaps of a shard before `recoveryPoint`. Nil for a table that is known not to be
-    /// a database, and so has no collections.
+    /// Returns the gaps in the backup of `shard` before `recoveryPoint`, with the plan for its last state before them.
+    /// Returns nil if the table is known not to be a Redis database, and so has no collections.
     public func shardBreak(of table: TableID, _ shard: KeyRange, before recoveryPoint: Sequencer)
         -> ShardBreak?
     {
@@ -31,8 +31,8 @@ extension Coverage {
         return ShardBreak(gaps: gaps, earlier: strict.lastPlan(of: table, shard, recoveryPoint))
     }
 
-    /// Plans the restore of the whole range to its last restorable time before `recoveryPoint`,
-    /// which the backup does not cover.
+    /// Plans the restore of `range` to its last restorable time before `recoveryPoint`, which itself must not be
+    /// restorable. Returns nil if no such time is found.
     private func lastPlan(of table: TableID, _ range: KeyRange, _ recoveryPoint: Sequencer)
         -> RestorePlan?
     {

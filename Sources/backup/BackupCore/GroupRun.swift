@@ -16,9 +16,9 @@ public struct GroupRun: Hashable, Sendable, ByteCodable {
     /// The first entry of each term that begins within the run, in order. Most runs have none.
     public var terms: [LogPosition]
     public var through: LogIndex
-    /// The watermark: the highest sequencer that entries up to `through` were logged with
-    /// (`CommandBatch.last`), so that all later ones have a higher one. It is not the group's
-    /// floor, which an activation raises above entries that are still in flight.
+    /// The watermark: the highest sequencer (`CommandBatch.last`) of the log entries up to `through`. All later entries
+    /// have higher sequencers. It can be below the group's floor, which the activation of a moved shard raises above
+    /// entries that are still in flight.
     public var mark: Sequencer
     /// Whether the run can restore only the state at `through`, and none within it. Such a run has no events.
     public var isSpan: Bool
@@ -52,7 +52,8 @@ public struct GroupRun: Hashable, Sendable, ByteCodable {
             && term(at: position.index) == position.term
     }
 
-    /// Joins two runs, or returns nil if they are not contiguous or a recovery point would be lost.
+    /// Returns one run that covers this run and `next`. Returns nil if `next` neither continues this run nor lies
+    /// within it, or if either is a span (`isSpan`), since joining a span would lose recovery points.
     public func joined(with next: GroupRun) -> GroupRun? {
         guard group == next.group, !isSpan, !next.isSpan, before.index <= next.before.index else {
             return nil
@@ -99,12 +100,14 @@ public struct RangeEvent: Hashable, Sendable, ByteCodable {
         case activated(from: GroupID, floor: Sequencer)
         /// The table was dropped. Deleting a former copy of moved keys is not an event.
         case dropped
-        /// In the backup of a quorum replica, records which replicas own the keys from here on.
+        /// Records which replicas own the keys from this event on. It occurs only in the backup of a quorum table's
+        /// replica.
         case placed(Ownership)
         /// After a quorum recovery, the group continues with the records that it has. Earlier
         /// backed-up states no longer lead to later ones.
         case adopted
-        /// All records were deleted. Changes with the event's own sequencer come after that.
+        /// All records in the key range were deleted. Changes with the same sequencer as the event were made after the
+        /// deletion.
         case flushed
     }
 

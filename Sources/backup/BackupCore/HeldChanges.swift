@@ -2,10 +2,11 @@ import KVBase
 import ReplicationCore
 import ShardCore
 
-/// The changes of one group that a node buffers, in pieces, until they are known to be uploaded.
+/// One group's changes, which a node buffers until they are known to be in the backup. They are kept in pieces, each of
+/// which covers a range of log entries.
 ///
-/// Invariant: the first piece continues from `base`, each other piece from its predecessor, and the
-/// last one ends at `end`.
+/// Invariant: the first piece continues from `base`, each other piece from its predecessor, and the last one ends at
+/// `end`.
 struct HeldChanges: Sendable {
     struct Piece: Sendable {
         var run: GroupRun
@@ -13,7 +14,7 @@ struct HeldChanges: Sendable {
         var changes = ChangeList()
         /// When the piece's first entry was applied.
         var since: Instant
-        /// The number of the spooled object that holds the changes.
+        /// The number of the spooled object on local disk that holds the changes; nil while they are in memory.
         var spooled: UInt64?
         /// Whether the piece is being written to an object, so that nothing more is added.
         var isClosed = false
@@ -28,19 +29,20 @@ struct HeldChanges: Sendable {
     private(set) var stored = LogPosition()
     /// The highest sequencer bound (`GroupRun.mark`) of the entries that were applied here and are uploaded.
     private(set) var mark = Sequencer.zero
-    /// The log index at which the latest gap ends that an upload by this node left in the backup, or `.none`.
+    /// The log index at which the most recent gap in the group's backup ends, counting only gaps that this node's
+    /// uploads left; `.none` if there is none.
     private var lastGap = LogIndex.none
     /// The number of the controller's order to upload this group; nil if this node is not its uploader.
     private(set) var assignment: UInt64?
-    /// Whether the replica was removed. The group is forgotten once the rest is uploaded.
+    /// Whether the group's local replica was removed. This buffer is then discarded once its changes are uploaded.
     var isGone = false
     /// Whether `base` is where the cluster's format version first allowed backups, so that no other
     /// node has earlier changes.
     var isFirstCapture = false
     /// When this node, as the group's uploader, was first found to lack earlier changes; nil if it lacks none.
     private(set) var missingChangesSince: Instant?
-    /// Whether an upload by any node has made `isContiguous` true, and its position is not durable
-    /// here yet.
+    /// Whether an upload by any node has made `isContiguous` true, so that `stored` must be saved to disk.
+    /// `ChangeTap.consumeClosedGap` resets it.
     var becameContiguous = false
 
     init(_ group: GroupID, from base: LogPosition) {
@@ -51,9 +53,11 @@ struct HeldChanges: Sendable {
     /// piece would lose recovery points. A group that began here is complete from its first entry.
     var isContiguous: Bool { base.index <= stored.index }
 
-    /// Whether this node is the group's uploader but has a gap before its buffered changes. Another node may have the
-    /// missing ones, and would drop them once later ones are uploaded. It is also true if no upload is known: a new
-    /// replica learns of uploads from the controller, and a new controller only from an uploader.
+    /// Whether this node is the group's uploader but lacks changes between the uploaded and the buffered ones. Another
+    /// node may have the missing changes, and would drop them once later ones are uploaded.
+    ///
+    /// Unless `isFirstCapture` is set, an unknown uploaded position also counts as a gap: a new replica learns the
+    /// position from the controller, and a new controller only from an uploader.
     var lacksChanges: Bool {
         assignment != nil && !isContiguous && !(isFirstCapture && stored == LogPosition())
     }
@@ -66,21 +70,22 @@ struct HeldChanges: Sendable {
     /// before the buffered changes counts as a gap, since the backup was off or never ran.
     var gap: LogIndex { isContiguous ? lastGap : base.index }
 
-    /// The size of the changes that are in memory.
+    /// The size in bytes of the changes that are in memory, without the spooled ones.
     var byteCount: Int { pieces.reduce(0) { $0 + $1.changes.byteCount } }
 
     // MARK: Coming
 
     /// Whether the changes of an applied run must be buffered.
     enum Intake: Sendable {
-        /// The run's changes are appended to the last piece.
+        /// The run is new, and now belongs to the last piece. The caller must supply its changes.
         case appended
         /// The run's changes are already uploaded or held.
         case known
     }
 
-    /// Prepares to buffer the changes of `run`. If it does not follow the buffered ones, those are
-    /// dropped.
+    /// Extends the buffer by the log range `run`, whose changes the caller then supplies with `add`. Returns `.known`
+    /// if they are already buffered or uploaded. If `run` does not continue the buffered changes, the buffer is emptied
+    /// first.
     mutating func append(_ run: GroupRun, at now: Instant, pieceBytes: Int) -> Intake {
         if covers(stored, run) {
             mark = max(mark, run.mark)
@@ -101,12 +106,13 @@ struct HeldChanges: Sendable {
         return .appended
     }
 
-    /// Adds changes of the run that was last passed to `append`.
+    /// Calls `write` to append the changes of the run that was last passed to `append`.
     mutating func add(_ write: (inout ChangeList) -> Void) {
         write(&pieces[pieces.count - 1].changes)
     }
 
-    /// Adopts a run from an object that was spooled before the node started.
+    /// Adds a log range whose changes an earlier process spooled to disk as `object`. Returns `.known` if they are
+    /// already buffered or uploaded.
     mutating func append(_ run: GroupRun, spooled object: UInt64, at now: Instant) -> Intake {
         guard append(run, at: now, pieceBytes: 0) == .appended else { return .known }
         pieces[pieces.count - 1].spooled = object
@@ -131,12 +137,13 @@ struct HeldChanges: Sendable {
         (base, end, isFirstCapture) = (position, position, false)
     }
 
-    /// Drops the pieces that began before `time`.
+    /// Drops the buffered pieces whose first log entry was applied before `time`.
     mutating func drop(before time: Instant) {
         while let first = pieces.first, first.since < time { removeFirst() }
     }
 
-    /// Records that changes up to `position` are uploaded. `run` is set if this node uploaded them.
+    /// Records that the changes up to `position` are in the backup, and drops them from the buffer. `run` is the
+    /// uploaded log range if this node uploaded it, and otherwise nil.
     mutating func didStore(_ position: LogPosition, by run: GroupRun? = nil) {
         if let run {
             if !run.continues(from: stored), !covers(stored, run) { lastGap = run.before.index }
@@ -152,7 +159,8 @@ struct HeldChanges: Sendable {
         if let run, pieces.first?.run == run { removeFirst() }
     }
 
-    /// Drops the pieces up to the last one in the unreadable spooled `object`, which leaves a gap before the rest.
+    /// Drops the buffered changes up to and including those in the spooled `object`, which is unreadable. This leaves a
+    /// gap before the remaining changes.
     mutating func lose(_ object: UInt64) {
         guard let last = pieces.lastIndex(where: { $0.spooled == object }) else { return }
         for _ in 0...last { removeFirst() }
@@ -174,7 +182,8 @@ struct HeldChanges: Sendable {
         for index in indexes { pieces[index].isClosed = true }
     }
 
-    /// Records that the piece with this run, if it is still held, has been spooled.
+    /// Records that the changes of `run` were written to the spooled `object`, and frees their memory. Does nothing if
+    /// they are no longer buffered.
     mutating func didSpool(_ run: GroupRun, in object: UInt64) {
         guard let index = pieces.firstIndex(where: { $0.run == run && $0.spooled == nil }) else {
             return
@@ -193,8 +202,8 @@ struct HeldChanges: Sendable {
 }
 
 extension LogPosition {
-    /// Whether this position comes after `other`: later in the same log, or in a later log of the
-    /// group.
+    /// Whether this position comes after `other`, comparing terms first and then indexes. A later term wins even at a
+    /// lower index, as can happen after a quorum recovery.
     func isAfter(_ other: LogPosition) -> Bool {
         (term, index) > (other.term, other.index)
     }

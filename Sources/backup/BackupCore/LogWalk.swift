@@ -25,8 +25,8 @@ struct Walk {
     var obstacle: CoverageGap.Reason?
     /// The next restorable time after `obstacle`, if the walk found one.
     var next: Sequencer?
-    /// The last flush of the key that the walk passed. It is not reliable if the walk used a
-    /// `WalkCache`.
+    /// The sequencer of the last flush that deleted the key during the walk, or nil. It is not reliable if the walk
+    /// used a `WalkCache`.
     var flush: Sequencer?
 }
 
@@ -120,8 +120,8 @@ struct LogIndexes {
         holeEnds[group] ?? .zero > recoveryPoint
     }
 
-    /// Whether the starting state is newer than all changes that its group discarded in a quorum
-    /// recovery. Otherwise those would be mistaken for later changes of the same log.
+    /// Whether the state `start` is at least as new as all changes that its group discarded in earlier quorum
+    /// recoveries. If not, a restore from it would mistake the discarded changes for later changes of the same log.
     func isAboveLostChanges(_ start: WalkStart) -> Bool {
         start.floor >= forks[start.group]?.lostWatermark(before: start.position.term) ?? .zero
     }
@@ -142,8 +142,8 @@ struct LogIndexes {
         case obstacle(CoverageGap.Reason, next: Sequencer?)
     }
 
-    /// Returns the run that leads furthest from `position` toward `recoveryPoint`, or the reason
-    /// why none does.
+    /// Returns the backed-up log range that continues furthest from `position` and is usable for restoring `key` to
+    /// `recoveryPoint`, or the reason why there is none. The key's changes up to `known` have already been found.
     private func next(
         _ group: GroupID, _ position: LogPosition, _ key: Bytes, _ table: TableID,
         behind known: Sequencer, until recoveryPoint: Sequencer
@@ -212,9 +212,9 @@ struct LogIndexes {
         return walk
     }
 
-    /// Follows the changes of `key` from `start` to `recoveryPoint`, which must not be below the
-    /// start's floor. `known` returns the result of a walk from a given entry, if that is already
-    /// known.
+    /// Follows the changes of `key` through the backed-up logs, from `start` to `recoveryPoint` or the first gap.
+    /// `recoveryPoint` must not be below `start.floor`. `known` returns the cached result of a walk from a given log
+    /// position, or nil.
     func walk(
         _ key: Bytes, of table: TableID, from start: WalkStart, until recoveryPoint: Sequencer,
         known: (GroupID, LogPosition) -> Walk? = { _, _ in nil }
@@ -300,8 +300,9 @@ struct LogIndexes {
 }
 
 extension GroupRun {
-    /// Whether a walk should prefer this run to `other`. A run without a watermark adds no recovery
-    /// point and may cross a fork, so it serves only to reach the next run.
+    /// Whether a restore should use this log range rather than `other`. Of two ranges with a watermark (`mark`), the
+    /// one that ends later wins. A range without one adds no recovery point and may cross a fork, so it is a last
+    /// resort, and the shortest wins.
     fileprivate func isBetter(than other: GroupRun) -> Bool {
         if other.mark == .zero { return mark != .zero || through < other.through }
         return mark != .zero && through > other.through

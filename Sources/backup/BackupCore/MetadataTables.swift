@@ -36,7 +36,7 @@ extension Archive {
     public mutating func adopt(_ metadata: MetadataTables, at recoveryPoint: Sequencer?) {
         let end = recoveryPoint ?? .highest
         let changes = tables.flatMap { [$0.since, $0.until ?? .zero] } + [oldest ?? .zero]
-        // Otherwise the catalog is right about the tables that it has.
+        // Unless the metadata is newer, the catalog is right about the tables that it has.
         let isNewer =
             metadata.asOf <= end && !changes.contains { metadata.asOf < $0 && $0 <= end }
         if isNewer { applyRenamesAndDrops(metadata, at: end) }

@@ -14,7 +14,8 @@ public struct NewestChanges {
     private var changes: [Bytes: RecordChange] = [:]
     private var bytes = 0
 
-    /// Collects changes for the keys of `plan` from `start` on (nil for all), in about `bytesMax` of memory.
+    /// Creates a collector for the keys of `plan` from `start` on (nil for all), which uses about `bytesMax` bytes of
+    /// memory at most.
     public init(for plan: RestorePlan, from start: Bytes? = nil, bytesMax: Int) {
         table = plan.table
         pieces = plan.pieces
@@ -38,7 +39,8 @@ public struct NewestChanges {
         changes.values.sorted { compareBytes($0.key, $1.key) < 0 }
     }
 
-    /// Whether the restore applies the change: it is newer than the key's base copy, and not after the recovery point.
+    /// Whether the restore applies `change`: it is newer than the state from which its key is restored, and not after
+    /// the key's recovery point.
     private func counts(_ change: RecordChange) -> Bool {
         guard let index = pieces.lastIndex(startingUpTo: change.key),
             pieces[index].range.contains(change.key)
@@ -61,7 +63,7 @@ public struct NewestChanges {
 }
 
 extension RecordChange {
-    /// The approximate size in memory.
+    /// The approximate size of this change in memory, in bytes.
     public var byteCount: Int { key.count + (record?.count ?? 0) + Self.overheadBytes }
 
     fileprivate static let overheadBytes = 96

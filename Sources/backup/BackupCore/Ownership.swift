@@ -39,7 +39,7 @@ public struct Ownership: Hashable, Sendable {
 }
 
 extension RangeEvent {
-    /// Converts the event to the table id and keys under which the quorum replica is backed up (see
+    /// Returns this event with the table ID and keys under which the quorum table's replica `replica` is backed up (see
     /// `StreamKey`).
     public func inStream(of replica: ReplicaID) -> RangeEvent {
         RangeEvent(

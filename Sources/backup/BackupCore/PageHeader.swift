@@ -9,13 +9,14 @@ import ShardCore
 public struct PageHeader: Hashable, Sendable, ByteCodable {
     public var table: TableID
     public var partitioning: Partitioning
-    /// The routed keys covered. The page has all their records, even expired ones, but no deletes.
+    /// The routed keys that the page covers. It has every record in this range, even expired ones, but nothing for
+    /// deleted keys.
     public var range: KeyRange
     public var group: GroupID
     /// The last log entry that the page includes.
     public var position: LogPosition
-    /// The highest sequencer that entries up to `position` were logged with, like `GroupRun.mark`.
-    /// The page reflects all changes of the range up to it, including deletes.
+    /// The highest sequencer of the log entries up to `position`, like `GroupRun.mark`. The page reflects all changes
+    /// of its key range up to this sequencer, including deletes.
     public var floor: Sequencer
     public var records: UInt64
     /// The `RecordDigest.value` of the records.
@@ -40,11 +41,11 @@ public struct PageHeader: Hashable, Sendable, ByteCodable {
     }
 }
 
-/// A backup page's object and description.
+/// A backup page (a full copy of a key range): the name and size of its object, and its header.
 public struct StoredPage: Hashable, Sendable {
     /// The name of the page's object.
     public var name: String
-    /// The size of the page's object.
+    /// The size of the page's object, in bytes.
     public var bytes: UInt64
     public var header: PageHeader
 

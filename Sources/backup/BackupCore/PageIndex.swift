@@ -2,10 +2,11 @@
 
 import KVBase
 
-/// The latest backup pages of a group, with the volume of changes since each.
+/// Tracks a group's latest backup pages (full copies of key ranges) and the bytes changed since each, to decide which
+/// ranges to copy again.
 ///
-/// A page is copied again once its changes exceed its object's size. A backup therefore stores at
-/// most about two bytes per byte written, and a restore reads at most about twice the data.
+/// A page is copied again once its changes exceed its object's size. A backup therefore stores at most about two bytes
+/// per byte written, and a restore reads at most about twice the data.
 public struct PageIndex: Sendable {
     /// A page is not copied again for fewer changed bytes than this. They are quick to read, and a
     /// small shard would otherwise be copied after every write.
@@ -14,7 +15,7 @@ public struct PageIndex: Sendable {
     /// A key range whose newest copy is in one backup page. `changed` counts the bytes of changes since that copy.
     private struct Piece {
         var range: KeyRange
-        /// The size of the page's object.
+        /// The size of the page's object in bytes, or 0 if the range has no page.
         var bytes: UInt64
         var changed: UInt64 = 0
     }
@@ -24,17 +25,19 @@ public struct PageIndex: Sendable {
 
     public init() {}
 
-    /// Records a page that was uploaded.
+    /// Records an uploaded page as the newest copy of its key range, with no changes since.
     public mutating func add(_ page: StoredPage) {
         insert(Piece(range: page.header.range, bytes: page.bytes), page.header.table)
     }
 
-    /// Records a new range, which needs no page because the log has its whole history.
+    /// Records a key range of a newly created table. It needs no page (full copy) yet, because the backed-up log has
+    /// its whole history.
     public mutating func create(_ range: KeyRange, of table: TableID) {
         insert(Piece(range: range, bytes: 0), table)
     }
 
-    /// Marks a range to be copied again, because none of its pages connects to the current changes.
+    /// Marks `range` as due for a new page (full copy), because its existing pages and the later changes no longer
+    /// yield its records.
     public mutating func renew(_ range: KeyRange, of table: TableID) {
         insert(Piece(range: range, bytes: 0, changed: .max), table)
     }
@@ -57,8 +60,8 @@ public struct PageIndex: Sendable {
         if pieces[table]?.isEmpty == true { pieces[table] = nil }
     }
 
-    /// Adopts an existing page for the keys of `range` that have none yet. Precondition: pages are
-    /// passed newest first.
+    /// Records an already uploaded page as the copy of those keys in `range` that it covers and that have no page yet.
+    /// Precondition: pages are passed newest first.
     public mutating func adopt(_ page: StoredPage, in range: KeyRange) {
         for hole in holes(in: range, of: page.header.table) {
             let part = hole.intersection(page.header.range)
@@ -80,7 +83,8 @@ public struct PageIndex: Sendable {
         return index < list.count && list[index].range.contains(key) ? index : nil
     }
 
-    /// Returns the index of the first piece that does not end before the key.
+    /// Returns the index of the first key range in `list` that contains `key` or lies after it; `list.count` if there
+    /// is none.
     private static func firstIndex(in list: [Piece], notBelow key: UnsafeRawBufferPointer) -> Int {
         list.partitioningIndex { piece in
             piece.range.end?.withUnsafeBytes { compareBytes($0, key) > 0 } ?? true
@@ -102,7 +106,8 @@ public struct PageIndex: Sendable {
         }
     }
 
-    /// Returns the first subrange to copy: keys without a page, or whose changes exceed both its size and the minimum.
+    /// Returns the first subrange of `range` that needs a new page (full copy), or nil. Keys need one if they have no
+    /// page, or if the bytes changed since their page exceed both its size and `changedBytesMin`.
     public func due(
         in range: KeyRange, of table: TableID, changedBytesMin: UInt64 = PageIndex.changedBytesMin
     ) -> KeyRange? {

@@ -8,8 +8,8 @@ import KVBase
 public struct PageRenewal {
     private let coverage: Coverage
     private let horizon: Sequencer
-    /// The change parts of each table, newest first. Deleted parts count, since a page that also
-    /// serves other keys can outlive them.
+    /// The descriptions of each table's backed-up changes, newest first. They include changes that retention has
+    /// deleted, since the page that those changes outdated may have been kept for other keys.
     private let parts: [TableID: [ChangePart]]
 
     public init(_ coverage: Coverage, horizon: Sequencer) {
@@ -19,8 +19,8 @@ public struct PageRenewal {
             .mapValues { $0.sorted { $0.last > $1.last } }
     }
 
-    /// Returns the ranges to copy again, in key order. `copied` is the time of a range's newest
-    /// page, or of its creation.
+    /// Returns the key ranges that need a new page (full copy) so that old record versions can expire, in key order.
+    /// `copied` is the time of a range's newest page, or of its creation.
     public func due(of table: TableID, in range: KeyRange = .all) -> [(
         range: KeyRange, copied: Sequencer
     )] {
@@ -58,9 +58,9 @@ extension ChangeSet {
     /// The age beyond which changes are not merged with new ones: a day, in nanoseconds.
     private static let foldAgeMax: UInt64 = 86_400_000_000_000
 
-    /// Whether the set must be left out of compactions. A part is deleted only when its newest
-    /// change has expired, so merging old changes with much newer ones would keep them longer.
-    /// Compactions of the first two levels span less than a day anyway.
+    /// Whether the set must be left out of compactions because it is at level 2 or above and has changes over a day
+    /// older than `now`. Retention deletes an object only when its newest change has expired, so merging old changes
+    /// with much newer ones would keep them longer. Compactions of lower levels span less than a day anyway.
     func isTooOldToFold(at now: Sequencer) -> Bool {
         let limit = now.time - min(now.time, Self.foldAgeMax)
         return level >= 2 && parts.contains { $0.name != ChangePart.gone && $0.first.time < limit }

@@ -11,7 +11,7 @@ public struct RecordChange: Hashable, Sendable {
     /// The routed key; see `Partitioning.routedKey`.
     public var key: Bytes
     public var sequencer: Sequencer
-    /// The flags byte and what follows it, as in `StoredRecord.body`. Nil for any delete.
+    /// The new record: its flags byte and the bytes after it, as in `StoredRecord.body`. Nil if the key was deleted.
     public var record: Bytes?
 
     public init(table: TableID, key: Bytes, sequencer: Sequencer, record: Bytes?) {

@@ -8,7 +8,7 @@ public struct RecoveryPoints: Hashable, Sendable {
         var point: Sequencer
     }
 
-    /// Adjacent ranges of routed keys, in order, which cover all keys.
+    /// The key ranges with their recovery points, in key order. Together they cover all routed keys.
     private(set) var parts: [Part]
 
     /// Uses the same recovery point for all keys.

@@ -15,16 +15,16 @@ public enum RestoreScope: Hashable, Sendable {
 
 public struct TableAssessment: Sendable {
     public let table: Table
-    /// The point up to which a restore has every write, if it does not skip gaps. Nil if it would lack whole key
-    /// ranges.
+    /// The point up to which a restore of the table has every write, if it does not skip gaps. Nil if the restore would
+    /// lack whole key ranges.
     public fileprivate(set) var recoveryPoint: Sequencer?
     /// The latest point, not after the requested one, to which all of the table can be restored.
     public fileprivate(set) var latestRestorable: Sequencer?
-    /// The period that contains all missing changes, in which `.zero` and `.highest` are open ends.
-    /// Nil if the table is complete.
+    /// The period that contains all changes missing from the backup. A bound of `.zero` or `.highest` means that the
+    /// start or end is unknown. Nil if the table is complete.
     public fileprivate(set) var missing: ClosedRange<Sequencer>?
     public fileprivate(set) var gaps: [CoverageGap] = []
-    /// The objects that a restore reads.
+    /// The names of the backup objects that a restore of the table reads.
     public fileprivate(set) var inputs: Set<String> = []
 
     public var isComplete: Bool { gaps.isEmpty }
@@ -55,7 +55,8 @@ public struct RestoreAssessment: Sendable {
     public let archive: Archive
     /// The assessed tables in order of ID, without dropped ones.
     public let tables: [TableAssessment]
-    /// Everything that makes the restore incomplete, by table name.
+    /// Everything that makes the restore incomplete: the name of a table, an object or "catalog", each with a message
+    /// for the operator.
     public let problems: [(name: String, problem: String)]
 
     /// Assesses a restore to `recoveryPoint`, or for nil to the newest state of each key range.
@@ -110,7 +111,8 @@ public struct RestoreAssessment: Sendable {
         return times.count == tables.count ? times.min() : nil
     }
 
-    /// The objects that must be readable for the assessment to hold.
+    /// The sorted names of the backup objects that the restore reads. The assessment is valid only if they are
+    /// readable.
     public var inputs: [String] { Set(tables.flatMap(\.inputs)).sorted() }
 }
 
@@ -128,8 +130,9 @@ private struct TableAssessor {
         namedAt = Dictionary(archive.tables.map { ($0.table.id, $0.since) }, uniquingKeysWith: max)
     }
 
-    /// Assesses one table. Returns nil if it was dropped, which the logs show before the catalog
-    /// does.
+    /// Assesses whether `keys` of `table` can be restored completely. `isUnfinished` means that an earlier restore was
+    /// still filling the table. Returns nil if the backed-up logs show that it was dropped, which the catalog may not
+    /// show yet.
     func assess(_ table: Table, _ keys: KeyRange, isUnfinished: Bool) -> TableAssessment? {
         let keys = table.partitioning == .range ? keys : .all
         guard var result = table.quorum == nil ? chains(of: table, keys) : streams(of: table) else {

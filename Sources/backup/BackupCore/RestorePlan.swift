@@ -12,11 +12,12 @@ public struct RestorePlan: Hashable, Sendable {
         /// Changes up to this sequencer are already in the page, and are skipped.
         public var floor: Sequencer
         public var recoveryPoint: Sequencer
-        /// The group that owned the keys at the recovery point, or last before a gap that is
-        /// skipped; `.none` if that is unknown.
+        /// The group that owned the keys at the recovery point or, if the restore skips a gap, just before the gap;
+        /// `.none` if unknown.
         public var owner: GroupID
 
-        /// Returns the piece changed to start empty at `flush`, when all its records were deleted. Nil changes nothing.
+        /// Returns a copy of this piece that starts without records at `flush`, the sequencer at which all its keys
+        /// were deleted. Returns the piece unchanged if `flush` is nil.
         func starting(at flush: Sequencer?) -> Piece {
             guard let flush else { return self }
             return Piece(
@@ -27,14 +28,14 @@ public struct RestorePlan: Hashable, Sendable {
 
     public var table: TableID
     public var partitioning: Partitioning
-    /// Adjacent pieces, in key order.
+    /// The key ranges to restore, each with its starting state and recovery point. They are adjacent and in key order.
     public var pieces: [Piece]
-    /// The stored changes that the restore applies to the pieces. They may also contain other keys.
+    /// The stored changes that the restore applies to `pieces`. They may include changes of keys outside the plan.
     public var changes: [ChangePart]
 
     var objects: Set<String> { Set(pieces.compactMap(\.page?.name) + changes.map(\.name)) }
 
-    /// The size of the objects that are read.
+    /// The total size in bytes of the backup pages and changes that the restore reads.
     public var bytes: UInt64 {
         let pages = Dictionary(
             pieces.compactMap { piece in piece.page.map { ($0.name, $0.bytes) } },
@@ -58,7 +59,8 @@ public struct RestorePlan: Hashable, Sendable {
         }
     }
 
-    /// The earliest and latest recovery points of the pieces. They are equal if one was requested.
+    /// The earliest and latest recovery point among the plan's key ranges. They are equal if the plan restores all keys
+    /// to the same point.
     public var recoveryPoints: ClosedRange<Sequencer> {
         let recoveryPoints = pieces.map(\.recoveryPoint)
         return (recoveryPoints.min() ?? .zero)...(recoveryPoints.max() ?? .zero)
@@ -66,7 +68,8 @@ public struct RestorePlan: Hashable, Sendable {
 }
 
 extension [RestorePlan.Piece] {
-    /// The last piece that begins at or before `key`, by binary search. Precondition: the pieces are in order of keys.
+    /// Returns the index of the last piece whose range starts at or before `key`, or nil. Precondition: the pieces are
+    /// in key order.
     func lastIndex(startingUpTo key: Bytes) -> Int? {
         let next = partitioningIndex { compareBytes($0.range.start, key) > 0 }
         return next > 0 ? next - 1 : nil

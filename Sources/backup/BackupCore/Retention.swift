@@ -3,14 +3,17 @@
 import KVBase
 import ShardCore
 
-/// The clocks that retention consults, so that one which jumped cannot age a backup.
+/// The clock readings from which backup retention takes the current time. It compares several, so that a single clock
+/// that jumps ahead cannot make the backup expire.
 public struct RetentionClocks: Hashable, Sendable {
     /// The controller's clock. All these times are in nanoseconds since 1970.
     public var controller: UInt64
     public var nodes: [UInt64]
-    /// The clock in the object store's responses, or nil for a directory.
+    /// The time that the object store's responses report, in nanoseconds since 1970; nil if the backup is in a
+    /// directory.
     public var store: UInt64?
-    /// When the newest object was written, so that a stalled backup does not age.
+    /// When the newest backup object was written, in nanoseconds since 1970. It caps `now`, so that a stalled backup
+    /// does not expire.
     public var newestObject: UInt64
 
     public init(controller: UInt64, nodes: [UInt64], store: UInt64?, newestObject: UInt64) {
@@ -35,10 +38,11 @@ public struct RetentionClocks: Hashable, Sendable {
     private static let differenceMax: UInt64 = 60_000_000_000
 }
 
-/// A retained state of some keys, with all subsequent changes.
+/// The period of changes that retention keeps for some keys: those after `floor`, the sequencer of the oldest retained
+/// full copy.
 private struct RetainedChain {
     var floor: Sequencer
-    /// The last change to retain; nil retains all later changes.
+    /// The sequencer up to which changes are retained; nil retains all later changes.
     var until: Sequencer?
 
     func needs(_ part: ChangePart) -> Bool {
@@ -47,9 +51,9 @@ private struct RetainedChain {
 }
 
 extension Coverage {
-    /// Returns the names of the objects to delete: those that no pinned recovery point and no point from `horizon` on
-    /// needs. Each key range keeps two full copies that lead to `horizon`, or everything if it has fewer. Unusable
-    /// objects are kept too, since a missing encryption key may return.
+    /// Returns the names of the objects that retention may delete: those needed neither for a pinned recovery point nor
+    /// for any point from `horizon` on. Each key range keeps two full copies from which `horizon` can be restored, or
+    /// everything if it has fewer. Unusable objects are never listed, since a missing encryption key may return.
     public func surplus(before horizon: Sequencer) -> [String] {
         var needs = Needs()
         var supersededRanges: [KeyRange: Bool] = [:]
@@ -101,7 +105,7 @@ extension Coverage {
         /// For each table and key interval, in key order, the periods whose changes must be kept.
         var chains: [TableID: [(range: KeyRange, chains: [RetainedChain])]] = [:]
 
-        /// Returns the intervals that overlap the part's keys.
+        /// Returns the entries of `chains` whose key intervals overlap the keys of `part`.
         func chains(over part: ChangePart) -> ArraySlice<(range: KeyRange, chains: [RetainedChain])>
         {
             let all = chains[part.table] ?? []
@@ -115,8 +119,9 @@ extension Coverage {
         }
     }
 
-    /// Adds to `needs` and `chains` what restores of the interval at `key` need: its start states (`bases`, newest
-    /// first) until two of them lead to `recoveryPoint`, and their changes up to `end` (nil for all).
+    /// Records what retention must keep for the key interval that starts at `key`. Adds its starting states (`bases`,
+    /// newest first) to `needs` until two of them can restore `recoveryPoint`, and adds the period of their changes, up
+    /// to `end` (nil for no limit), to `chains`.
     private func retain(
         _ key: Bytes, of table: TableID, _ bases: [Base], at recoveryPoint: Sequencer,
         until end: Sequencer?,

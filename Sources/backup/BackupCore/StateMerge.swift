@@ -8,7 +8,8 @@ public struct StateMerge {
     /// `changes` has the newest change of each key, in key order; see `NewestChanges`.
     public init(_ changes: [RecordChange]) { self.changes = changes }
 
-    /// Emits the changed records up to `key`, the page's next key. Returns true if the page's record is unchanged.
+    /// Calls `emit` for each changed record up to and including `key`, the next key in the backup page; deletions are
+    /// skipped. Returns true if `key` has no change, so that the page's record is still valid.
     public mutating func advance(to key: UnsafeRawBufferPointer, _ emit: (RecordChange) -> Void)
         -> Bool
     {

@@ -10,7 +10,7 @@ public struct StoredCopies: Sendable {
     public struct Copy: Sendable {
         /// The plan that restores the whole virtual range from this replica's backup.
         public var plan: RestorePlan
-        /// The ownership as the replica knew it at that time.
+        /// The shard's owners as the replica knew them at the time of this copy.
         var ownership: Ownership
         /// Whether the copy is the replica's state at the recovery point. Otherwise it is an earlier state, from before
         /// the replica became unavailable. That is still read, since it may have a write that no other copy has; the
@@ -20,14 +20,15 @@ public struct StoredCopies: Sendable {
         var replica: ReplicaID { ReplicaID(stream: plan.table) }
     }
 
-    /// The copies of the replicas in the newest placement.
+    /// The backed-up copies of the replicas that belong to the newest known placement of the shard.
     public private(set) var copies: [Copy]
-    /// The newest ownership that any of the copied replicas knew, or nil.
+    /// The newest record of the shard's owners in any replica's copy, or nil if there are no copies.
     public let ownership: Ownership?
     /// Whether later uploads may add copies: some replica has no backup yet, or one that ends too early.
     public let mayGrow: Bool
 
-    /// Keeps those of `all` that are in the newest placement. `ending` lists the replicas whose backups end too early.
+    /// Keeps the copies in `all` whose replicas belong to the newest placement. `ending` lists the replicas whose
+    /// backups end before the recovery point.
     init(_ all: [Copy], ending: [ReplicaID]) {
         ownership = all.map(\.ownership).max { $0.placement.epoch < $1.placement.epoch }
         let members = ownership?.placement.members ?? []
@@ -38,16 +39,18 @@ public struct StoredCopies: Sendable {
         }
     }
 
-    /// The owners at the recovery point, except any that was still receiving its data.
+    /// The replicas that owned the shard at the recovery point and whose backups reach that point, except any that was
+    /// still receiving its data.
     var completeOwners: [ReplicaID] {
         copies.filter { $0.isAtRecoveryPoint && $0.ownership.hasAllData($0.replica) }.map(\.replica)
     }
 
-    /// Whether the copies have everything that a quorum read would have found.
+    /// Whether the copies form a read quorum, and so have everything that a quorum read at the recovery point would
+    /// have found.
     public var isEnough: Bool { ownership?.canBeRead(from: completeOwners) ?? false }
 
-    /// Whether the copies have every acknowledged write. In a sloppy or weak table that takes more
-    /// replicas than a read does.
+    /// Whether the copies are certain to have every acknowledged write. That takes more replicas than a read quorum if
+    /// the table's quorums are sloppy or weak (see `QuorumPolicy`).
     public var hasEveryWrite: Bool {
         guard let ownership, isEnough else { return false }
         let (placement, policy) = (ownership.placement, ownership.policy)
@@ -66,15 +69,16 @@ public struct StoredCopies: Sendable {
 }
 
 extension Coverage {
-    /// Returns the replicas' copies at `recoveryPoint`. `range` must be all routed keys of one
-    /// virtual range.
+    /// Returns the backed-up copies of a quorum table's replicas at `recoveryPoint`. `range` must be all routed keys of
+    /// one virtual range.
     public func copies(of table: TableID, _ range: KeyRange, at recoveryPoint: Sequencer)
         -> StoredCopies
     {
         copies(StreamKey.range(table, range), at: recoveryPoint)
     }
 
-    /// The latest recovery point of a virtual range, not after `limit`; nil if there is none.
+    /// Returns the latest point, not after `limit`, at which the backup has a read quorum of the replicas of a quorum
+    /// table's virtual range; nil if there is none.
     public func newest(of table: TableID, _ range: KeyRange, until limit: Sequencer? = nil)
         -> Sequencer?
     {

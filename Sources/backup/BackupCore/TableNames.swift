@@ -12,8 +12,9 @@ extension Table {
 }
 
 extension Archive {
-    /// Records the tables that exist at `recoveryPoint`, and ends the lifetime of dropped or renamed ones.
-    /// An entry has the latest transaction options that the table had under that name. Returns false if nothing changed.
+    /// Updates the list of table names to `present`, the tables that exist at `recoveryPoint`. Adds entries for new or
+    /// renamed tables, ends the entries of dropped or renamed ones, and updates the transaction options of the rest.
+    /// Returns false if the list already matched.
     public mutating func recordTables(_ present: [Table], at recoveryPoint: Sequencer) -> Bool {
         // Tables that existed when the backup began count as having existed from the start.
         let since = tables.isEmpty ? .zero : recoveryPoint
@@ -40,7 +41,8 @@ extension Archive {
         return isNew
     }
 
-    /// Moves the start of each table's first entry in `tables` back to its creation, as names are recorded later.
+    /// Backdates each table's first entry in `tables` to the creation event in the backed-up log, because a name is
+    /// recorded some time after the creation.
     public mutating func recordCreations() {
         var creations = creations
         for index in tables.indices {
@@ -76,8 +78,8 @@ extension Archive {
         return creations
     }
 
-    /// Returns the tables of `present` that a restore or drill was still filling. They have neither an entry in the
-    /// catalogue nor a creation event in a backed-up log.
+    /// Returns the IDs of the tables in `present` that a restore or restore drill was still filling. Such a table has
+    /// neither an entry in the catalogue nor a creation event in a backed-up log.
     public func unfinished(among present: [Table]) -> Set<TableID> {
         guard !catalogue.isEmpty else { return [] }
         return Set(present.map(\.id)).subtracting(tables.map(\.table.id)).subtracting(
@@ -116,11 +118,12 @@ extension Archive {
             } + unnamedInStreams(besides: known, at: recoveryPoint ?? .highest)
     }
 
-    /// Returns the quorum tables not in `known` that some replica still had at `recoveryPoint`, as `recovered-ID`.
+    /// Returns the quorum tables whose IDs are not in `known` and that some replica still had at `recoveryPoint`. Their
+    /// names are unknown, so each is called `recovered-ID`.
     private func unnamedInStreams(besides known: Set<TableID>, at recoveryPoint: Sequencer)
         -> [Table]
     {
-        /// The partitioning of each pair of table and stream.
+        /// The partitioning, keyed by `[table ID, ID of a replica's backup stream]`.
         var partitionings: [[TableID]: Partitioning] = [:]
         var terms: [TableID: QuorumPolicy] = [:]
         var dropped: Set<[TableID]> = []

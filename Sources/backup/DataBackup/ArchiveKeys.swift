@@ -2,7 +2,8 @@ import Cryptography
 import KVBase
 import ObjectStore
 
-/// Master keys, from which each object's key is derived. The last one encrypts, and all decrypt.
+/// The master keys of backup encryption, from which each object's key is derived. New objects are encrypted with the
+/// last key; the others serve to decrypt older objects.
 public struct ArchiveKeys: Sendable {
     private struct Master {
         var id: UInt64
@@ -40,7 +41,7 @@ public struct ArchiveKeys: Sendable {
         }
     }
 
-    /// Reads the keys from `file`. Nil disables encryption.
+    /// Reads the keys from the file at the path `file`. If `file` is nil, there are no keys, which disables encryption.
     public init(file: String?) throws(DatabaseError) {
         guard let file else {
             self = .none
@@ -60,7 +61,7 @@ public struct ArchiveKeys: Sendable {
         }
     }
 
-    /// The secret keys, as `init(text:)` reads them; nil if there are none.
+    /// The secret keys in hexadecimal, one per line, as `init(text:)` parses them; nil if there are none.
     public var text: String? {
         isEmpty ? nil : masters.map { HexText.encode($0.secret) }.joined(separator: "\n")
     }
@@ -70,10 +71,11 @@ public struct ArchiveKeys: Sendable {
         HexText.encode(SecureRandom.bytes(EncryptedBlock.keyByteCount))
     }
 
-    /// The id of the key that encrypts, or 0 if there is none.
+    /// The ID of the master key that encrypts new objects, or 0 if there are no keys.
     var newest: UInt64 { masters.last?.id ?? 0 }
 
-    /// Derives the key of one object from the master key `id`; nil if that is not among these keys.
+    /// Derives an object's key from its `salt` and the master key with the ID `id`. Returns nil if no master key has
+    /// that ID.
     func key(_ id: UInt64, salt: Bytes) -> Bytes? {
         masters.last { $0.id == id }.map {
             SecureBytes.authenticationCode(of: salt, key: $0.secret)
@@ -92,8 +94,8 @@ public struct ArchiveKeys: Sendable {
     /// The most bytes that `encrypt` accepts, because OpenSSL takes lengths as 32-bit integers.
     private static let blockBytesMax = Int(Int32.max) - 1_024
 
-    /// Returns the master key's ID (8 bytes), a salt (32) and the ciphertext, which also
-    /// authenticates `header`. Requires a key and at least one byte.
+    /// Encrypts `plain` with the newest master key. Returns that key's ID (8 bytes), a salt (32 bytes) and the
+    /// ciphertext, which also authenticates `header`. Preconditions: there is a key, and `plain` is not empty.
     public func encrypt(_ plain: Bytes, header: Bytes) throws(DatabaseError) -> Bytes {
         guard plain.count <= Self.blockBytesMax else {
             throw DatabaseError(

@@ -14,7 +14,8 @@ struct PartCursor {
         names = parts.map(\.name)[...]
     }
 
-    /// Distributes `parts` over the fewest sorted cursors. A compacted set's parts overlap if it lists older ones.
+    /// Returns as few cursors as possible that together read `parts`, each in key order. Parts whose keys overlap need
+    /// separate cursors; a compacted set has such parts if it also lists older ones.
     static func all(
         _ opener: PartOpener, _ parts: [ChangePart]
     ) -> [PartCursor] {
@@ -74,7 +75,8 @@ struct ChangeMerge {
         for index in stride(from: heap.count / 2 - 1, through: 0, by: -1) { sink(index) }
     }
 
-    /// Returns the next change by table, key and sequencer. Duplicates are returned only once.
+    /// Returns the next change in order of table, key and sequencer, or nil at the end. Duplicates are returned only
+    /// once.
     mutating func next() throws(DatabaseError) -> RecordChange? {
         while let change = heap.first?.next {
             if let next = try heap[0].cursor.next() {

@@ -8,11 +8,11 @@ import ShardCore
 public struct CopiesReader {
     /// The most bytes of changes that are held in memory, shared equally among the replicas' readers.
     private static let changesBytesMax = 64 << 20
-    /// The bytes of records that are requested from one stream at a time.
+    /// How many bytes of records are read from one replica's backup at a time.
     private static let fetchBytes = 1 << 20
 
     private struct Copy {
-        /// The readers of ascending key ranges. Finished ones are removed.
+        /// The readers of this replica's backup, one per key range, in key order. Finished readers are removed.
         var readers: [StateReader]
         var rows: ArraySlice<RecordChange> = []
         /// The replica's anti-entropy floor (see `StreamKey`), whose key comes first in the stream.
@@ -35,7 +35,7 @@ public struct CopiesReader {
     private let conflicts: Conflicts
     private var copies: [Copy]
 
-    /// Reads the records in the copies `stored`, from the routed key `start` on.
+    /// Creates a reader that merges the replicas' backups in `stored`, starting at the routed key `start`.
     public init(
         _ archive: DataArchive, _ stored: StoredCopies, of table: TableID, from start: Bytes
     ) {

@@ -10,8 +10,9 @@ extension DataArchive {
     /// The number of catalogues that are kept, in case the newest is damaged.
     private static let cataloguesMax = 3
 
-    /// Loads the whole backup's description, noting missing and damaged objects. `progress` counts
-    /// the objects examined.
+    /// Loads the description of the whole backup: the newest readable catalogue, plus the objects written since.
+    /// Missing and damaged objects are listed in `Archive.unusable`. `progress` is called as the newer objects are
+    /// read.
     public func load(
         progress: (_ done: Int, _ total: Int) -> Void = { _, _ in }
     ) throws(DatabaseError) -> Archive {
@@ -69,9 +70,9 @@ extension DataArchive {
         return archive.pages.filter { tables.contains($0.header.table) && names.contains($0.name) }
     }
 
-    /// Stores `archive` as a catalogue object, so that the next load is quick. Throws if another process stored one
-    /// since `archive` was loaded, or if the newest was unreadable then but may be intact, because table names and
-    /// pinned recovery points exist nowhere else.
+    /// Stores `archive` as a catalogue object, so that the next load is quick, and deletes all but the three newest
+    /// catalogues. Throws if the store has a newer catalogue that `archive` does not include, because another process
+    /// wrote it or it could not be read: table names and pinned recovery points exist nowhere else.
     public func store(catalogue archive: Archive) throws(DatabaseError) {
         let former = try listing(.catalogue)
         if let last = former.last?.name, last > archive.catalogue,
@@ -93,7 +94,7 @@ extension DataArchive {
         }
     }
 
-    /// The objects of one kind or of all kinds, in order of time.
+    /// Lists the IDs of the cluster's backup objects of `kind`, or of all kinds for nil, oldest first.
     func listing(_ kind: ObjectID.Kind? = nil) throws(DatabaseError) -> [ObjectID] {
         let prefix = ObjectID.prefix(of: encryption.cluster) + (kind.map { "\($0.letter)-" } ?? "")
         return Self.byTime(try store.list(prefix: prefix))
@@ -144,7 +145,8 @@ extension DataArchive {
         }
     }
 
-    /// Reads the objects' descriptions concurrently, and passes them on in order.
+    /// Reads the descriptions of the objects `ids` concurrently, and calls `consume` with each result in the order of
+    /// `ids`.
     private func inspect(
         _ ids: [ObjectID],
         _ consume: (ObjectID, Result<Description, DatabaseError>) throws(DatabaseError) -> Void
@@ -168,7 +170,8 @@ extension DataArchive {
         return .set(set)
     }
 
-    /// Drops cached descriptions of objects that a catalogue covers or that are gone.
+    /// Drops the cached descriptions of objects that are not in `listed` (they were deleted) or are in `known` (a
+    /// catalogue describes them). Also forgets the damage of deleted objects.
     private func forget(allBut listed: Set<String>, _ known: Set<String>) {
         memory.withLock { memory in
             memory.pages = memory.pages.filter {

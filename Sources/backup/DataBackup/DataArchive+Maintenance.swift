@@ -6,7 +6,7 @@ import ObjectStore
 import Synchronization
 
 extension DataArchive {
-    /// The approximate size of each part that a compaction (fold) writes.
+    /// The approximate size in bytes of each object that a compaction (fold) writes.
     private static let partBytes = 32 << 20
 
     /// Runs up to `count` compactions (folds), and returns false if none is due. `deleteSurplus`
@@ -27,8 +27,8 @@ extension DataArchive {
         return !folds.isEmpty
     }
 
-    /// Compacts as much as possible, so that many readers need only few objects. After a failure,
-    /// the rest is read uncompacted.
+    /// Compacts the backup's change sets until no compaction is due, so that later readers need to fetch only a few
+    /// objects. Errors are ignored, since the remaining sets can be read uncompacted.
     public func foldAll() {
         guard var known = try? load() else { return }
         var isNew = false
@@ -90,11 +90,12 @@ extension DataArchive {
         return parts
     }
 
-    /// Consecutive refusals after which deletion stops: a bucket with object lock refuses all.
+    /// The number of consecutive deletions that the store may refuse before the rest are skipped. A bucket with object
+    /// lock refuses them all.
     private static let refusalsMax = 16
 
-    /// Deletes what neither a pinned recovery point nor any from `horizon` on needs. Returns how
-    /// many deletions the store refused; the next call retries them.
+    /// Deletes the objects needed neither for a pinned recovery point nor for any point from `horizon` on, and removes
+    /// them from `archive`. Returns how many remain because the store refused deletions; the next call retries them.
     public func deleteSurplus(
         _ archive: inout Archive, before horizon: Sequencer
     ) throws(DatabaseError) -> Int {
@@ -114,8 +115,8 @@ extension DataArchive {
         return surplus.count - gone.count
     }
 
-    /// Deletes the objects `names`, and adds each deleted one to `gone`, also when it throws for another. Otherwise the
-    /// catalogue would report the deleted ones as missing.
+    /// Deletes the objects `names` from the store, and adds each deleted name to `gone`, even if it then throws for
+    /// another object. The caller must remove those from the catalogue, which would otherwise report them as missing.
     private func delete(_ names: [String], of archive: Archive, noting gone: inout Set<String>)
         throws(DatabaseError)
     {

@@ -6,7 +6,7 @@ import ObjectStore
 import ShardCore
 
 public struct DataVerification: Sendable {
-    /// The number of intact objects, and their total size.
+    /// The number of intact backup objects; `bytes` is their total size.
     public var objects: Int
     public var bytes: UInt64
     /// Objects that are missing or damaged. A restore may not need them.
@@ -22,7 +22,8 @@ extension DataArchive {
     /// a backup that is being written can show a false gap.
     private static let listingsMax = 3
 
-    /// Assesses a restore by reading every object that it needs, and alternatives to those that are unusable.
+    /// Assesses a restore to `recoveryPoint` (nil for the newest state). It reads and checks every object that the
+    /// restore needs, and the alternatives to any that are unusable.
     ///
     /// `select` returns what to restore, and may first add tables that are known from elsewhere to the archive.
     /// `progress` gets counts of objects, and cancels by throwing.
@@ -55,8 +56,9 @@ extension DataArchive {
             assessment: assessment, problems: assessment.problems)
     }
 
-    /// Like `verify`, but also checks the table names, as the restore of a lost cluster does. `now`
-    /// is in milliseconds since 1970.
+    /// Checks every object like `verify`, and also checks that the tables can be restored under their names, as the
+    /// restore of a lost cluster does. `metadata` holds the tables of the metadata backup, if any. `now` is in
+    /// milliseconds since 1970.
     public func verifyOffline(
         _ metadata: MetadataTables?, now: UInt64,
         _ progress: (_ done: Int, _ total: Int) throws(DatabaseError) -> Void
@@ -114,7 +116,7 @@ extension ListingFacts {
         self.init()
         let names = archive.names
         let unknown = archive.unusable.subtracting(names).sorted().compactMap { ObjectID($0) }
-        // A part means nothing without its fold.
+        // Compacted changes (`.part`) are ignored without the object that describes them (`.fold`).
         unreadable = unknown.filter { $0.kind != .catalogue && $0.kind != .part }.map {
             ($0.name, written($0))
         }

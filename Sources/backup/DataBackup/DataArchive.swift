@@ -24,7 +24,7 @@ public final class DataBackupDestination: Sendable {
         keys = try ArchiveKeys(file: keyFile)
     }
 
-    /// A backup to restore from or to verify. Every write to it fails.
+    /// Opens a backup to restore from or to verify. Every write through this destination fails.
     public init(readOnly store: any ObjectStore, keys: ArchiveKeys) {
         self.store = ReadOnlyStore(store)
         self.keys = keys
@@ -52,11 +52,12 @@ public final class DataBackupDestination: Sendable {
 
 /// One cluster's data backup in an object store. It is thread-safe, and its calls block.
 public final class DataArchive: Sendable {
-    /// Caches object descriptions, which never change.
+    /// The cached descriptions of backup objects, which never change, and the names of objects found to be damaged.
     struct Memory {
         /// The objects that have a valid description but turned out to be damaged.
         var damaged: Set<String> = []
-        /// The descriptions that no catalogue contains yet.
+        /// The descriptions of the backup pages that no catalogue contains yet, by object name. `sets` has the same for
+        /// change sets.
         var pages: [String: StoredPage] = [:]
         var sets: [String: ChangeSet] = [:]
         /// The name of the newest catalogue that this process has stored.
@@ -70,7 +71,8 @@ public final class DataArchive: Sendable {
     let memory = Mutex(Memory())
     var knownDamage: Set<String> { memory.withLock { $0.damaged } }
 
-    /// Only the objects of `cluster` are read and written. `clock` returns milliseconds since 1970.
+    /// Opens the backup of `cluster` in `store`; other clusters' objects are ignored. `clock` returns milliseconds
+    /// since 1970.
     public init(
         _ store: any ObjectStore, keys: ArchiveKeys, cluster: UInt64,
         clock: @escaping @Sendable () -> UInt64
@@ -138,7 +140,8 @@ public final class DataArchive: Sendable {
         }
     }
 
-    /// Runs `body`, and remembers if the object is damaged, so that the next plan avoids it.
+    /// Runs `body`, which reads the object `name`. If it throws because of damage, records the object as damaged, so
+    /// that the next restore plan avoids it, and rethrows.
     func recordingDamage<Result>(
         _ name: String, _ body: () throws(DatabaseError) -> Result
     ) throws(DatabaseError) -> Result {

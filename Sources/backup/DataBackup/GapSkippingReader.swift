@@ -9,9 +9,9 @@ public struct GapSkippingReader {
     private var rollback: CollectionRollback
     private var versions: VersionReader
 
-    /// Reads all of the shard once, which also finds any damaged object before a record depends on
-    /// it. `plan` covers the whole shard, skipping gaps. `start` is the first routed key to return.
-    /// `poll` cancels by throwing.
+    /// Reads the whole shard once to choose which version of each collection to restore. This also finds any damaged
+    /// object before a record is returned. `plan` covers the whole shard, skipping gaps. `start` is the first routed
+    /// key to return. `poll` cancels by throwing.
     public init(
         _ archive: DataArchive, _ plan: RestorePlan, _ shardBreak: ShardBreak, from start: Bytes,
         poll: () throws(DatabaseError) -> Void
@@ -32,7 +32,8 @@ public struct GapSkippingReader {
 
     public var incomplete: [IncompleteCollection] { rollback.incomplete }
 
-    /// Emits about `bytesMax` of the next records, or none at the end.
+    /// Passes about `bytesMax` bytes of the next records to `emit`, in key order. It passes none once the shard is
+    /// exhausted.
     public mutating func read(_ bytesMax: Int, into emit: (ChangeList.Change) -> Void)
         throws(DatabaseError)
     {
@@ -45,7 +46,7 @@ public struct GapSkippingReader {
     }
 }
 
-/// Joins two states of a shard by key.
+/// Reads an earlier and a later state of a shard side by side, and returns both versions of each record in key order.
 private struct VersionReader {
     private struct Cursor {
         private static let batchBytes = 1 << 20

@@ -3,17 +3,18 @@ import KVBase
 import ShardCore
 import ValueCore
 
-/// Checks the catalog's table names against the backup of `_keys`, database 0's table, in which each table claims its
-/// name as a Redis key. The two can disagree, because they can have different recovery points.
+/// Checks the catalog's table names against the backup of `_keys`, the table of database 0, in which a Redis key
+/// reserves the name of each table. The two can disagree, because they can have different recovery points.
 public struct NameCheck {
     public enum Verdict: Equatable {
         case consistent
-        /// The table's creation, or its conversion from a hash, had not finished. It is not
-        /// restored.
+        /// The table is empty and an ordinary Redis key has its name, so its creation or its conversion from a hash had
+        /// not finished. It is not restored.
         case unfinished
-        /// The catalog lacks the table's name, but `_keys` has it.
+        /// The catalog lacks the table's name, but `_keys` reserves this name for it.
         case claimed(String)
-        /// The table can be restored only as `recovered-ID`.
+        /// The table's name is unknown or taken by a Redis key, so it can be restored only as `recovered-ID`. `problem`
+        /// is the message for the operator.
         case nameless(problem: String)
     }
 
@@ -25,8 +26,8 @@ public struct NameCheck {
     /// names.
     private var values: Set<String> = []
 
-    /// Reads `_keys` by the plan `keyspace`. `now` is in milliseconds since 1970. `poll` cancels by
-    /// throwing.
+    /// Reads the backup of `_keys`, following the restore plan `keyspace`, and collects the table names in it; with a
+    /// nil plan it reads nothing. `now` is in milliseconds since 1970. `poll` cancels by throwing.
     public init(
         _ assessment: RestoreAssessment, keyspace: RestorePlan?, in archive: DataArchive,
         now: UInt64,
@@ -73,8 +74,8 @@ public struct NameCheck {
         return isEmpty ? .consistent : .nameless(problem: "\(text); it \(remedy)")
     }
 
-    /// Returns the tables that only `_keys` names. That can be the only trace of a table that is
-    /// newer than the catalog and the metadata.
+    /// Returns the name of, and a message about, each table that `_keys` refers to but whose records the backup lacks.
+    /// The key in `_keys` can be the only trace of a table that is newer than the catalog and `metadata`.
     public func vanishedTables(_ metadata: MetadataTables?) -> [(name: String, problem: String)] {
         let lastNamed = named.max() ?? .none
         let events = assessment.archive.sets.flatMap(\.runs).flatMap(\.events)

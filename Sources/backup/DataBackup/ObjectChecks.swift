@@ -7,8 +7,8 @@ import ObjectStore
 import Synchronization
 
 struct ObjectChecks {
-    /// How many objects are in memory at once. Pages and parts have up to 32 MiB, the others mostly
-    /// a few KiB.
+    /// How many large objects (pages and compacted changes, up to 32 MiB each) are read into memory at once.
+    /// `smallAtOnce` applies to the other kinds, which mostly have a few KiB.
     private static let largeAtOnce = 4
     private static let smallAtOnce = 16
 
@@ -23,8 +23,8 @@ struct ObjectChecks {
 
     init(_ archive: DataArchive) { self.archive = archive }
 
-    /// Reads and checks the objects `names`, except those read before. Throws if the store fails
-    /// rather than an object.
+    /// Reads and checks the objects `names`, except those checked before, and records the unusable ones in `unusable`
+    /// and `problems`. Throws only if the store itself fails or `progress` cancels.
     mutating func read(
         _ names: [String], _ progress: (_ done: Int, _ total: Int) throws(DatabaseError) -> Void
     ) throws(DatabaseError) {

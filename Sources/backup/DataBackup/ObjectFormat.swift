@@ -34,7 +34,7 @@ struct Trailer: Hashable {
     var key: UInt64
     var salt: Bytes
     var objectBytes: UInt64 = 0
-    /// The stored size of the table of contents.
+    /// The size in bytes of the object's table of contents as stored, after compression and encryption.
     var contentsBytes: UInt64 = 0
     /// The size of the table of contents before compression.
     var contentsPlainBytes: UInt64 = 0
@@ -42,7 +42,8 @@ struct Trailer: Hashable {
 }
 
 extension Trailer {
-    /// The authenticated data that binds blocks to their object.
+    /// The object's identity (cluster, kind, time and random number) as bytes. Encryption authenticates it with each
+    /// block, so that a block cannot be moved to another object.
     var bound: Bytes {
         var writer = ByteWriter()
         writer.write(id.cluster)
@@ -61,7 +62,7 @@ extension Trailer {
         writer.write(contentsBytes)
         writer.write(contentsPlainBytes)
         writer.write(contentsChecksum)
-        // A later version may be longer: its length and magic stand where these do, under the same checksum.
+        // A later version's trailer may be longer, but must also end with its length, magic number and checksum.
         writer.write(UInt32(Self.byteCount))
         writer.write(ownMagic)
         writer.write(crc32c(writer.bytes))
@@ -125,7 +126,7 @@ struct BlockLocation: Hashable, Sendable, ByteCodable {
     var firstKey: Bytes
     /// The offset from the start of the object.
     var offset: UInt64
-    /// The stored size of the block.
+    /// The size of the block in bytes as stored, after compression and encryption.
     var bytes: UInt32
     var plainBytes: UInt32
     var checksum: UInt32
@@ -164,7 +165,7 @@ struct BlockCipher {
     private let key: Bytes?
     private let bound: Bytes
 
-    /// Fails if the key with which the object was encrypted is not available.
+    /// Creates the cipher for the object that `trailer` describes. Returns nil if its master key is not among `keys`.
     init?(_ trailer: Trailer, _ keys: ArchiveKeys) {
         bound = trailer.bound
         if trailer.key == 0 {

@@ -5,13 +5,14 @@ import Threads
 /// listing groups related objects in time order.
 public struct ObjectID: Hashable, Sendable {
     public enum Kind: UInt8, CaseIterable, Sendable {
-        /// Changes as a node uploads them, with their description.
+        /// Record changes that a node uploaded, together with their description (`ChangeSet`).
         case changes = 1
-        /// All records of a range.
+        /// A full copy of all records in a key range.
         case page = 2
-        /// The description of compacted changes, without which their parts are ignored.
+        /// The description (`ChangeSet`) of a compaction's result. Its changes are in `part` objects, which are ignored
+        /// without it.
         case fold = 3
-        /// The compacted changes of one table.
+        /// Changes of one table that a compaction wrote. A `fold` object describes them.
         case part = 4
         /// The description of the whole backup.
         case catalogue = 5

@@ -4,14 +4,14 @@ import BackupCore
 import KVBase
 import ShardCore
 
-/// The format version of a backup object, whose raw value is its magic number. An object has the
-/// lowest version that covers what it holds or describes, so that an older reader reports it as
-/// newer instead of misreading it.
+/// The format version of a backup object; the raw value is its magic number. Each object is written with the lowest
+/// version that can represent its contents. An older release thus reads every object that it can, and reports the
+/// others as too new instead of misreading them.
 enum ObjectVersion: UInt64, Comparable {
     case tables = 0x3130_4154_4144_4B52  // "RKDATA01"
     /// Adds the per-replica backups (streams) of quorum tables.
     case streams = 0x3230_4154_4144_4B52  // "RKDATA02"
-    /// Adds flushes and partitioning by hash slot.
+    /// Adds flush events (`RangeEvent.Kind.flushed`) and tables that are partitioned by hash slot.
     case databases = 0x3330_4154_4144_4B52  // "RKDATA03"
 
     static let newest = databases

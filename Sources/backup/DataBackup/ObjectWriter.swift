@@ -7,7 +7,8 @@ import Cryptography
 import KVBase
 
 struct ObjectWriter {
-    /// The approximate size of a block's rows, which a reader holds in memory for each object.
+    /// The approximate uncompressed size in bytes of one block of rows. A reader holds at least one block in memory for
+    /// each open object.
     private static let blockBytes = 256 << 10
 
     let id: ObjectID
@@ -23,7 +24,7 @@ struct ObjectWriter {
     private var blockRows: UInt32 = 0
     private var lastKey: Bytes = []
 
-    /// `level` is the zstd compression level.
+    /// Begins the object `id`. `level` is the zstd compression level.
     init(
         _ id: ObjectID, _ encryption: ObjectEncryption, version: ObjectVersion,
         level: Int32 = Zstd.levelDefault
@@ -82,7 +83,8 @@ struct ObjectWriter {
     /// Writes the last block and completes `parts`. Call it after the last row and before `finish`.
     mutating func endRows() throws(DatabaseError) { try endPart() }
 
-    /// Returns the encoded object. Precondition: `endRows` was called after the last row.
+    /// Appends the table of contents, which includes the encoded `description`, and the trailer, and returns the
+    /// complete object. Precondition: `endRows` was called after the last row.
     mutating func finish(_ description: Bytes) throws(DatabaseError) -> Bytes {
         precondition(blockRows == 0)
         var contents = ByteWriter()

@@ -38,7 +38,8 @@ public struct PageWriter {
         }
     }
 
-    /// Returns the object and its description. The page has all records below `end` (nil for all).
+    /// Finishes the page, which covers the keys below `end` (nil for no upper bound). Returns the bytes of its object
+    /// and its description.
     public mutating func finish(
         end: Bytes?
     ) throws(DatabaseError) -> (object: Bytes, page: StoredPage) {

@@ -5,9 +5,11 @@ import KVBase
 import ObjectStore
 
 final class PartOpener {
-    /// The number of bytes fetched by one request, and so held for each open object.
+    /// The number of bytes that one request to the store fetches, which is also about how much memory each open object
+    /// takes.
     static let fetchBytes = 1 << 20
-    /// The most objects that are opened before a compaction's merge needs them: as many as it can have input sets.
+    /// The most objects that are opened before a compaction needs them. It equals the most input sets that a compaction
+    /// can have.
     private static let aheadMax = 64
 
     let archive: DataArchive

@@ -30,8 +30,8 @@ struct PartUploads {
         }
     }
 
-    /// Deletes the uploaded parts after a failure, since nothing refers to them and a full
-    /// destination needs the space. Any that remain are deleted a day later.
+    /// Deletes the objects that a failed compaction has uploaded, since nothing refers to them and a full destination
+    /// needs the space. Errors are ignored; retention deletes any remaining objects after a day.
     func discard() {
         let store = archive.store
         try? store.pool.forEach(sent) { (name) throws(DatabaseError) in

@@ -12,7 +12,7 @@ public struct RestoreSize {
         let name: String
         let table: TableID
         let rows: UInt64
-        /// The keys that are read.
+        /// The key ranges that the restore reads from the object.
         var ranges: [KeyRange] = []
 
         func bytes(in archive: DataArchive) throws(DatabaseError) -> Int {
@@ -75,8 +75,8 @@ public struct RestoreSize {
         extents[index].ranges.append(range)
     }
 
-    /// The extents to read, chosen at equal distances in the sequence of all rows. The sum of their sizes, each
-    /// multiplied by its `weight`, estimates the total size.
+    /// A sample of `extents` (each is one table's rows in one object), chosen at equal distances in the sequence of all
+    /// rows. The sum of their sizes, each multiplied by its `weight`, estimates the total size.
     private var sample: [(extent: Extent, weight: Double)] {
         guard extents.count > Self.samplesMax else { return extents.map { ($0, 1) } }
         let step = extents.reduce(0.0) { $0 + Double($1.rows) } / Double(Self.samplesMax)

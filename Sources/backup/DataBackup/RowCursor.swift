@@ -42,7 +42,8 @@ struct RowCursor {
         return found
     }
 
-    /// Passes rows without copying them, until `body` returns false. Returns false if the rows ended first.
+    /// Calls `body` for each next row, without copying it, until `body` returns false. Returns true if `body` stopped
+    /// the iteration, and false if no rows are left.
     mutating func read(while body: (ChangeList.Change) -> Bool) throws(DatabaseError) -> Bool {
         while true {
             if offset == rows.count {
@@ -57,7 +58,8 @@ struct RowCursor {
         }
     }
 
-    /// Fetches as many blocks of one table as one call allows.
+    /// Loads the next blocks of one table into `rows` with one request: at least one block, and more up to `fetchBytes`
+    /// of uncompressed data.
     private mutating func fetch() throws(DatabaseError) {
         let first = indexes.lowerBound
         table = object.blocks[first].table

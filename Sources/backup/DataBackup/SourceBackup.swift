@@ -5,7 +5,8 @@ import ObjectStore
 import ShardCore
 import Synchronization
 
-/// A backup of another cluster, which cannot be written through this type.
+/// The backup that a restore reads: one at a location from the request, or else the cluster's own. It cannot be written
+/// through this type.
 public final class SourceBackup: Sendable {
     private final class SharedCredentials: Sendable {
         let value = Mutex(RestoreSource.Credentials())
@@ -15,8 +16,8 @@ public final class SourceBackup: Sendable {
     private let credentials = SharedCredentials()
     private let ownsStore: Bool
 
-    /// Prepares to read `source`, without any I/O. `own` is the daemon's own destination, whose
-    /// credentials and keys are never used for a location from a request.
+    /// Prepares to read `source`, without any I/O. If `source` has no location, it reads `own`, the daemon's own backup
+    /// destination. The credentials and keys of `own` are never used for a location from a request.
     public init(_ source: RestoreSource, own: DataBackupDestination?) throws(DatabaseError) {
         ownsStore = !source.location.isEmpty
         guard ownsStore else {
@@ -40,7 +41,7 @@ public final class SourceBackup: Sendable {
         credentials.value.withLock { $0 = renewed }
     }
 
-    /// Ends pending requests, unless the store is shared with the daemon's own backup.
+    /// Aborts the pending requests to the object store, unless the store is the daemon's own backup destination.
     public func abort() {
         if ownsStore { backup.store.abort() }
     }

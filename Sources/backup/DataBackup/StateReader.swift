@@ -4,8 +4,9 @@ import BackupCore
 import KVBase
 import ObjectStore
 
-/// Reads a restored state by merging pages with later changes. Changes are loaded in passes of as
-/// many keys as fit in memory, while only a few blocks of pages are held.
+/// Reads the records that a `RestorePlan` restores, in key order, by merging backup pages (full copies of key ranges)
+/// with later changes. To bound memory, it works in passes: each loads the changes of as many keys as fit, and reads
+/// their pages a few blocks at a time.
 public struct StateReader {
     /// The most bytes of changes that one pass holds in memory.
     private static let changesBytesMax = 64 << 20
@@ -22,8 +23,8 @@ public struct StateReader {
     private var piece = 0
     private var rows: RowCursor?
     private var isDone = false
-    /// Records that are merged but not returned yet, since all changes between two records of a
-    /// page are merged at once.
+    /// Records that the last `read` produced beyond its byte limit, which the next one returns first. They arise
+    /// because all changes between two records of a backup page are merged at once.
     private var surplus: ArraySlice<RecordChange> = []
 
     public init(_ archive: DataArchive, _ plan: RestorePlan) {
@@ -36,15 +37,16 @@ public struct StateReader {
         bytesMax = changesBytesMax
     }
 
-    /// Returns about `bytesMax` of records, or none at the end. After an error the reader is
-    /// unusable, but the damage is remembered and the next plan avoids it.
+    /// Returns about `bytesMax` bytes of the next records, or an empty array at the end. After an error the reader is
+    /// unusable, but a damaged object is remembered, so that the next restore plan avoids it.
     public mutating func next(_ bytesMax: Int) throws(DatabaseError) -> [RecordChange] {
         var records: [RecordChange] = []
         try read(bytesMax) { records.append(RecordChange(copying: $0)) }
         return records
     }
 
-    /// Passes about `bytesMax` of records to `emit` without copying them, or none at the end.
+    /// Passes about `bytesMax` bytes of the next records to `emit` without copying them. It passes none once all
+    /// records have been read.
     public mutating func read(_ bytesMax: Int, into emit: (ChangeList.Change) -> Void)
         throws(DatabaseError)
     {
@@ -88,7 +90,8 @@ public struct StateReader {
         }
     }
 
-    /// Starts a pass, which scans all changes for the newest versions of the next keys.
+    /// Starts the next pass at the key `start` (nil for the first pass): loads the newest change of each key, for as
+    /// many keys as fit in memory.
     private mutating func begin(at start: Bytes?) throws(DatabaseError) {
         guard !plan.pieces.isEmpty else {
             isDone = true

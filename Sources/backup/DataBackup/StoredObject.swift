@@ -73,7 +73,7 @@ struct StoredObject: Sendable {
         }
     }
 
-    /// Returns the blocks that may have rows of the range.
+    /// Returns the indices of the blocks that may contain rows of `table` in `range`.
     func blocks(of table: TableID, in range: KeyRange) -> Range<Int> {
         let end = blocks.partitioningIndex { block in
             block.table > table
@@ -89,12 +89,14 @@ struct StoredObject: Sendable {
         return start..<max(start, end)
     }
 
-    /// Checks the start of a whole object, which is the only part that no checksum covers.
+    /// Whether the bytes of the whole `object` start with the magic number in its trailer. Those first bytes are the
+    /// only part that no checksum covers.
     func hasValidMagic(_ object: Bytes) -> Bool {
         object.starts(with: withUnsafeBytes(of: magic.littleEndian) { Bytes($0) })
     }
 
-    /// Returns the concatenated rows of some blocks, with one call to the store.
+    /// Fetches, verifies and decodes the blocks at `indexes`, and returns their concatenated rows. It makes at most one
+    /// request to the store, and another if the bytes are damaged.
     func rows(of indexes: Range<Int>) throws(DatabaseError) -> Bytes {
         guard let first = indexes.first, let last = indexes.last else { return [] }
         let range = blocks[first].range.lowerBound..<blocks[last].range.upperBound

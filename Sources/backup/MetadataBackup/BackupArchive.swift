@@ -63,7 +63,7 @@ public struct BackupArchive: Sendable {
         try BackupObject(try destination.get(name.text), named: name, keys: keys)
     }
 
-    /// Reads and returns the first of these objects that is not damaged.
+    /// Reads the objects `names` in order, and returns the first that is neither missing nor damaged, or nil.
     func firstIntact(of names: [BackupName]) throws(DatabaseError) -> BackupObject? {
         for name in names {
             do throws(DatabaseError) {
@@ -75,15 +75,17 @@ public struct BackupArchive: Sendable {
         return nil
     }
 
-    /// Returns the state at `revision`. `progress` counts the objects that are read.
+    /// Rebuilds the metadata as of `revision` from a snapshot and the logs after it. Throws if the backup does not
+    /// cover that revision. `progress` counts the objects that are read.
     public func state(
         at revision: Revision, progress: (_ done: Int, _ total: Int) -> Void = { _, _ in }
     ) throws(DatabaseError) -> BackupState {
         try state(progress) { (_) throws(DatabaseError) in revision }
     }
 
-    /// Returns the newest state at or before `time`, in milliseconds since 1970. If the next revision is dated well
-    /// after `now`, a clock was ahead, and the state's `doubt` says so.
+    /// Rebuilds the newest metadata state at or before `time`. If later revisions show that a clock was ahead, the
+    /// state's `doubt` says that the result is ambiguous. `time` and the current time `now` are in milliseconds since
+    /// 1970.
     public func state(
         asOf time: UInt64, now: UInt64 = .max,
         progress: (_ done: Int, _ total: Int) -> Void = { _, _ in }
@@ -109,7 +111,8 @@ public struct BackupArchive: Sendable {
                 + spans.map { "\($0.lowerBound) to \($0.upperBound)" }.joined(separator: ", ")
     }
 
-    /// Returns the newest revision at `time`, with a warning if a fast clock makes that ambiguous.
+    /// Returns the newest revision made at or before `time`, in milliseconds since 1970. `doubt` is a warning if later
+    /// revisions were dated by a clock that was ahead, which makes the result ambiguous.
     private func newest(
         asOf time: UInt64, now: UInt64, in catalog: BackupCatalog
     ) throws(DatabaseError) -> (revision: Revision, doubt: String?) {
@@ -183,7 +186,8 @@ public struct BackupArchive: Sendable {
         }
     }
 
-    /// Applies `path`, a snapshot and its logs, up to `revision`. After an error, `reading` is the object at fault.
+    /// Rebuilds the state at `revision` by reading the objects in `path`: a snapshot, then its logs. If it throws,
+    /// `reading` is the object that caused the error.
     private func state(
         along path: [BackupName], to revision: Revision,
         _ progress: (_ done: Int, _ total: Int) -> Void, _ reading: inout BackupName?

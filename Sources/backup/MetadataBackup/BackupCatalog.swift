@@ -6,7 +6,7 @@ import KVBase
 public struct BackupCatalog: Hashable, Sendable {
     /// The backup objects, sorted by revision.
     public let objects: [BackupName]
-    /// The listed names that are not those of backup objects.
+    /// The names in the store's listing that do not parse as names of backup objects.
     public let strangers: [String]
 
     public init(listing: [String]) {
@@ -36,7 +36,8 @@ public struct BackupCatalog: Hashable, Sendable {
     /// The newest revision that can be restored.
     public var newest: Revision? { spans.last?.upperBound }
 
-    /// The revisions that can be restored: from each snapshot as far as unbroken logs lead.
+    /// The ranges of revisions that can be restored, in order. Each begins at a snapshot and ends at the first gap in
+    /// the logs after it.
     public var spans: [ClosedRange<Revision>] {
         // The revisions that logs cover without a gap.
         var covered: [ClosedRange<Revision>] = []
@@ -80,8 +81,8 @@ public struct BackupCatalog: Hashable, Sendable {
         return holes
     }
 
-    /// Returns the objects that restore `revision`: the nearest snapshot at or below it, then logs
-    /// without a gap. Nil if there are none.
+    /// Returns the objects to read in order to restore `revision`: the nearest snapshot at or below it, then
+    /// consecutive logs. Returns nil if the revision cannot be restored.
     public func path(to revision: Revision) -> [BackupName]? {
         // If the nearest snapshot does not lead there, no older one does.
         guard let snapshot = snapshots.last(where: { $0.to <= revision }) else { return nil }
@@ -94,12 +95,11 @@ public struct BackupCatalog: Hashable, Sendable {
         return nil
     }
 
-    /// Returns the newest revision that object names show to have existed at `time`, in
-    /// milliseconds since 1970, and the logs that may hold later revisions up to that time. Nil if
-    /// there is none.
+    /// Uses the object names alone to find the newest revision known to have existed at `time`, in milliseconds since
+    /// 1970. `then` lists the following logs, which may hold further revisions from before `time`. Returns nil if no
+    /// object is that old.
     ///
-    /// An object that is followed by an older one was written by a fast clock, so its time is
-    /// ignored.
+    /// An object that is dated after a later object was written while a clock was ahead, so its time is ignored.
     func reached(at time: UInt64) -> (revision: Revision, then: [BackupName])? {
         guard let last = objects.last(where: { $0.at <= time }) else { return nil }
         var logs: [BackupName] = []
@@ -113,10 +113,11 @@ public struct BackupCatalog: Hashable, Sendable {
     }
 
     /// Returns the objects that can be deleted while every state of the last `span` milliseconds stays restorable. The
-    /// newest snapshot of at least that age stays, with all that follows. `idle` is the age of the newest object.
+    /// newest snapshot of at least that age is kept, with all later objects.
     ///
-    /// Older objects' ages add the time between consecutive objects, so the current clock does not matter. Each such
-    /// step counts for at most `stepMax` milliseconds, in case a clock jumped.
+    /// An object's age is `idle`, the age of the newest object in milliseconds, plus the intervals between the objects
+    /// in between, so the current clock does not matter. Each interval counts for at most `stepMax` milliseconds, in
+    /// case a clock jumped.
     public func surplus(
         keeping span: UInt64, idle: UInt64 = 0, stepMax: UInt64 = .max
     ) -> [BackupName] {
@@ -131,8 +132,8 @@ public struct BackupCatalog: Hashable, Sendable {
         return []
     }
 
-    /// Returns the fewest consecutive logs that follow `revision`. Logs overlap if a controller
-    /// died just after storing one, and while they are being merged.
+    /// Returns the fewest log objects that cover the revisions after `revision`, up to the first gap. Logs can overlap:
+    /// if a controller died just after storing one, and while they are being merged.
     private func chain(after revision: Revision) -> [BackupName] {
         var chain: [BackupName] = []
         var reached = revision

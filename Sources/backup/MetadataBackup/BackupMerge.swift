@@ -11,7 +11,8 @@ struct BackupMerge: Sendable {
     /// The approximate size of one merged log, which is held in memory while it is built.
     static let bytesMax = 4 << 20
 
-    /// The runs of logs to merge. Each is sorted, has no gap, and lies between two snapshots.
+    /// The sequences of log objects that remain to be merged. Each is sorted, has no gap, and lies between two
+    /// snapshots.
     private var runs: [[BackupName]]
     /// The log objects that were read into `events` for the next merged log. `covered` lists those that were skipped
     /// because one of the inputs contains all their revisions.
@@ -21,14 +22,15 @@ struct BackupMerge: Sendable {
     private var bytes = 0
     private var deletions: [BackupName]
 
-    /// `runs` are the sequences of logs to merge (see `BackupCatalog.mergeable`). `surplus`, the expired objects in
-    /// ascending order, is deleted before that, newest first.
+    /// Prepares to delete the expired objects `surplus` (given in ascending order, deleted newest first), and then to
+    /// merge each sequence of logs in `runs` (see `BackupCatalog.mergeable`).
     init(_ runs: [[BackupName]], deleting surplus: [BackupName]) {
         self.runs = runs
         deletions = surplus
     }
 
-    /// Reads, stores or deletes one object; false when nothing is left to do.
+    /// Performs the next step of the merge, such as reading, storing or deleting one object. Returns false if nothing
+    /// was left to do.
     mutating func step(_ archive: BackupArchive, cluster: UInt64) throws(DatabaseError) -> Bool {
         if let name = deletions.popLast() {
             try archive.destination.delete(name.text)

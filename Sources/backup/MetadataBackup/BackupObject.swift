@@ -18,9 +18,10 @@ import ObjectStore
 /// The parsed name of an object, which suffices to plan a restore from a listing alone.
 public struct BackupName: Hashable, Comparable, Sendable {
     public enum Kind: UInt8, Sendable {
-        /// All records at revision `to`, which `from` equals.
+        /// A snapshot of all metadata records at revision `to`. For this kind, `from` equals `to`.
         case snapshot = 1
-        /// Every change of the revisions `from...to`; `from` follows the `to` of the log before.
+        /// A log of every change in the revisions `from...to`. Normally `from` is the revision after the previous log's
+        /// `to`.
         case log = 2
     }
 
@@ -45,8 +46,8 @@ public struct BackupName: Hashable, Comparable, Sendable {
         self.at = at
     }
 
-    /// The highest valid revision or time (the year 10889) in names and events, so that arithmetic
-    /// on them cannot overflow.
+    /// The highest revision or timestamp that is accepted in object names and events, so that arithmetic on them cannot
+    /// overflow. As milliseconds since 1970, it is in the year 10889.
     static let numberMax: UInt64 = 1 << 48
 
     /// The object's name: `snapshot-R-AT.rkb` or `log-FROM-TO-AT.rkb`, with each number in 16
@@ -78,14 +79,13 @@ public struct BackupName: Hashable, Comparable, Sendable {
         }
     }
 
-    /// Orders by the last revision. At the same one, a snapshot comes after the log that leads to
-    /// it.
+    /// Orders objects by their last revision (`to`). If that is equal, a log sorts before a snapshot.
     public static func < (left: BackupName, right: BackupName) -> Bool {
         (left.to, right.kind.rawValue, left.from) < (right.to, left.kind.rawValue, right.from)
     }
 }
 
-/// A revision with the time it was made, as a log object holds it.
+/// One revision of the metadata store as a backup log holds it: its number, time and changes.
 public struct BackupEvent: Hashable, Sendable {
     public var revision: Revision
     /// The wall-clock time of the revision, in milliseconds since 1970.

@@ -3,8 +3,8 @@
 import KVBase
 import ObjectStore
 
-/// A problem with one object or with some revisions. `problem` is a predicate that follows `name`
-/// in a sentence.
+/// A problem found in a metadata backup. `name` is an object or a range of revisions, and `problem` completes the
+/// sentence, as in "revision 7" and "cannot be restored".
 public struct BackupFinding: Hashable, Sendable {
     public var name: String
     public var problem: String
@@ -16,7 +16,7 @@ public struct BackupFinding: Hashable, Sendable {
         self.problem = problem
     }
 
-    /// An object that could not be used because of `error`.
+    /// Creates the finding for the object `name`, which could not be used because of `error`.
     init(_ name: BackupName, _ error: DatabaseError) {
         self.name = name.text
         let subject = name.subject + " "
@@ -33,7 +33,8 @@ public struct BackupVerification: Sendable {
     public var findings: [BackupFinding] = []
     /// The revisions that can be restored from intact objects.
     public var spans: [ClosedRange<Revision>] = []
-    /// The revisions that the backup itself records as lost before they were stored.
+    /// The ranges of revisions that were never backed up, as recorded by the snapshot that ended each gap. They do not
+    /// count as `findings`.
     public var gaps: [ClosedRange<Revision>] = []
 
     /// A one-line result, such as `12 objects: all intact`, or else the first problem.

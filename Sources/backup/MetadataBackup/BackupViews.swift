@@ -92,8 +92,8 @@ public enum BackupPoint: Hashable, Sendable {
 }
 
 extension BackupArchive {
-    /// Returns the state at `recoveryPoint`. `now` is the wall-clock time in milliseconds since
-    /// 1970.
+    /// Rebuilds the metadata state at `recoveryPoint`. `now`, the current time in milliseconds since 1970, serves to
+    /// detect revisions that were dated by a clock that was ahead.
     public func state(
         at recoveryPoint: BackupPoint, now: UInt64 = .max,
         progress: (_ done: Int, _ total: Int) -> Void = { _, _ in }

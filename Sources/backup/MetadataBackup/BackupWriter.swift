@@ -8,12 +8,13 @@ import ObjectStore
 public struct BackupSettings: Hashable, Sendable {
     /// Milliseconds between two snapshots.
     public var snapshotEvery: UInt64 = 3_600_000
-    /// A snapshot is taken earlier when this many logs follow the last one, to bound a restore.
+    /// The number of log objects since the last snapshot at which the next one is taken early. It bounds how many
+    /// objects a restore reads.
     public var logsMax = 2_000
     /// The retention period, in milliseconds.
     public var retention: UInt64 = 7 * 86_400_000
-    /// The most changes that are buffered while the destination is unavailable. Beyond it they are
-    /// dropped, and a snapshot closes the gap.
+    /// The most metadata changes that are buffered while the destination is unavailable. Beyond this limit the buffer
+    /// is dropped, and the backup has a gap until the next snapshot.
     public var changesHeldMax = 200_000
 
     public init() {}
@@ -22,12 +23,12 @@ public struct BackupSettings: Hashable, Sendable {
 public struct BackupWriter: Sendable {
     /// The progress of the metadata backup, as shown to operators.
     public struct Status: Hashable, Sendable {
-        /// The newest revision in the backup, and its time in milliseconds since 1970.
+        /// The newest revision in the backup; `revisionAt` is its time in milliseconds since 1970.
         public var revision: Revision = .none
         public var revisionAt: UInt64 = 0
         public var snapshot: Revision = .none
         public var snapshotAt: UInt64 = 0
-        /// The number of objects written since the start.
+        /// The number of objects that this writer has stored; `bytes` is their total size.
         public var objects: UInt64 = 0
         public var bytes: UInt64 = 0
         public var failures: UInt64 = 0
@@ -41,8 +42,8 @@ public struct BackupWriter: Sendable {
     public var settings: BackupSettings
     private let cluster: UInt64
     public private(set) var status = Status()
-    /// The consecutive revisions that wait to be stored as a log. They follow `status.revision`. After a gap, they are
-    /// held back until a snapshot has closed it.
+    /// The consecutive metadata revisions that wait to be stored as a log object. They normally follow
+    /// `status.revision`. After a gap in the backup, they are not stored until a snapshot has closed the gap.
     private var events: [BackupEvent] = []
     private var changeCount = 0
     /// The revision of the next expected event. All earlier ones are stored, buffered or lost.
@@ -50,7 +51,7 @@ public struct BackupWriter: Sendable {
     private var logsSinceSnapshot = 0
     private var hasGap = false
     private var isReady = false
-    /// The wall-clock time at which retention last ran.
+    /// When retention last ran, in milliseconds since 1970.
     private var prunedAt: UInt64 = 0
     /// The newest object when retention last ran, and for how many milliseconds it had been the
     /// newest.
@@ -65,12 +66,13 @@ public struct BackupWriter: Sendable {
         self.settings = settings
     }
 
-    /// Inspects the destination. Returns the revision from which the writer needs events, or nil if
-    /// it needs a snapshot first.
+    /// Reads the existing backup at the destination in order to continue it. Returns the first revision whose event the
+    /// writer needs, or nil if it needs a snapshot first. Throws if the backup belongs to another cluster.
     public mutating func begin() throws(DatabaseError) -> Revision? {
         try attempt { (writer) throws(DatabaseError) in
             let catalog = try writer.archive.catalog()
-            // Throws when a later version stored it: then nothing is changed there. Snapshots are read below.
+            // This read throws if a later release wrote the log, so that its backup is left unchanged. Snapshots are
+            // read below.
             if let newest = catalog.objects.last, newest.kind == .log {
                 _ = try writer.archive.firstIntact(of: [newest])
             }
@@ -100,7 +102,8 @@ public struct BackupWriter: Sendable {
         }
     }
 
-    /// Buffers an event for the next log, unless it is already stored.
+    /// Buffers a metadata revision for the next log object, unless it was already seen. If revisions were skipped or
+    /// the buffer is full, drops the buffered events first and records a gap, which a snapshot must close.
     public mutating func append(_ event: BackupEvent) {
         guard isReady, event.revision >= next else { return }
         // Every revision has an event, so those in between were lost.
@@ -112,8 +115,8 @@ public struct BackupWriter: Sendable {
         changeCount += event.changes.count
     }
 
-    /// Records that events before `revision` were lost, so that a snapshot must close the gap.
-    /// Later events wait for it, since some may be newer than the snapshot.
+    /// Drops the buffered events and records that those before `revision` are lost, so that a snapshot must close the
+    /// gap. Later events are buffered until then, since some may be newer than the snapshot.
     public mutating func loseEvents(before revision: Revision) {
         events.removeAll()
         changeCount = 0
@@ -138,10 +141,10 @@ public struct BackupWriter: Sendable {
         max(time, now) - min(time, now) >= settings.snapshotEvery
     }
 
-    /// Whether there is something to store.
+    /// Whether any buffered metadata revisions wait to be stored as a log.
     public var hasEvents: Bool { !events.isEmpty }
 
-    /// Stores the buffered events as one log.
+    /// Stores the buffered events as one log object. Does nothing while a gap waits for a snapshot to close it.
     public mutating func flush() throws(DatabaseError) {
         guard !hasGap, let first = events.first, let last = events.last else { return }
         try store(
@@ -155,7 +158,8 @@ public struct BackupWriter: Sendable {
         changeCount = 0
     }
 
-    /// Stores a snapshot that was taken at the wall-clock time `at`.
+    /// Flushes the buffered events, and then stores `snapshot`, which was taken at `at` (milliseconds since 1970). This
+    /// closes a gap in the backup, unless revisions after the snapshot were lost too.
     public mutating func store(
         _ snapshot: MetadataSnapshot, at: UInt64, progress: (BackupProgress) -> Void = { _ in }
     ) throws(DatabaseError) {
@@ -182,8 +186,8 @@ public struct BackupWriter: Sendable {
         hasGap = (events.first?.revision ?? next) > snapshot.revision.next()
     }
 
-    /// Checks that the destination still has everything that was stored. If it was emptied or
-    /// remounted, this returns false, and a snapshot must close the gap.
+    /// Checks that the destination's listing can still restore the newest stored revision. Returns false if it cannot,
+    /// as after the destination was emptied or remounted, and then records a gap that a snapshot must close.
     public mutating func checkDestination() throws(DatabaseError) -> Bool {
         try attempt { (writer) throws(DatabaseError) in
             guard writer.isReady, !writer.hasGap else { return true }
@@ -201,14 +205,15 @@ public struct BackupWriter: Sendable {
         }
     }
 
-    /// Whether retention is due at the wall-clock time `now`, even without a new snapshot.
+    /// Whether retention (`prune`) should run although no snapshot was just stored: neither has happened for
+    /// `snapshotEvery`, and there is no gap or unfinished merge. `now` is in milliseconds since 1970.
     public func wantsPruning(now: UInt64) -> Bool {
         isReady && !hasGap && !isMerging && isDue(since: prunedAt, now)
             && isDue(since: status.snapshotAt, now)
     }
 
-    /// Plans what to delete and merge as of `now`, for `mergeStep` to carry out. Also deletes what
-    /// interrupted writes left behind.
+    /// Applies retention as of `now` (milliseconds since 1970): plans which expired objects to delete and which logs to
+    /// merge, for `mergeStep` to carry out. Also deletes what interrupted writes left behind.
     public mutating func prune(now: UInt64) throws(DatabaseError) {
         let before = prunedAt
         prunedAt = now
@@ -223,8 +228,8 @@ public struct BackupWriter: Sendable {
         }
     }
 
-    /// Returns the objects that retention can delete. A clock that jumps ahead ages objects by at
-    /// most an eighth of the retention period.
+    /// Returns the objects that retention can delete at `now`; it last ran at `before`. A clock that jumps ahead ages
+    /// objects by at most an eighth of the retention period, or by `snapshotEvery` if that is longer.
     private mutating func surplus(
         of catalog: BackupCatalog, since before: UInt64, now: UInt64
     ) -> [BackupName] {
@@ -240,7 +245,8 @@ public struct BackupWriter: Sendable {
     /// Whether `mergeStep` has something to do.
     public var isMerging: Bool { merge != nil }
 
-    /// Deletes or merges one more object. After a failure, the rest waits for the next `prune`.
+    /// Performs one step of the deletions and log merges that `prune` planned. After a failure, the remaining steps are
+    /// dropped until the next `prune`.
     public mutating func mergeStep() throws(DatabaseError) {
         do throws(DatabaseError) {
             if try merge?.step(archive, cluster: cluster) == false { merge = nil }

@@ -8,7 +8,7 @@ import ShardCore
 public struct InheritedMetadata: Sendable {
     /// The id of the former cluster, as 16 hexadecimal digits.
     public var cluster: String
-    /// The settings that can be changed at run time.
+    /// The former cluster's stored values of the settings that can be changed at run time.
     public var settings: [(name: String, value: String)]
     public var users: [User]
     public var revocations: [Revocation]
@@ -19,7 +19,8 @@ public struct InheritedMetadata: Sendable {
     public var tables: [Table]
     public var nextTable: TableID
 
-    /// Reads the records of the lost cluster. Throws the same errors as `DurableState.init`.
+    /// Extracts the inherited metadata from the lost cluster's metadata `records`. Throws the same errors as
+    /// `DurableState.init`.
     public init(_ records: [MetadataRecord]) throws(DatabaseError) {
         let state = try DurableState(MetadataSnapshot(revision: .none, records: records))
         cluster = hex(state.cluster)

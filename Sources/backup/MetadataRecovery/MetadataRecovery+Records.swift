@@ -71,8 +71,8 @@ extension MetadataRecovery {
             security: security)
     }
 
-    /// Sets the longest retention for the data backup. Nodes do not know the former one, and with
-    /// the default the first controller would immediately delete older backups.
+    /// Sets the data backup's retention to its maximum, ten years. Nodes do not know the former value, and with the
+    /// default the first controller would immediately delete older backups.
     mutating func keepDataBackup() {
         guard formatVersion >= .dataBackup else { return }
         let (name, longest) = (RuntimeSetting.dataBackupKeep.name, "3650d")
@@ -83,7 +83,7 @@ extension MetadataRecovery {
                 + "kvctl config set \(name) TIME")
     }
 
-    /// The highest format version in the saved metadata or on any node, since the former may predate an upgrade.
+    /// The highest format version in the saved metadata or on any node. The saved metadata may predate an upgrade.
     private var formatVersion: FormatVersion {
         inventories.compactMap { FormatVersion(rawValue: $0.formatVersion) }.reduce(
             base.formatUpgrade.formatVersion
@@ -119,14 +119,15 @@ extension MetadataRecovery {
         return Term(max(base.term.rawValue, seen.max() ?? 0) + Self.termJump)
     }
 
-    /// Returns an ID at least `step` above `seen`, and above any that was issued after an earlier restore and left no
-    /// trace, like a dropped table's. Each restore adds `termJump` to the controller term, which so counts them.
+    /// Returns the next ID to issue: at least `step` above `seen`, and above IDs that were issued after an earlier
+    /// restore but left no trace, such as a dropped table's. The number of earlier restores is derived from the
+    /// controller term, to which each adds `termJump`.
     private func jump(_ step: UInt32, from seen: UInt32) -> UInt32 {
         let restores = min(nextTerm().rawValue / Self.termJump - 1, Self.restoresMax)
         return max(seen, UInt32(restores) * step) + step
     }
 
-    /// The most earlier restores that `jump` allows for, which keeps 32-bit IDs far from overflow.
+    /// The cap on the number of earlier restores that `jump` takes into account. It keeps 32-bit IDs far from overflow.
     private static let restoresMax: UInt64 = 500
 
     private func nextIDs() -> IDAllocators {
@@ -151,7 +152,8 @@ extension MetadataRecovery {
         return next
     }
 
-    /// Returns the first id for shards that are created by or after this recovery.
+    /// Returns the first shard ID that this recovery may issue, well above every shard ID in the saved metadata or on a
+    /// node.
     func nextShard() -> UInt32 {
         let known =
             [olderShards.last?.id]
@@ -172,7 +174,8 @@ extension MetadataRecovery {
         transaction.put(StoreKey.nomination(id)) { nomination.encode(into: &$0) }
     }
 
-    /// Describes the recovery's sources and result.
+    /// One line that names the sources of the recovered metadata and counts the findings. It goes into the audit log
+    /// and the restore's operation record.
     var summary: String {
         "restored from \(origin) and from the reports of \(plural(inventories.count, "node")): \(plural(findings.count, "finding"))"
     }

@@ -21,7 +21,8 @@ extension RecoveredMetadata {
 }
 
 extension MetadataRecovery {
-    /// Added to the version number of the recovered security state, because daemons reject one lower than their own.
+    /// The amount that is added to the version number of the recovered security state, because daemons reject a state
+    /// with a lower version than their own.
     static let securityJump: UInt64 = 1_000_000
 
     /// Adopts the users and revocations that most nodes report, if they are newer than those in the saved metadata.
@@ -67,7 +68,8 @@ extension MetadataRecovery {
         }
     }
 
-    /// Returns the state that the most nodes report, since a single node cannot be trusted.
+    /// Returns the security state that the most nodes report, since a single node cannot be trusted. A tie goes to the
+    /// higher version. Returns nil if no node reports a valid one.
     private func reportedSecurity() -> SecurityState? {
         // For look-up only.
         var counts: [Bytes: Int] = [:]

@@ -54,7 +54,8 @@ extension MetadataRecovery {
         }
     }
 
-    /// Abandons an unfinished table restore, so that a partial table cannot pass for a whole one.
+    /// Marks a table that was still being restored from a data backup as dropping, and reports that, so that a partial
+    /// table is not mistaken for a complete one.
     private mutating func giveUpRestore(of table: Table) {
         observe(
             "changed",
@@ -63,8 +64,8 @@ extension MetadataRecovery {
         tables.update(table.id) { $0.state = .dropping }
     }
 
-    /// Adds the table of the claimed shard, which neither the saved metadata nor the newest map has. Its description
-    /// comes from an older map on some node, or else it is named `recovered-ID`.
+    /// Adds the table of a shard that a group reports (`claim`), when neither the saved metadata nor the newest cluster
+    /// map has that table. Its description comes from an older map on some node, or else it is named `recovered-ID`.
     private mutating func nameTable(_ claim: Claim) {
         let id = claim.inventory.shard.table
         for inventory in inventories.sorted(by: { $0.mapRevision > $1.mapRevision }) {
@@ -86,7 +87,9 @@ extension MetadataRecovery {
                 state: .active), for: id)
     }
 
-    /// Recovers the table's shards from its groups' `claims`, and covers missing keys from its `stored` shards.
+    /// Rebuilds the table's shards from `claims`, the shards that its groups report. Keys that no group holds are
+    /// covered by the shards in the saved metadata (`stored`) or by placeholders. Removes the table if no group holds
+    /// any of it and the reports show that it was dropped or never created.
     private mutating func settle(_ table: Table, _ claims: [Claim], _ stored: [Shard]) {
         let own = withoutOverlaps(claims, of: table)
         if table.state == .dropping {
@@ -130,8 +133,9 @@ extension MetadataRecovery {
         for hole in missing { fill(hole, table, stored) }
     }
 
-    /// Whether the newest map lacks the table. Recovered groups that missed its drop may hold its
-    /// shards from different times, and conflicts between those must not block the recovery.
+    /// Whether the newest cluster map is at least as recent as the saved metadata and lacks the table, so that it was
+    /// probably dropped. Groups that missed the drop may report conflicting shards of it, which must not block the
+    /// recovery.
     private func isGone(_ table: TableID) -> Bool {
         isMapNewer && newestMap?.tables.contains { $0.id == table } == false
     }
@@ -150,8 +154,8 @@ extension MetadataRecovery {
         }
     }
 
-    /// Covers `hole`, keys that no group holds, with placeholder shards, reusing the `stored` ones if possible.
-    /// Requests for these keys fail.
+    /// Covers `hole`, a key range that no group holds, with placeholder shards, and reports it as a finding. It reuses
+    /// the saved metadata's shards (`stored`) if possible. Requests for these keys fail.
     private mutating func fill(_ hole: KeyRange, _ table: Table, _ stored: [Shard]) {
         let start = KeyText.bound(hole.start, of: table.partitioning)
         let end = hole.end.map { KeyText.bound($0, of: table.partitioning) }
@@ -190,7 +194,8 @@ extension MetadataRecovery {
 
     // MARK: Claims
 
-    /// Chooses one owning group for each shard. The result is in order of shard id.
+    /// Chooses each shard's owner among the groups that report holding it, and returns those reports in order of shard
+    /// ID.
     private mutating func chooseClaims() -> [Claim] {
         var claims = SortedRecords<ShardID, [Claim]>()
         for group in known.elements {
@@ -241,7 +246,8 @@ extension MetadataRecovery {
             < (right.isConfirmed ? 1 : 0, right.inventory.shard.epoch)
     }
 
-    /// Returns the claims in key order. Of two that overlap it keeps one, and reports the conflict as a finding.
+    /// Returns the shards that groups report (`claims`) in key order, without overlaps. If two overlap, it keeps one
+    /// and records the conflict as a finding.
     private mutating func withoutOverlaps(_ claims: [Claim], of table: Table) -> [Claim] {
         var kept: [Claim] = []
         let serving = claims.filter(\.inventory.isServing)
@@ -374,8 +380,9 @@ extension MetadataRecovery {
         }
     }
 
-    /// Records the data that a group still has of a shard that moved away as a `FormerShard`, for later deletion.
-    /// Returns false unless the shard is fenced there and other groups own its keys at a later epoch.
+    /// If a group still has data of a shard that moved away, records it as a `FormerShard` for later deletion and
+    /// returns true. That requires that the shard is fenced in this group, and that other groups own its keys at a
+    /// later epoch.
     @discardableResult
     private mutating func recordFormerCopy(_ claim: Claim) -> Bool {
         let held = claim.inventory.shard
@@ -422,7 +429,8 @@ extension MetadataRecovery {
 }
 
 extension SortedRecords {
-    /// Appends to the list of `id`, in place: a table may have a million shards.
+    /// Appends `element` to the list stored under `id`, creating the list if needed. It appends in place, since a table
+    /// may have a million shards.
     fileprivate mutating func add<Element>(_ element: Element, to id: ID)
     where Record == [Element] {
         if !update(id, { $0.append(element) }) { set([element], for: id) }

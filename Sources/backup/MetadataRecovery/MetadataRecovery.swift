@@ -12,9 +12,13 @@ import ShardCore
 /// The rebuilt metadata, and the findings made while rebuilding it.
 public struct RecoveredMetadata: Sendable {
     public struct Finding: Hashable, Sendable, Encodable {
-        /// `refused` forbids the restore. `incomplete` means that something is missing, which only an operator can
-        /// accept. `changed` is an expected difference from the saved metadata. `silent` is a node that does not
-        /// respond. `damaged` is a part of the backup that was not needed. `unsure` is a warning that blocks nothing.
+        /// The severity of the finding:
+        /// - `refused`: the restore is not allowed.
+        /// - `incomplete`: something is missing, which only an operator can accept.
+        /// - `changed`: an expected difference from the saved metadata.
+        /// - `silent`: a node does not respond.
+        /// - `damaged`: a part of the backup is damaged, but was not needed.
+        /// - `unsure`: a warning that blocks nothing.
         public var kind: String
         public var text: String
     }
@@ -32,7 +36,7 @@ public struct RecoveredMetadata: Sendable {
     public var unconfirmed: [GroupID]
     public var tables: Int
     public var shards: Int
-    /// The number of shard moves that resume.
+    /// The number of interrupted shard moves that the recovered metadata resumes.
     public var moves: Int
     /// The recovered security state, or nil if security was never enabled.
     public var security: SecurityState?
@@ -43,7 +47,7 @@ public struct RecoveredMetadata: Sendable {
 }
 
 public struct MetadataRecovery {
-    /// The audit log's description of the request.
+    /// Describes the operator's request for the recovery, for the audit log.
     public struct Request: Sendable {
         /// The caller's name, such as `alice@host`.
         public var caller: String
@@ -52,7 +56,8 @@ public struct MetadataRecovery {
         /// The arguments as JSON.
         public var arguments: String
         public var version: String
-        /// SHA-256, which is passed in because core modules import no libraries.
+        /// The SHA-256 function, for hashing audit log entries. It is passed in because core modules import no
+        /// libraries.
         public var hash: @Sendable (Bytes) -> Bytes
 
         public init(
@@ -67,8 +72,8 @@ public struct MetadataRecovery {
         }
     }
 
-    /// These amounts are added to the highest known IDs, term and revision. They exceed what can
-    /// have been issued unseen.
+    /// The amount by which a recovery raises the highest known IDs. The next three constants do the same for shard IDs,
+    /// the controller term and the revision. Each exceeds what the lost controllers can have issued without a trace.
     static let idJump: UInt32 = 1_000_000
     static let shardJump: UInt32 = 4_000_000
     static let termJump: UInt64 = 1_000_000
@@ -77,7 +82,8 @@ public struct MetadataRecovery {
     /// A group as the nodes report it.
     struct KnownGroup {
         var id: GroupID
-        /// The replica whose state counts: the leader, or else the one that has applied the most.
+        /// The report of the replica whose state is trusted: the leader, or else the replica that has applied the most.
+        /// Nil if no replica reported a usable state.
         var authority: ReplicaInventory?
         /// Whether `authority` is a serving leader, so that its state is current. Another replica may be behind, and
         /// one that has just started does not know how much of its log is committed.
@@ -85,7 +91,8 @@ public struct MetadataRecovery {
         var highestTerm = Term.none
     }
 
-    /// One group's claim to hold a shard.
+    /// A shard that a group holds according to its report or the saved metadata. Several groups may claim the same
+    /// shard.
     struct Claim {
         var group: GroupID
         var isConfirmed: Bool
@@ -101,7 +108,7 @@ public struct MetadataRecovery {
     let olderShards: SortedRecords<ShardID, Shard>
     let olderTables: SortedRecords<TableID, Table>
     let inventories: [NodeInventory]
-    /// Wall clock in milliseconds since 1970.
+    /// The time of the recovery, in milliseconds since 1970.
     let clock: UInt64
     let origin: String
     let request: Request
@@ -121,7 +128,7 @@ public struct MetadataRecovery {
     var operations: [OperationRecord] = []
     /// Settings to store in addition to those of the saved metadata.
     var settings: [(name: String, text: String)] = []
-    /// The operations that the restore ends.
+    /// The operations that this recovery finishes, including its own. Each gets an entry in the decision log.
     var ended: [OperationID] = []
     /// The nodes whose drain or replacement the restore ends, so that they may get replicas again.
     var released: [NodeID] = []
@@ -241,8 +248,8 @@ public struct MetadataRecovery {
         }
     }
 
-    /// Returns the groups of quorum tables, which are not recovered. Nodes do not report who owns their shards, and the
-    /// saved metadata may name replicas that were replaced since.
+    /// Returns the groups of quorum tables, which are not recovered, and reports those tables as a finding. Nodes do
+    /// not report who owns such a table's shards, and the saved metadata may name replicas that were replaced since.
     private mutating func excludeQuorumGroups() -> Set<GroupID> {
         let tables = base.tables + (newestMap?.tables ?? [])
         let names = Set(tables.filter { $0.quorum != nil }.map(\.name)).sorted()
@@ -253,7 +260,7 @@ public struct MetadataRecovery {
                     + "stays on the nodes' disks but is not served")
         }
         let groups = base.groups.map(\.group) + (newestMap?.groups ?? [])
-        // No map names those that an earlier restore has left out.
+        // No cluster map lists the quorum groups that an earlier restore left out.
         let held = inventories.flatMap(\.replicas).filter(\.isLeaderless).map(\.group)
         return Set(groups.filter { !$0.isRaftGroup }.map(\.id) + held)
     }
@@ -306,7 +313,8 @@ public struct MetadataRecovery {
         set(record, createdMask: UInt8((1 << record.placements.count) - 1))
     }
 
-    /// Keeps the saved record of a group that no node reported, or removes the group if all its nodes responded.
+    /// Handles a group for which no replica reported a state: removes it if all its nodes responded, and otherwise
+    /// keeps its saved record.
     private mutating func keep(_ id: GroupID) {
         let mapped = newestMap?.groups.first { $0.id == id }
         let stored = base.groups.first { $0.group.id == id }

@@ -40,7 +40,8 @@ struct CredentialProcess: Hashable {
         self.words = words
     }
 
-    /// Runs the process, and returns its keys with their expiry in seconds since 1970.
+    /// Runs the command, and returns the keys that it prints with their expiry in seconds since 1970 (nil if they do
+    /// not expire). Kills it and throws on `timeout` or `abort`.
     func run(abort: HTTPAbort, timeout: Nanoseconds = .seconds(30)) throws(DatabaseError) -> (
         keys: S3Keys, expiry: Int?
     ) {

@@ -6,7 +6,7 @@ import KVBase
 public final class DirectoryStore: ObjectStore {
     public let path: String
     public var description: String { path }
-    /// Requests run concurrently, because a network mount has round trips too.
+    /// Runs up to four requests concurrently, because the directory may be a network mount with round trips.
     public let pool = RequestPool(width: 4)
 
     private let creates: Bool
@@ -16,8 +16,8 @@ public final class DirectoryStore: ObjectStore {
     /// A partial file that is unchanged for this many seconds was abandoned by its writer.
     private static let abandonedAfter = 3_600
 
-    /// Does no I/O, since the directory may appear later. With `creates`, it is created on first
-    /// use if its parent exists.
+    /// Creates a store for the directory `path` without any I/O, since the directory may appear later. With `creates`,
+    /// the directory is created on first use if its parent exists.
     public init(path: String, creates: Bool = true) {
         self.path = path
         self.creates = creates

@@ -7,7 +7,7 @@ import KVBase
 final class JSONFields {
     private let root: UnsafeMutablePointer<json_t>
 
-    /// Fails unless `document` is a valid JSON object or array.
+    /// Parses `document`. Returns nil unless it is a valid JSON object or array.
     init?(_ document: Bytes) {
         guard
             let root = json_loadb(
@@ -18,7 +18,7 @@ final class JSONFields {
 
     deinit { json_delete(root) }
 
-    /// False if the field is absent or null.
+    /// Whether the document has a top-level field `key` whose value is not null.
     func has(_ key: String) -> Bool { field(key) { $0.pointee.type != JSON_NULL } ?? false }
 
     func string(_ key: String) -> String? {

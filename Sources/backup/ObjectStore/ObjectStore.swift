@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// A piece of an object.
+/// The bytes of an object that a partial read requests.
 public enum ObjectPart: Hashable, Sendable {
     case bytes(Range<Int>)
     /// This many bytes at the end of the object.
@@ -17,7 +17,7 @@ public enum ObjectPart: Hashable, Sendable {
     }
 }
 
-/// Object names in order, and which of these objects are offline.
+/// The result of listing an object store: the sorted object names, and which of the objects are in offline storage.
 public struct ObjectInventory: Hashable, Sendable {
     public var names: [String]
     /// The objects in an archive storage class, which are unreadable until an operator restores
@@ -34,12 +34,13 @@ public struct ObjectInventory: Hashable, Sendable {
 public protocol ObjectStore: AnyObject, Sendable {
     /// The store's path or URL for messages, without secrets.
     var description: String { get }
-    /// The store's clock at its last response, in seconds since 1970. Nil if it has none.
+    /// The time that the store reported in its last response, in seconds since 1970. Nil if it has not reported one, as
+    /// a directory never does.
     var clock: UInt64? { get }
     /// Runs requests to this store concurrently.
     var pool: RequestPool { get }
-    /// Stores an object durably, replacing any of that name. `progress` gets the bytes sent, if
-    /// known.
+    /// Stores an object durably, replacing any object with that name. `progress` gets the number of bytes sent so far,
+    /// if known.
     func put(_ name: String, _ bytes: Bytes, progress: (Int) -> Void) throws(DatabaseError)
     /// Stores an object like `put`, but never reads it back to confirm the upload, because the caller does that.
     func putUnconfirmed(_ name: String, _ bytes: Bytes, progress: (Int) -> Void)
@@ -47,15 +48,16 @@ public protocol ObjectStore: AnyObject, Sendable {
     /// Reads an object. `progress` gets the number of bytes received.
     func get(_ name: String, progress: (Int) -> Void) throws(DatabaseError) -> Bytes
     func get(_ name: String, _ part: ObjectPart) throws(DatabaseError) -> Bytes
-    /// Every name, in order.
+    /// Returns the names of all objects, sorted.
     func list() throws(DatabaseError) -> [String]
-    /// Every name that begins with `prefix` and comes after `name`, in order.
+    /// Returns the sorted names of the objects that begin with `prefix` and sort after `name`.
     func list(prefix: String, after name: String) throws(DatabaseError) -> [String]
-    /// Lists the names with `prefix`, and finds those in an offline storage class, which may take a request for each.
+    /// Lists the objects whose names begin with `prefix`, and finds out which are unreadable in an offline storage
+    /// class. That may take one more request for each object in such a class.
     func inventory(prefix: String) throws(DatabaseError) -> ObjectInventory
     /// Deletes an object. A missing one is no error.
     func delete(_ name: String) throws(DatabaseError)
-    /// Removes what interrupted puts left behind, but never the data of a running one.
+    /// Removes the partial data that interrupted `put` calls left behind, but never the data of a `put` in progress.
     func sweep() throws(DatabaseError)
     /// Interrupts the running calls as far as possible, and refuses later ones. It is called from
     /// another thread.
@@ -94,8 +96,8 @@ extension ObjectStore {
         let whole = try get(name)
         return Bytes(whole[part.range(in: whole.count)])
     }
-    /// Lists every name that begins with `prefix`. A default argument instead of this overload
-    /// would bypass the store's own method, and list everything.
+    /// Returns the sorted names of the objects that begin with `prefix`. This is an overload because a default argument
+    /// for `after` would bypass the store's own implementation, and list everything.
     public func list(prefix: String) throws(DatabaseError) -> [String] {
         try list(prefix: prefix, after: "")
     }

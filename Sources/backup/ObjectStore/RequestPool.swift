@@ -4,7 +4,8 @@ import KVBase
 import Synchronization
 import Threads
 
-/// Limits the threads that send concurrent requests to one store. They exist only during a call.
+/// Runs blocking requests to one object store concurrently, on a limited number of threads. The threads exist only
+/// during a `forEach` call.
 public final class RequestPool: Sendable {
     /// Runs every request on the caller's thread.
     public static let serial = RequestPool(width: 1)
@@ -56,7 +57,8 @@ public final class RequestPool: Sendable {
     }
 }
 
-/// A sliding window over numbered requests. `@unchecked`: the monitor guards all variables.
+/// Runs numbered requests on worker threads and returns their results in order. A sliding window limits how many are
+/// running or unconsumed. It is `@unchecked Sendable` because `monitor` guards all its variables.
 private final class RequestWindow<Value: Sendable>: @unchecked Sendable {
     private let request: @Sendable (Int) -> Value
     private let monitor = Monitor()
@@ -91,7 +93,7 @@ private final class RequestWindow<Value: Sendable>: @unchecked Sendable {
         return true
     }
 
-    /// Waits for the result at the start of the window.
+    /// Waits for the oldest unconsumed request to finish, and removes and returns its result.
     func first() -> Value {
         monitor.locked {
             while true {

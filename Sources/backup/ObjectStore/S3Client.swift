@@ -18,11 +18,12 @@ final class S3Client: Sendable {
     private static let retryTime = Nanoseconds.seconds(15)
     /// How long retries may start if the endpoint has never responded, and so is probably misconfigured.
     private static let firstRetryTime = Nanoseconds.seconds(4)
-    /// The seconds without progress after which an attempt is given up. After one such stall, the request is sent again
-    /// on another connection with the `second` limit, which suffices for a slow server. `first` exceeds the connect
-    /// timeout, so that a failed connection does not count as a stall.
+    /// The seconds without progress after which an attempt is abandoned. `first` applies until the request has stalled
+    /// once; it is then sent again on another connection with the limit `second`, which suffices for a slow server.
+    /// `first` exceeds the connect timeout, so that a failed connection does not count as a stall.
     private static let stallSeconds = (first: 6, second: 60)
-    /// An upload's stall timeout grows by a second per this many bytes: buffers and the server's write hide progress.
+    /// The number of body bytes for which an upload's stall timeout is extended by one second. Large uploads need
+    /// longer, because buffers and the server's disk write hide their progress.
     private static let bytesPerSecondMin = 256 << 10
 
     private let settings: S3Store.Settings
@@ -47,8 +48,8 @@ final class S3Client: Sendable {
 
     func abort() { aborting.abort() }
 
-    /// Sends a request with retries, which is safe because all are idempotent. `read` may reject a
-    /// successful response, and so cause a retry.
+    /// Sends `request` and returns what `read` makes of the response. Transient failures are retried, which is safe
+    /// because all requests are idempotent. `read` may throw to reject a successful response, and so cause a retry.
     func send<Value>(
         _ request: S3Request, progress: (Int) -> Void = { _ in },
         read: (HTTPResponse) throws(S3Error) -> Value
@@ -119,7 +120,8 @@ final class S3Client: Sendable {
         }
     }
 
-    /// Fetches new credentials, and throws `failure` if they are the same as `keys`.
+    /// Fetches new credentials after the server rejected `keys`. Throws the original `failure` if the credentials have
+    /// not changed.
     private func renew(_ keys: S3Keys, after failure: S3Error) throws(S3Error) {
         do throws(DatabaseError) {
             if try credentials.replacing(keys, abort: aborting) != keys { return }

@@ -6,10 +6,11 @@ import KVBase
 import Synchronization
 
 final class S3Credentials: Sendable {
-    /// Seconds before expiry at which keys are renewed, or half their lifetime if that is less.
+    /// How many seconds before their expiry keys are renewed. Short-lived keys are renewed after half their lifetime
+    /// instead.
     private static let renewalLead = 300
-    /// The least seconds between runs of the credential process, since each of thousands of rejected requests asks for
-    /// new keys.
+    /// The minimum interval in seconds between runs of the credential process. Without it, each of thousands of
+    /// rejected requests would run the process for new keys.
     private static let runInterval = 5
 
     /// Keys with the times at which they are renewed and expire, in seconds since 1970.
@@ -25,11 +26,12 @@ final class S3Credentials: Sendable {
     private let clock: @Sendable () -> Int
     private let lease = Mutex<Lease?>(nil)
     private let isRenewing = Atomic(false)
-    /// The last run of the credential process. Its lock is held during a renewal.
+    /// The result and end time of the credential process's last run. Its lock is held throughout a renewal, so that
+    /// only one runs at a time.
     private let lastRun = Mutex<Run?>(nil)
 
-    /// Finds the source of credentials, but does not run a process yet: an outage of the identity
-    /// provider must not keep a daemon from starting.
+    /// Calls `find` to locate the credentials, but does not run a credential process yet: an outage of the identity
+    /// provider must not keep a daemon from starting. `clock` returns seconds since 1970.
     init(
         clock: @escaping @Sendable () -> Int = { time(nil) },
         find: @escaping @Sendable () throws(DatabaseError) -> CredentialSource
@@ -57,7 +59,8 @@ final class S3Credentials: Sendable {
         return (try? replacing(held.keys, abort: abort)) ?? held.keys
     }
 
-    /// Fetches and returns new keys, unless another thread has already replaced the keys `old`.
+    /// Returns keys to use instead of `old`, which are expiring or were rejected. Fetches them from the credential
+    /// source, unless another thread has already replaced `old`. They may equal `old`.
     func replacing(_ old: S3Keys?, abort: HTTPAbort) throws(DatabaseError) -> S3Keys {
         try lastRun.withLock { (run) throws(DatabaseError) in
             if let held = lease.withLock({ $0 }), held.keys != old { return held.keys }

@@ -8,7 +8,7 @@ struct S3Error: Error {
     enum Remedy {
         /// Retry after a pause.
         case again
-        /// Retry if the credentials have changed.
+        /// The server rejected the credentials. Fetch them again, and retry if they have changed.
         case newKeys
         /// There is no such object.
         case missing
@@ -34,8 +34,8 @@ struct S3Error: Error {
         self.message = message
     }
 
-    /// Classifies a response; nil for a success. A server that fails after sending status 200 puts
-    /// the error in the body.
+    /// Creates the error that an S3 response represents, or returns nil if the request succeeded. It also checks the
+    /// body of a status 200, where a server reports a failure that occurred after it sent the status.
     init?(_ response: HTTPResponse, from endpoint: String) {
         let status = response.status
         // A part of an object may begin with any bytes, and a whole one with its format's magic number.

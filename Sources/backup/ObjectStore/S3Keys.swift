@@ -15,12 +15,14 @@ public struct S3Keys: Hashable, Sendable {
         self.token = token?.isEmpty == true ? nil : token
     }
 
-    /// The current keys from `file`, or for nil from the default sources. Runs a `credential_process`.
+    /// Returns the current keys from the credentials file `file`, or for nil from the default sources. If the profile
+    /// names a `credential_process`, this runs it.
     public static func find(_ file: String?) throws(DatabaseError) -> S3Keys {
         try S3Credentials(file: file).current(abort: HTTPAbort())
     }
 
-    /// Throws if the access key or token has a control character, since both go into HTTP headers.
+    /// Returns these keys unchanged, or throws if the access key or token has a control character, since both go into
+    /// HTTP headers.
     func validated() throws(DatabaseError) -> S3Keys {
         guard (access + (token ?? "")).utf8.allSatisfy({ $0 >= 0x20 }) else {
             throw DatabaseError(

@@ -14,7 +14,8 @@ struct S3Request {
     var headers: [HTTPHeader] = []
     var body: Bytes?
 
-    /// Objects have checksums of their own, so the signature does not cover the body.
+    /// The value that replaces the body's hash in a signature. The body is not signed, because objects have checksums
+    /// of their own.
     private static let payload = "UNSIGNED-PAYLOAD"
     private static let algorithm = "AWS4-HMAC-SHA256"
 

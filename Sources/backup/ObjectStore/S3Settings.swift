@@ -16,7 +16,8 @@ extension S3Store {
         let scheme: String
         /// The value of the Host header.
         let host: String
-        /// The bucket's path on that host, without a final slash.
+        /// The bucket's path on `host`, without a trailing slash. It omits the bucket's name if that is part of the
+        /// host name.
         private let root: String
 
         /// Parses `s3://BUCKET/PREFIX?endpoint=URL&region=NAME&ca=FILE&addressing=path|virtual`.
@@ -64,7 +65,7 @@ extension S3Store {
             }
         }
 
-        /// The escaped path of an object, or of the bucket for nil.
+        /// Returns the escaped URL path of the object `name`, or of the bucket if `name` is nil.
         func path(of name: String?) -> String {
             guard let name else { return root.isEmpty ? "/" : root }
             return "\(root)/\(HTTPClient.escape(prefix + name, keeping: "/"))"

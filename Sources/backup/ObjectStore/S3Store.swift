@@ -6,7 +6,7 @@ import HTTPClient
 import KVBase
 
 public final class S3Store: ObjectStore {
-    /// The most concurrent requests. At 30 ms each that makes about 1,000 a second, below Amazon's
+    /// The most concurrent requests of one batch. At 30 ms each, that is about 1,000 requests a second, below Amazon's
     /// limits for one prefix.
     static let concurrency = 32
 
@@ -55,8 +55,8 @@ public final class S3Store: ObjectStore {
         }
     }
 
-    /// Reads an uploaded object back, because a success without an ETag may come from a gateway
-    /// that has stored nothing.
+    /// Reads the object `name` back after its upload, and throws a retryable error unless it equals `bytes`. Used when
+    /// the response had no ETag, since it may come from a gateway that stored nothing.
     private func confirm(_ name: String, _ bytes: Bytes) throws(S3Error) {
         do throws(S3Error) {
             if try client.send(S3Request(method: "GET", name: name), read: { $0.body == bytes }) {
@@ -134,8 +134,8 @@ public final class S3Store: ObjectStore {
         }
     }
 
-    /// All names, and whether each has an archive storage class. An incomplete listing is an error,
-    /// because it would pass for missing objects.
+    /// Lists the objects whose names begin with `prefix` and sort after `start`. Each name maps to whether the object
+    /// has an offline storage class. Throws if the listing is incomplete, since objects would then seem to be missing.
     private func entries(prefix: String, after start: String) throws(DatabaseError) -> [String:
         Bool]
     {
@@ -190,8 +190,9 @@ public final class S3Store: ObjectStore {
 
     public func abort() { client.abort() }
 
-    /// Returns the digest header that object lock requires. Some stores refuse
-    /// `x-amz-checksum-...`, so that is only for machines whose policy forbids MD5.
+    /// Returns the checksum header for an upload of `body`, which buckets with object lock require. It is
+    /// `Content-MD5`, since some stores refuse the alternative, or `x-amz-checksum-crc32c` if this machine's policy
+    /// forbids MD5.
     private static func digest(of body: Bytes) -> HTTPHeader {
         let md5 = MD5.digest(body)
         var text: Bytes = []

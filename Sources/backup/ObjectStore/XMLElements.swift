@@ -3,7 +3,7 @@
 import CExpat
 import KVBase
 
-/// The outer three levels of a document, which is all that S3's responses need.
+/// The elements in the outer three levels of an XML document, which is all that is needed of S3's responses.
 struct XMLElements {
     struct Element {
         /// The nesting depth, which is 0 for the root.

@@ -7,7 +7,8 @@ import KVBase
 import ShardCore
 
 extension RestoreInquiry {
-    /// How long after a recovery point a live replica's changes may still arrive, in nanoseconds.
+    /// How long after a recovery point, in nanoseconds, the restore waits for a live replica to upload its changes up
+    /// to that point.
     private static let arrivalTime: UInt64 = 7_000_000_000
 
     func planCopies(_ source: Table, _ coverage: Coverage) throws(DatabaseError) -> RestoreRequest {

@@ -5,7 +5,7 @@ import ShardCore
 
 /// An operator's request to restore a table, from which a restore is planned.
 public struct RestoreInquiry: Sendable {
-    /// Estimates the uncompressed bytes that the plans read; nil if unknown.
+    /// A function that estimates how many uncompressed bytes the given plans restore, or returns nil if it cannot tell.
     public typealias SizeEstimator = @Sendable ([RestorePlan]) -> UInt64?
 
     public var table: String
@@ -41,11 +41,12 @@ public struct RestoreInquiry: Sendable {
     }
 
     private static let shardsPerGroup = 4
-    /// The least backup bytes per shard when a restored table is split by size. Smaller shards restore no faster.
+    /// The minimum size of a shard, in stored backup bytes, when a restored table is split by size. Smaller shards
+    /// restore no faster.
     private static let shardBytesMin: UInt64 = 16 << 20
 
-    /// Plans the restore. Throws `.refused`, with the cause and the nearest recovery points, if
-    /// data is missing.
+    /// Plans the restore of `table` from `archive`. If data is missing, it throws an error with the cause and the
+    /// nearest recovery points: `.unavailable` if later uploads may supply the data, and otherwise `.refused`.
     public func plan(in archive: Archive) throws(DatabaseError) -> RestoreRequest {
         if let deletion {
             let coverage = Coverage(archive)
@@ -188,8 +189,9 @@ public struct RestoreInquiry: Sendable {
 
     // MARK: All tables
 
-    /// Plans the restores of all tables of a lost cluster in order of ID, and lists what they lack. A table with a gap
-    /// in its backup is restored as it was before the gap, unless `source.skipsGaps` is set.
+    /// Plans the restores of all tables of a lost cluster in order of ID, and returns them with the problems that make
+    /// them incomplete. A table with a gap in its backup is restored as it was before the gap, unless
+    /// `source.skipsGaps` is set.
     static func all(
         from source: RestoreSource, _ assessment: RestoreAssessment, at recoveryPoint: Sequencer?,
         groups: Int, estimateSize: SizeEstimator? = nil
@@ -221,7 +223,8 @@ public struct RestoreInquiry: Sendable {
         return (withSets(requests), problems)
     }
 
-    /// Adds to each request the names and total size of the tables that are colocated with it.
+    /// Returns `requests` with each colocated table's request extended by the names and total size of all tables in its
+    /// colocation set.
     private static func withSets(_ requests: [RestoreRequest]) -> [RestoreRequest] {
         // For look-up only.
         let sets = Dictionary(grouping: requests) { $0.source.colocation?.set }.mapValues {
@@ -282,14 +285,16 @@ public struct RestoreInquiry: Sendable {
 }
 
 extension ClosedRange<Sequencer> {
-    /// The latest recovery point of this period at the end of a whole millisecond, or its start if there is none.
+    /// The latest recovery point in this period that an operator can request as a time, which means the end of a whole
+    /// millisecond. If the period has none, its lower bound.
     public var latestRequestable: Sequencer {
         Swift.max(lowerBound, upperBound.lastWholeMillisecond)
     }
 }
 
 extension Partitioning {
-    /// The routed keys of each shard of a restored table, in order.
+    /// Returns the routed key range of each shard of a restored table, in order. A RANGE table is split at the keys
+    /// `cuts`; a HASH table ignores them and gets one shard per virtual range.
     public func shardRanges(cuts: [Bytes]) -> [KeyRange] {
         guard self == .range else { return virtualRanges }
         return (0...cuts.count).map {

@@ -11,8 +11,8 @@ public struct SitePlan: Sendable {
     public let newest: Sequencer
     /// The name of an intact backup object, which nodes read to test their access to the backup.
     public let sample: String?
-    /// Whether table names were changed by metadata that the caller supplied, rather than all taken from the data
-    /// backup. That matters because permissions depend on names.
+    /// Whether metadata that the caller supplied changed any table names, so that they do not all come from the data
+    /// backup. That matters because permissions depend on table names.
     public let usesCallersNames: Bool
     public private(set) var requests: [RestoreRequest]
     public private(set) var problems: [(table: String, problem: String)]
@@ -34,8 +34,9 @@ public struct SitePlan: Sendable {
             from: source, assessment, at: recoveryPoint, groups: groups, estimateSize: estimateSize)
     }
 
-    /// Returns the id of the cluster to restore: `wanted`, or for nil the only other cluster.
-    /// `clusters` lists those with a backup at `location`.
+    /// Returns the ID of the cluster whose backup to restore: `wanted`, or for nil the only cluster other than `own`.
+    /// `clusters` lists the clusters with a backup at `location`. Throws if `wanted` is `own` or has no backup there,
+    /// or if the choice is ambiguous.
     public static func lostCluster(
         wanted: UInt64?, own: UInt64, location: String,
         clusters: () throws(DatabaseError) -> [UInt64]
@@ -83,14 +84,16 @@ public struct SitePlan: Sendable {
     /// Removes a table from the plan, because its creation had not finished.
     public mutating func omit(_ table: TableID) { requests.removeAll { $0.source.id == table } }
 
-    /// Names a planned table whose name was found only in the backup of `_keys`. It gets default options.
+    /// Sets the name under which `table` is restored, when that name was found only in the backup of `_keys`. Adds a
+    /// note that the table gets default options.
     public mutating func name(_ table: TableID, _ name: String) {
         guard let index = requests.firstIndex(where: { $0.source.id == table }) else { return }
         (requests[index].name, requests[index].source.name) = (name, name)
         notes.append("table \(name) gets default options, because the backup lacks its own")
     }
 
-    /// Restores a table as `recovered-ID`, because its name is unknown or taken.
+    /// Changes the plan to restore `table` as `recovered-ID`, because its name is unknown or taken, and records
+    /// `problem`.
     public mutating func useFallbackName(for table: TableID, because problem: String) {
         guard let index = requests.firstIndex(where: { $0.source.id == table }) else { return }
         report(problem, about: requests[index].name)

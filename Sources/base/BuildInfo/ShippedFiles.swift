@@ -11,8 +11,9 @@ public enum ShippedFiles {
         return path.lastIndex(of: "/").map { String(path[..<$0]) }
     }
 
-    /// Finds the first of the relative `paths` in an ancestor of `binaries`: under `/usr` for
-    /// programs in `/usr/bin`, and in the source tree for those built there.
+    /// Looks for the relative `paths` in the directory `binaries` and then in each of its ancestors, and returns the
+    /// first readable match, or nil. This finds files under `/usr` for programs in `/usr/bin`, and in the source tree
+    /// for programs built there.
     public static func find(_ paths: [String], near binaries: String) -> String? {
         var folder = binaries[...]
         while let slash = folder.lastIndex(of: "/") {

@@ -10,7 +10,8 @@ public struct ChildProcess: Sendable {
         /// Stays in the caller's process group, so it can prompt on the terminal.
         case foreground
         case processGroup
-        /// Has no controlling terminal, so its prompts fail instead of stopping it.
+        /// The child runs in a new session without a controlling terminal, so that a prompt fails instead of suspending
+        /// it.
         case session
 
         fileprivate var spawnFlag: Int32 {
@@ -27,7 +28,8 @@ public struct ChildProcess: Sendable {
     /// that a signal can reach its children too.
     public let pid: pid_t
     public let output: Int32
-    /// The pipes to the child's standard input and standard error; -1 without `pipesAllStreams`.
+    /// The descriptor of the pipe to the child's standard input; `errors` is the pipe from its standard error. Both are
+    /// -1 without `pipesAllStreams`.
     public let input: Int32
     public let errors: Int32
 

@@ -4,8 +4,8 @@ import KVBase
 
 /// Decompresses one stream incrementally. It is not thread-safe.
 public protocol Unpacker: AnyObject {
-    /// Decompresses `packed` from offset `index`, and advances that past the input used. Appends at
-    /// most `unpackedPieceBytes` to `plain`, however little input that takes.
+    /// Decompresses part of `packed`, starting at `index`, and advances `index` past the input that was consumed. One
+    /// call appends at most `unpackedPieceBytes` to `plain`, so input may be left over.
     func unpack(
         _ packed: Bytes, from index: inout Int, into plain: inout Bytes
     ) throws(DatabaseError)
@@ -13,7 +13,8 @@ public protocol Unpacker: AnyObject {
     /// Whether more output is available without further input.
     var hasMore: Bool { get }
 
-    /// Whether the stream may validly end here.
+    /// Whether the input so far ends at the end of a compressed frame, so that the stream is not truncated if it ends
+    /// here.
     var isComplete: Bool { get }
 }
 
@@ -21,7 +22,8 @@ public protocol Unpacker: AnyObject {
 public protocol Packer: AnyObject {
     func pack(_ plain: Bytes, into packed: inout Bytes) throws(DatabaseError)
 
-    /// Completes the data written since the last end, so that it can be decompressed on its own.
+    /// Ends the current compressed frame and appends the rest of it to `packed`, so that the data written since the
+    /// previous `end` can be decompressed on its own.
     func end(into packed: inout Bytes) throws(DatabaseError)
 }
 

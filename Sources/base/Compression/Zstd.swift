@@ -25,8 +25,8 @@ public enum Zstd {
         return output
     }
 
-    /// Returns nil unless `bytes` are one valid frame that decompresses to exactly `byteCount`
-    /// bytes.
+    /// Decompresses one zstd frame. Returns nil if `bytes` is not a valid frame, or does not decompress to exactly
+    /// `byteCount` bytes.
     public static func decompress(_ bytes: Bytes, byteCount: Int) -> Bytes? {
         let declared = bytes.withUnsafeBytes {
             ZSTD_getFrameContentSize($0.baseAddress, $0.count)
@@ -38,7 +38,8 @@ public enum Zstd {
         return ZSTD_isError(count) == 0 && count == byteCount ? output : nil
     }
 
-    /// Lets `write` fill a new buffer of `capacity` bytes. Returns the bytes and its result: a count or an error code.
+    /// Calls the zstd function `write` with a new buffer of `capacity` bytes. Returns the bytes that it wrote, and its
+    /// return value: a byte count or an error code.
     private static func output(capacity: Int, _ write: (UnsafeMutableRawPointer?, Int) -> Int) -> (
         Bytes, result: Int
     ) {

@@ -27,7 +27,7 @@ public enum Base64 {
         }
     }
 
-    /// Returns nil unless `text` is correctly padded base64.
+    /// Decodes base64 `text`. Returns nil if it has an invalid character or incorrect padding.
     public static func decode(_ text: Bytes) -> Bytes? {
         guard text.count % 4 == 0 else { return nil }
         var bytes: Bytes = []

@@ -78,8 +78,8 @@ public struct ByteWriter: Sendable {
 
     public mutating func writeRaw(_ value: Bytes) { written.append(contentsOf: value) }
 
-    /// Writes an integer, or a tuple of them without padding, as it lies in memory. That is much
-    /// cheaper than writing them one by one. They must already be little-endian.
+    /// Writes the in-memory bytes of an integer, or of a tuple of integers without padding. That is much cheaper than
+    /// writing a tuple's integers one by one. They must already be little-endian.
     @inlinable
     public mutating func writeRaw(bytesOf value: some BitwiseCopyable) {
         withUnsafeBytes(of: value) { written.append(contentsOf: $0) }

@@ -12,9 +12,11 @@ public enum ErrorCode: UInt8, Sendable, CaseIterable {
     case conditionFailed = 5
     /// The replica is not the leader, or has no lease; the message may name the leader.
     case notLeader = 6
-    /// The request's shard epoch is not the one the group holds: the router's map is old (or ahead).
+    /// The request's shard epoch differs from the group's, because the router's cluster map is outdated or ahead of the
+    /// group.
     case staleEpoch = 7
-    /// The request was not applied and may be repeated: no leader, no majority, starting up.
+    /// The request was not applied and may be retried. Typical causes are a missing leader or majority, or a daemon
+    /// that is starting.
     case unavailable = 8
     /// The request was sent and its outcome cannot be known; it may have been applied.
     case unknownOutcome = 9
@@ -37,13 +39,13 @@ public enum ErrorCode: UInt8, Sendable, CaseIterable {
     case wrongKind = 17
     /// The key is the name of a table, so it cannot be used as a plain value.
     case isTable = 18
-    /// The hash is stored in pages, which only a program on the leader can read. Sent from format
-    /// version 6, and only between nodes and routers.
+    /// The hash is large and stored in pages, so it can be read only by a program (commands that the leader evaluates).
+    /// This code is sent from format version 6 on, and only between nodes and routers.
     case hasPages = 19
 }
 
 extension ErrorCode? {
-    /// Whether a write's outcome is final: it took effect, or its condition failed.
+    /// Whether a write with this result has a final outcome: it took effect (nil), or its condition failed.
     public var settlesWrite: Bool { self == nil || self == .conditionFailed }
 }
 
@@ -51,8 +53,8 @@ extension ErrorCode? {
 public enum StorageFault: UInt8, Hashable, Sendable {
     /// The disk is full. Work resumes by itself once there is space.
     case full
-    /// The process or the machine has no descriptor or memory left, or does not have an address yet. Nothing is
-    /// wrong with the disk, and the same call may succeed a moment later.
+    /// The process or machine has run out of file descriptors or memory, or does not have its network address yet.
+    /// Nothing is wrong with the disk, and the same call may succeed a moment later.
     case exhausted
     /// The bytes read differ from those that were written.
     case damaged
@@ -87,7 +89,8 @@ public struct DatabaseError: Error, Hashable, Sendable, CustomStringConvertible 
         fault = code == .storageFailed ? .broken : nil
     }
 
-    /// Creates a storage error. A request that a transient fault prevented may be retried.
+    /// Creates a storage error, with the code that `fault` implies. Transient faults get a code that allows a retry:
+    /// `.overloaded` for a full disk, and `.unavailable` for exhausted resources.
     public init(_ fault: StorageFault, _ message: String) {
         code =
             switch fault {

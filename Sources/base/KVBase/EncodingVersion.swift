@@ -1,8 +1,9 @@
-/// The version of a file format. A program reads all versions up to its own and never modifies
-/// files of a newer one. The version number and its checksum are at fixed offsets, which
-/// distinguishes a newer version from corruption.
+/// Builds the errors for files whose format version is too new. A program reads all versions up to its own and never
+/// modifies files of a newer one. The version number and its checksum are at fixed offsets, which distinguishes a newer
+/// version from corruption.
 public enum EncodingVersion {
-    /// The fatal error for finding version `found` in `location` when only up to `known` is supported.
+    /// Returns the `.newer` error for the file `location`, which has format version `found` although this program
+    /// supports only versions up to `known`.
     public static func newer(_ location: String, _ found: Int, known: Int) -> DatabaseError {
         DatabaseError(
             .newer,
@@ -11,8 +12,9 @@ public enum EncodingVersion {
                 + " version. Nothing was changed.")
     }
 
-    /// The error for a file in `location` that a later release wrote. A magic number is six letters and a two-digit
-    /// version. Nil unless `magic` has the same letters as `known`, the latest supported one, and a higher version.
+    /// Returns the `.newer` error if the magic number `magic` shows that a later release wrote `location`, and
+    /// otherwise nil. A magic number is six letters and a two-digit version; a newer one has the same letters as
+    /// `known`, the latest supported one, and a higher version.
     public static func newer(
         _ location: String, magic: UInt64, known: UInt64
     ) -> DatabaseError? {

@@ -18,10 +18,11 @@ public enum EscapedText {
         return String(decoding: text, as: UTF8.self)
     }
 
-    /// `text` with its control characters made visible. `keepsLayout` spares tabs and line ends.
+    /// Returns `text` with its control characters escaped for display. With `keepsLayout`, tabs and line ends stay
+    /// unchanged.
     ///
-    /// Those below 0x20 become `\xNN`. The others, which JSON allows unescaped, become `\uNNNN`, so a
-    /// JSON document keeps its meaning.
+    /// Characters below 0x20 become `\xNN`. The other control characters, which JSON allows unescaped, become `\uNNNN`,
+    /// so that a JSON document keeps its meaning.
     public static func printable(_ text: String, keepsLayout: Bool) -> String {
         guard text.unicodeScalars.contains(where: { isControl($0) && !(keepsLayout && $0 == "\n") })
         else { return text }
@@ -40,7 +41,8 @@ public enum EscapedText {
         return result
     }
 
-    /// C0 and C1 controls, and the Unicode characters that break a line or reorder its text.
+    /// Whether `scalar` is a C0 or C1 control character, DEL, or a Unicode character that breaks a line or reorders
+    /// text.
     static func isControl(_ scalar: Unicode.Scalar) -> Bool {
         switch scalar.value {
         case ..<0x20, 0x7F...0x9F, 0x2028...0x202E, 0x2066...0x2069: true

@@ -5,119 +5,137 @@
 extension FormatVersion {
     // MARK: Version 2
 
-    /// Replicas evaluate read-modify-write updates from the log, which plain keys and transactions
-    /// need.
+    /// The first format version in which replicas evaluate read-modify-write updates from the log, which plain keys and
+    /// transactions need.
     @inlinable public static var loggedUpdates: Self { .second }
-    /// Unsafe quorum recovery, and nodes that keep a retired replica's data without running it.
+    /// The first format version with unsafe quorum recovery, and in which nodes can keep a retired replica's data
+    /// without running it.
     @inlinable public static var quorumRecovery: Self { .second }
 
     // MARK: Version 3
 
-    /// Certificates, users, and authenticated identities in the audit log.
+    /// The first format version with certificates, users, and authenticated identities in the audit log.
     @inlinable public static var authentication: Self { .third }
-    /// Decisions record their kind, their subject and the command that caused them.
+    /// The first format version in which the controller's decision log records each entry's kind, its subject and the
+    /// command that caused it.
     @inlinable public static var decisionOrigins: Self { .third }
 
     // MARK: Version 4
 
-    /// Continuous data backup, and restores of tables.
+    /// The first format version with continuous data backup and table restores.
     @inlinable public static var dataBackup: Self { .fourth }
-    /// Acknowledgement and read levels per table and per request.
+    /// The first format version with write acknowledgement and read consistency levels per table and per request.
     @inlinable public static var consistencyLevels: Self { .fourth }
 
     // MARK: Version 5
 
-    /// Tables that use quorum replication instead of Raft.
+    /// The first format version with tables that use quorum replication instead of Raft.
     @inlinable public static var quorumTables: Self { .fifth }
-    /// Raft heartbeats can ask followers for a shorter lease.
+    /// The first format version in which Raft heartbeats can ask followers for a shorter lease.
     @inlinable public static var briefLeases: Self { .fifth }
-    /// A recovered group adopts the shards that the controller assigns to it.
+    /// The first format version in which a group, after an unsafe quorum recovery, adopts the shards that the
+    /// controller assigns to it.
     @inlinable public static var adoptedShards: Self { .fifth }
 
     // MARK: Version 6
 
-    /// Leaders evaluate collections and scripts, and log their effects.
+    /// The first format version with programs: leaders evaluate collection commands and scripts, and log their effects.
     @inlinable public static var programs: Self { .sixth }
-    /// Numbered databases, and flushing them.
+    /// The first format version with numbered Redis databases, and with flushing them.
     @inlinable public static var databases: Self { .sixth }
-    /// Publish and subscribe.
+    /// The first format version with Redis publish/subscribe.
     @inlinable public static var pubSub: Self { .sixth }
-    /// Quotas per user and table.
+    /// The first format version with quotas per user and table.
     @inlinable public static var quotas: Self { .sixth }
-    /// Reads of several keys in one operation, and transactions that abort on an error.
+    /// The first format version with reads of several keys in one operation, and with transactions that abort on an
+    /// error.
     @inlinable public static var multiKeyOperations: Self { .sixth }
-    /// The format version from which a hash that is converted to a table keeps its sequencer and permissions.
+    /// The first format version in which a hash that is converted to a table keeps its sequencer and permissions.
     @inlinable public static var hashConversion: Self { .sixth }
-    /// Snapshots and shard copies are pulled in sorted slices, outside the Raft log, and can resume.
+    /// The first format version in which snapshots and shard copies are pulled in sorted batches, outside the Raft log,
+    /// and can resume.
     @inlinable public static var bulkTransfers: Self { .sixth }
-    /// Scans that count keys go in the order of routed keys, which lets a node skip unchanged data.
+    /// The first format version in which scans that count keys go in the order of routed keys, which lets a node skip
+    /// unchanged data.
     @inlinable public static var incrementalCounts: Self { .sixth }
-    /// Owners of a quorum table detect that they lost acknowledged writes.
+    /// The first format version in which a quorum table's replicas detect that they have lost acknowledged writes.
     @inlinable public static var quorumRollbackDetection: Self { .sixth }
-    /// Node heartbeats report request costs, health measurements and the tables that serve transactions.
+    /// The first format version in which node heartbeats report request costs, health measurements and the tables that
+    /// serve transactions.
     @inlinable public static var loadReports: Self { .sixth }
-    /// The event log stores typed events beside their text.
+    /// The first format version in which the event log stores typed events beside their text.
     @inlinable public static var typedEvents: Self { .sixth }
-    /// A node's probation is stored in the metadata, so that it survives a controller failover.
+    /// The first format version in which the probation of a node that keeps failing is stored in the metadata, so that
+    /// it survives a controller failover.
     @inlinable public static var storedProbation: Self { .sixth }
-    /// The metadata lists the routers.
+    /// The first format version in which the metadata lists the routers.
     @inlinable public static var routerMembers: Self { .sixth }
-    /// API tokens and idempotency keys.
+    /// The first format version with API tokens and idempotency keys.
     @inlinable public static var apiTokens: Self { .sixth }
-    /// The setting `cluster.name`.
+    /// The first format version with the setting `cluster.name`.
     @inlinable public static var clusterNames: Self { .sixth }
-    /// A leader transfer can wait for approval.
+    /// The first format version in which a leader transfer can be stored as a proposal that waits for approval.
     @inlinable public static var proposedTransfers: Self { .sixth }
-    /// Two tables can exchange their names.
+    /// The first format version in which two tables can exchange their names.
     @inlinable public static var tableSwaps: Self { .sixth }
-    /// Backup destinations and intervals in the metadata, and restores from other destinations.
+    /// The first format version that stores backup destinations and intervals in the metadata, and allows restores from
+    /// other destinations.
     @inlinable public static var backupDestinations: Self { .sixth }
 
     // MARK: Version 7
 
-    /// A shard moves between groups on the same disks without a copy.
+    /// The first format version in which a shard can move between groups on the same disks without being copied.
     @inlinable public static var handovers: Self { .seventh }
-    /// Colocated tables and transaction scopes, and the reports of the tables that transactions link.
+    /// The first format version with colocated tables and transaction scopes, and in which nodes report which tables
+    /// are used together in transactions.
     @inlinable public static var colocation: Self { .seventh }
-    /// Groups compute digests of shards and check split keys.
+    /// The first format version in which groups compute digests of shards and check split keys.
     @inlinable public static var shardInspection: Self { .seventh }
-    /// Hash fields and members that are longer than a key.
+    /// The first format version in which hash fields and collection members may be longer than a key.
     @inlinable public static var largeFields: Self { .seventh }
-    /// A leader's reply names the large hashes that a router with the setting `hashes.convert` should turn into tables.
+    /// The first format version in which a leader's reply names the large hashes that a router with the setting
+    /// `hashes.convert` should turn into tables.
     @inlinable public static var conversionRequests: Self { .seventh }
-    /// `XINFO`, `MEMORY USAGE` and descriptions of large hashes.
+    /// The first format version with `XINFO`, `MEMORY USAGE` and descriptions of large hashes.
     @inlinable public static var keyIntrospection: Self { .seventh }
-    /// Nodes report the measured CPU time of requests, and tell their peers how overloaded they
-    /// are.
+    /// The first format version in which nodes report the measured CPU time of requests, and tell their peers how
+    /// overloaded they are.
     @inlinable public static var measuredLoad: Self { .seventh }
-    /// The setting `copy.rate`.
+    /// The first format version with the setting `copy.rate`.
     @inlinable public static var copyRateLimit: Self { .seventh }
-    /// Grace periods and other timers survive a controller failover.
+    /// The first format version in which grace periods and other timers survive a controller failover.
     @inlinable public static var storedTimers: Self { .seventh }
-    /// A node that returns after its replacement becomes a spare.
+    /// The first format version in which a failed node that returns after its replicas were replaced can become a
+    /// spare.
     @inlinable public static var spareReturn: Self { .seventh }
-    /// A shard's history records automatic splits and moves.
+    /// The first format version in which a shard's history records automatic splits and moves.
     @inlinable public static var shardHistory: Self { .seventh }
-    /// A decommission is an operation of the controller.
+    /// The first format version in which the controller runs a decommission as one of its multi-step operations.
     @inlinable public static var decommissions: Self { .seventh }
-    /// A program can run for longer than a router waits for other requests.
+    /// The first format version in which a program (Redis commands that a leader evaluates) may run past a router's
+    /// usual request timeout.
     @inlinable public static var longPrograms: Self { .seventh }
-    /// The effects of one program can span several log entries.
+    /// The first format version in which the writes of one program (Redis commands that a leader evaluates) can span
+    /// several log entries.
     @inlinable public static var largeCommits: Self { .seventh }
-    /// A program carries the source of each script once.
+    /// The first format version in which a program (Redis commands sent to a leader) carries each script's source only
+    /// once, however often it calls the script.
     @inlinable public static var sharedScripts: Self { .seventh }
-    /// Programs name their user, and leaders report the CPU time and written bytes that quotas charge.
+    /// The first format version in which programs (Redis commands sent to a leader) name their user, and leaders report
+    /// the CPU time and written bytes to charge to quotas.
     @inlinable public static var fairShares: Self { .seventh }
-    /// Access rules can name a database.
+    /// The first format version in which access rules can name a database.
     @inlinable public static var databasePermissions: Self { .seventh }
-    /// Routers and leaders count the requests that a sharded database would refuse.
+    /// The first format version in which routers and leaders count the requests that would be refused if their database
+    /// were sharded.
     @inlinable public static var shardingVerdicts: Self { .seventh }
-    /// A blocked command stays registered at its leader until a write wakes it or its router cancels it.
+    /// The first format version in which a blocked command stays registered at its leader until a write wakes it or its
+    /// router cancels it.
     @inlinable public static var registeredWaits: Self { .seventh }
-    /// Subscriptions continue at a new hub, and belong to a user.
+    /// The first format version in which subscriptions survive a change of the pub/sub hub, and belong to a user.
     @inlinable public static var hubHandovers: Self { .seventh }
-    /// The consumer groups of streams.
+    /// The first format version with consumer groups for Redis streams.
     @inlinable public static var consumerGroups: Self { .seventh }
-    /// `KEYS`, `SCAN` and `DBSIZE` in scripts and transactions.
+    /// The first format version that allows `KEYS`, `SCAN` and `DBSIZE` in scripts and transactions.
     @inlinable public static var keyspacePrograms: Self { .seventh }
 }

@@ -2,14 +2,14 @@
 /// supports. It writes those of the finalized version, which advances once all daemons support the next. Each release
 /// with new formats adds a case; released versions are frozen.
 public enum FormatVersion: UInt8, Comparable, CaseIterable, Sendable {
-    /// Release 0.1, which predates format versions.
+    /// The formats of release 0.1, which predates format versions.
     case first = 1
     case second = 2
     case third = 3
     case fourth = 4
-    /// Release 0.3.
+    /// The highest format version of release 0.3.
     case fifth = 5
-    /// Release 0.4.
+    /// The highest format version of release 0.4.
     case sixth = 6
     case seventh = 7
 
@@ -33,7 +33,8 @@ public struct FormatVersionRange: Hashable, Sendable {
         self.highest = highest
     }
 
-    /// The versions that this program supports in a cluster at `formatVersion`: from that one up to its highest.
+    /// Returns the range of format versions that this program supports in a cluster at `formatVersion`: from
+    /// `formatVersion` up to `FormatVersion.highest`.
     public static func supported(from formatVersion: FormatVersion = .first) -> FormatVersionRange {
         FormatVersionRange(lowest: formatVersion.rawValue, highest: FormatVersion.highest.rawValue)
     }
@@ -50,7 +51,7 @@ public struct FormatVersionMarker: Hashable, Sendable {
     public static let key = Bytes("level".utf8)
 
     public var formatVersion: UInt8
-    /// The version of the program that raised the format version.
+    /// The release version of the program that raised the format version.
     public var version: String
 
     public init(formatVersion: UInt8, version: String) {

@@ -2,12 +2,13 @@
 
 /// A glob pattern that matches in one pass over the text, without backtracking.
 public struct GlobPattern: Hashable, Sendable {
-    /// The most characters from the first to the last wildcard of a pattern from a client. A class counts as one and
-    /// `*` as none. It bounds the matching work per byte of text to four machine words.
+    /// The most characters that a client's pattern may have from its first wildcard to its last. A character class
+    /// counts as one, and `*` as none. The limit keeps the matcher's state, which is updated for each byte of text,
+    /// within four machine words.
     public static let wildcardSpanMax = 255
 
     public let bytes: Bytes
-    /// The literal text before the first wildcard and after the last, unescaped.
+    /// The unescaped literal text before the first wildcard; `tail` is the text after the last.
     private let head: Bytes
     private let tail: Bytes
     private let middle: GlobAutomaton
@@ -48,7 +49,7 @@ public struct GlobPattern: Hashable, Sendable {
 
 /// A parsed pattern: a literal `head` and `tail`, and the one-byte `elements` and `stars` between them.
 private struct GlobSyntax {
-    /// Matches one byte.
+    /// A part of a pattern that matches exactly one byte: a literal, `?` or a character class.
     struct Element {
         /// The byte values that the element lists, sorted and disjoint. With `isNegated`, it matches all others.
         var ranges: [ClosedRange<UInt8>]
@@ -122,7 +123,8 @@ private struct GlobSyntax {
 /// `n` elements.
 private struct GlobAutomaton: Sendable {
     private let elementCount: Int
-    /// The states that a star keeps active, as a bit set of 64 states per word.
+    /// The bit set of the states that are followed by a `*` in the pattern, and so stay active on any byte. Each word
+    /// holds 64 states.
     private var loops: [UInt64]
     /// The bit set of the states whose element is negated, and so matches the bytes that it does not list.
     private var negated: [UInt64]

@@ -31,7 +31,7 @@ public enum HexText {
         String(decoding: ascii(bytes), as: UTF8.self)
     }
 
-    /// Returns the digits as ASCII bytes, after `prefix`.
+    /// Returns `prefix` followed by the lower-case hexadecimal digits of `bytes`, as ASCII.
     public static func ascii(_ bytes: Bytes, prefix: consuming Bytes = []) -> Bytes {
         var text = prefix
         text.reserveCapacity(text.count + 2 * bytes.count)

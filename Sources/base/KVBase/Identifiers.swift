@@ -16,7 +16,7 @@ extension IntegerIdentity {
     @inlinable
     public static func < (left: Self, right: Self) -> Bool { left.rawValue < right.rawValue }
     public var description: String { String(rawValue) }
-    /// Zero is never issued; it stands for "none" where an optional would cost space.
+    /// The value zero, which is never issued. It stands for "none" where an optional would cost space.
     @inlinable
     public static var none: Self { Self(rawValue: 0) }
     @inlinable

@@ -4,7 +4,8 @@
 public typealias Bytes = [UInt8]
 
 extension Bytes {
-    /// `withUnsafeBytes` for a body with a typed error.
+    /// Calls `body` with a pointer to the bytes, like `withUnsafeBytes`, but keeps the type of the error that it
+    /// throws.
     @inlinable
     public func withRawBytes<Result>(
         _ body: (UnsafeRawBufferPointer) throws(DatabaseError) -> Result

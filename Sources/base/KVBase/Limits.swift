@@ -4,7 +4,7 @@
 public enum Limits {
     // MARK: Accepted
 
-    /// The longest key and the longest value, in bytes.
+    /// The longest key, in bytes; `valueBytesMax` is the longest value.
     public static let keyBytesMax = 1 << 20
     public static let valueBytesMax = 1 << 20
     /// Longest table name, in bytes; see `isValidTableName`.
@@ -13,30 +13,32 @@ public enum Limits {
     public static let commandFieldsMax = 65_536
     /// Most bytes of one client command, all arguments together.
     public static let commandBytesMax = 64 << 20
-    /// The limits on the size and the number of operations of a transaction that is not a program.
+    /// The most bytes of a transaction that is logged as a list of operations, rather than evaluated by the leader as a
+    /// program. `atomicOperationsMax` is the most operations in such a transaction.
     public static let atomicBytesMax = 4 << 20
     public static let atomicOperationsMax = 4_096
-    /// The size limit of the commands that a leader evaluates in one program, and also of their
-    /// replies.
+    /// The most bytes of the Redis commands that a leader evaluates for one request (a program). The same limit applies
+    /// to their replies.
     public static let programBytesMax = 8 << 20
     /// The most bytes of records and pages that one evaluated command, transaction or script may
     /// write if its effects must fit into one log entry.
     public static let programWriteBytesMax = 6 << 20
-    /// An inline hash that exceeds this size is promoted to a table.
+    /// The most bytes of a hash in database 0 that is stored inline, in a single record. A larger hash is stored in
+    /// pages or converted to a table.
     public static let smallHashBytes = 32 << 10
-    /// The default and the maximum number of records in one page of a listing.
+    /// The default number of records in one page of a listing; `listPageMax` is the maximum.
     public static let listPageDefault = 500
     public static let listPageMax = 10_000
-    /// The most tables in a cluster, and the most shards that a table may be created with.
+    /// The most tables in a cluster; `initialShardsMax` is the most shards that a table may be created with.
     public static let tablesMax = 10_000
     public static let initialShardsMax = 4_096
-    /// Most bytes of a new table's split points.
+    /// The most bytes of all split keys that a table is created with.
     public static let splitBytesMax = 4 << 20
-    /// The most shards of one group, and the most bytes of its list of shards, including their boundary keys. That list
-    /// must fit one frame, with space left for records.
+    /// The most shards of one group. `groupStateBytesMax` is the most bytes of the group's list of shards, including
+    /// their boundary keys; that list must fit one frame, with space left for records.
     public static let groupShardsMax = 16_384
     public static let groupStateBytesMax = 11 << 20
-    /// Longest name of a node or controller, and longest zone or address of a node, in bytes.
+    /// The longest name of a node or controller, in bytes; `nodeTextBytesMax` is the longest zone or address of a node.
     public static let daemonNameBytesMax = 128
     public static let nodeTextBytesMax = 1_024
     /// Most data directories of a node.
@@ -46,11 +48,10 @@ public enum Limits {
 
     /// The size limit of a frame between daemons, which fits many records of the largest size.
     public static let frameBytesMax = 16 << 20
-    /// The approximate size of the pieces into which large messages are divided: node commands,
-    /// shard reports, map updates and admin responses. No element exceeds 3 MiB, so a piece fits a
-    /// frame.
+    /// The approximate size in bytes of the pieces into which large messages are divided: node commands, shard reports,
+    /// map updates and admin responses. No single element of these exceeds 3 MiB, so a piece always fits a frame.
     public static let pieceBytesMax = 4 << 20
-    /// The most bytes of a response to an operator's tool, over all its pieces.
+    /// The most bytes of an admin response to an operator's tool, summed over all the frames that carry it.
     public static let responseBytesMax = 128 << 20
     /// The size limit of a list request, which holds two keys and the ids of all shards of a table.
     public static let listRequestBytesMax = 2 * keyBytesMax + (64 << 10)

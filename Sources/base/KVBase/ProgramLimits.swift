@@ -11,7 +11,7 @@ public struct ProgramLimits: Hashable, Sendable {
         self.memoryBytes = memoryBytes
     }
 
-    /// The lower limit of each kind.
+    /// Returns limits with the lower CPU time and the lower memory limit of this value and `other`.
     public func capped(at other: ProgramLimits) -> ProgramLimits {
         ProgramLimits(
             cpuTime: min(cpuTime, other.cpuTime), memoryBytes: min(memoryBytes, other.memoryBytes))

@@ -1,7 +1,7 @@
 // Sequencers: the 16-byte versions of records, issued by a hybrid logical clock.
 
-/// The version of a record: 8 bytes of wall-clock nanoseconds, 4 of counter, 4 of node id. The
-/// highest wins. Issued by a group's leader only; never repeated, never going back within a group.
+/// The version of a record: 8 bytes of wall-clock nanoseconds, 4 of counter, 4 of node ID. A higher sequencer is newer.
+/// In a Raft group, only the leader issues sequencers, and they never repeat or decrease.
 public struct Sequencer: Hashable, Comparable, Sendable, CustomStringConvertible {
     /// Nanoseconds since 1970 of the hybrid clock: at least the wall clock when issued, more when
     /// the wall clock stood still or went back.
@@ -47,10 +47,10 @@ public struct Sequencer: Hashable, Comparable, Sendable, CustomStringConvertible
     }
 }
 
-/// Issues sequencers for one group's leader.
+/// A hybrid logical clock that issues sequencers, for a Raft group's leader or for writes to a quorum table.
 ///
-/// Invariant: every issued sequencer is higher than `floor`, and `floor` never goes down, whatever
-/// the wall clock does.
+/// Invariant: every issued sequencer is higher than the previous `floor`, and `floor` never goes down, whatever the
+/// wall clock does.
 public struct SequencerClock: Sendable {
     public let node: NodeID
     /// The highest sequencer seen: issued here, applied from the log, or handed over with a shard.

@@ -32,8 +32,8 @@ public enum Shell {
         kvctl(words: command.split(separator: " ").map(String.init) + arguments, flags: flags)
     }
 
-    /// Builds a kvctl command line from `words`, the command's name and positional arguments. If
-    /// one of these looks like a flag, it goes behind `--`.
+    /// Builds a shell-quoted kvctl command line from `words` (the command's name and positional arguments) and `flags`.
+    /// If a word looks like a flag, it and the following words are placed after `--`.
     public static func kvctl(words: [String], flags: [String]) -> String {
         let leading = words.prefix { $0.utf8.first != UInt8(ascii: "-") }
         var line = ["kvctl"] + leading + flags
@@ -41,8 +41,8 @@ public enum Shell {
         return line.map(quote).joined(separator: " ")
     }
 
-    /// Splits a line of quoted words without control characters into its arguments. Nil if `quote`
-    /// would not have written it this way.
+    /// Splits a command line that was built with `quote` back into its unquoted words. Returns nil if `quote` would
+    /// have written them differently. Words with control characters are not supported.
     public static func words(in line: String) -> [String]? {
         var words = [""]
         var (isQuoted, isEscaped) = (false, false)

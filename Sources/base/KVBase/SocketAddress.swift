@@ -48,7 +48,8 @@ public struct SocketAddress: Hashable, Sendable, CustomStringConvertible {
             || host.hasPrefix("127.") && host.utf8.allSatisfy { $0 < 0x3A }
     }
 
-    /// The address at which others reach this listener, if they reach its machine at `host`.
+    /// Returns the address at which others can connect to this listener: a wildcard host is replaced by `host`, and any
+    /// other address is returned unchanged.
     public func reached(at host: String) -> SocketAddress {
         isEveryInterface ? SocketAddress(host: host, port: port) : self
     }

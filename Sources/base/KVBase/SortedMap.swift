@@ -48,7 +48,7 @@ public struct SortedMap: Sendable {
         return withEntry(at: position) { _, value in body(value) }
     }
 
-    /// The first entry whose key is not below `key`.
+    /// Returns the position of the first entry whose key is at or after `key`, or the end position if there is none.
     public func lowerBound(_ key: UnsafeRawBufferPointer) -> Position {
         // The last chunk whose first key is at most `key` is the only one that can hold it.
         let low = chunks.partitioningIndex { $0[0].withKey { compareBytes($0, key) } > 0 }
@@ -136,7 +136,7 @@ public struct SortedMap: Sendable {
         return true
     }
 
-    /// Removes all records with `from <= key < to`; `to == nil`: to the end.
+    /// Removes all records with `from <= key < to`. A nil `to` is unbounded.
     public mutating func removeRange(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer?) {
         let first = lowerBound(from)
         let last = to.map { lowerBound($0) } ?? Position(chunk: chunks.count, slot: 0)

@@ -7,7 +7,7 @@ public struct Timestamp: Hashable, Comparable, Sendable {
     /// Later than every real time. It means that there is no deadline.
     public static let never = Timestamp(milliseconds: .max)
 
-    /// The time of a sequencer, which may be ahead of every clock.
+    /// Creates the timestamp of a sequencer's time, rounded down to the millisecond. It may be ahead of the wall clock.
     public init(_ sequencer: Sequencer) { milliseconds = sequencer.time / 1_000_000 }
 
     /// The time in RFC 3339 form, in UTC: `2026-03-01T12:00:00.250Z`.

@@ -8,7 +8,7 @@ import KVBase
 /// `@unchecked`: one thread at a time calls it.
 public final class Helpers: @unchecked Sendable {
     public let countMax: Int
-    /// The number of processors available to the helpers and their owner.
+    /// The number of processors available to the helper threads and the thread that gives them work.
     public let processors: Int
     private let name: String
     private let offers = Offers()
@@ -26,8 +26,8 @@ public final class Helpers: @unchecked Sendable {
         for thread in threads { thread.join() }
     }
 
-    /// Offers `work` to up to `count` helpers, and returns at once. It may be that none takes it,
-    /// so the owner must be able to do all the work.
+    /// Queues `work` to be run by up to `count` helper threads, once each, and returns at once. Possibly no helper runs
+    /// it in time, so the caller must be able to do all the work itself.
     public func offer(to count: Int, _ work: @escaping @Sendable () -> Void) {
         guard Host.virtual == nil else {
             // A simulation has a single thread.
@@ -43,8 +43,8 @@ public final class Helpers: @unchecked Sendable {
         offers.add(work, copies: min(count, threads.count))
     }
 
-    /// Runs `work` for each of `0..<parts`, aided by up to `count` helpers. Returns when all is
-    /// done, with the time that the owner spent waiting for helpers at the end.
+    /// Calls `work` for each index in `0..<parts`, on the calling thread and up to `count` helper threads. Returns when
+    /// all parts are done; the result is how long the caller waited for helpers after finishing its own share.
     public func share(parts: Int, with count: Int, _ work: (Int) -> Void) -> Nanoseconds {
         guard count > 0, parts > 0 else {
             for part in 0..<parts { work(part) }
@@ -60,7 +60,7 @@ public final class Helpers: @unchecked Sendable {
         }
     }
 
-    /// Withdraws all offers, and waits for the helpers that have started one.
+    /// Discards the offered work that no helper thread has started, and waits until the helpers have finished the rest.
     public func withdrawAll() { offers.withdrawAll() }
 }
 
@@ -68,12 +68,14 @@ public final class Helpers: @unchecked Sendable {
 ///
 /// `@unchecked`: the monitor guards all mutable state.
 private final class Offers: @unchecked Sendable {
-    /// The limit on queued offers, which is reached only if helpers hang.
+    /// The most work items that may be queued for helper threads; further ones are dropped. It is reached only if
+    /// helpers hang.
     private static let countMax = 1_024
 
     private let monitor = Monitor()
     private let lastEnded = Semaphore()
-    /// One entry for each helper that is wanted, oldest first.
+    /// The work that no helper thread has started yet, oldest first. Work offered to several helpers appears once for
+    /// each.
     private var waiting: [@Sendable () -> Void] = []
     private var working = 0
     private var isAwaited = false

@@ -4,7 +4,8 @@ import Glibc
 import KVBase
 import Synchronization
 
-/// The machine on which the calling thread runs.
+/// The source of clocks and random seeds for the calling thread: the operating system or, in a simulation, a
+/// `VirtualHost`.
 public enum Host {
     public enum Clock: Sendable {
         /// Monotonic; stops while the machine is suspended.

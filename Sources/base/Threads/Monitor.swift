@@ -40,7 +40,8 @@ public final class Monitor: @unchecked Sendable {
     /// The caller must hold the lock.
     public func wait() { pthread_cond_wait(condition, mutex) }
 
-    /// Like `wait`, but returns false once the monotonic clock reaches `end`.
+    /// Releases the lock until woken, like `wait()`, but at most until the monotonic clock reaches `end`. Returns false
+    /// on a timeout.
     func wait(until end: Instant) -> Bool {
         var time = timespec()
         time.tv_sec = Int(end.nanoseconds / 1_000_000_000)

@@ -14,10 +14,10 @@ public final class Semaphore: @unchecked Sendable {
         storage.deallocate()
     }
 
-    /// Ends one current or future wait.
+    /// Increments the count, which lets one current or future `wait` return.
     public func signal() { sem_post(storage) }
 
-    /// Waits for a signal that no other wait has used.
+    /// Blocks until the count is positive, and then decrements it.
     public func wait() {
         while sem_wait(storage) != 0, errno == EINTR {}
     }

@@ -19,7 +19,8 @@ final class SharedParts: @unchecked Sendable {
     private let done = Atomic<Int>(0)
     private let allDone = Semaphore()
 
-    /// `count` must be at least one, and `work` must stay valid until `wait` has returned.
+    /// Prepares to run `work` for each index in `0..<count`. `count` must be at least one, and `work` must stay valid
+    /// until `wait` has returned.
     init(count: Int, _ work: UnsafePointer<(Int) -> Void>) {
         (self.count, self.work) = (count, work)
     }

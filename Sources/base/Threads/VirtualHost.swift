@@ -11,6 +11,7 @@ public protocol VirtualHost: AnyObject {
 public protocol VirtualWorker: AnyObject, Sendable {
     /// Runs `job` as a later event, after all earlier jobs.
     func submit(_ job: @escaping WorkerThread.Job)
-    /// Runs or drops the queued jobs before it returns, and ignores later ones.
+    /// Ends the worker. Before it returns, it runs the queued jobs if `runningQueuedJobs` is set, and otherwise drops
+    /// them. Later jobs are ignored.
     func end(runningQueuedJobs: Bool)
 }

@@ -4,7 +4,7 @@ import Glibc
 import KVBase
 import Synchronization
 
-/// Runs jobs in order on a dedicated thread. A job must deliver its own result.
+/// Runs jobs in order on a dedicated thread. Jobs return nothing, so each must pass its result to whoever needs it.
 public final class WorkerThread: Sendable {
     public typealias Job = @Sendable () -> Void
 
@@ -20,7 +20,7 @@ public final class WorkerThread: Sendable {
     private let state = Mutex(State())
     private let wakeUp = Semaphore()
     private let thread: Mutex<NamedThread?>
-    /// Replaces the thread in a simulation.
+    /// In a simulation, the simulated worker that runs the jobs instead of a real thread; otherwise nil.
     private let virtual: (any VirtualWorker)?
 
     /// Starts the thread, or throws if none can be created. `isBackground` lowers its CPU priority.
@@ -36,8 +36,8 @@ public final class WorkerThread: Sendable {
         thread.withLock { $0 = started }
     }
 
-    /// Queues `job`, unless the worker is ending. The owners queue at most a few jobs of a kind at
-    /// a time, which bounds the queue.
+    /// Queues `job`, or drops it if the worker is ending. The queue has no limit, so callers queue at most a few jobs
+    /// of a kind at a time.
     public func submit(_ job: @escaping Job) {
         if let virtual { return virtual.submit(job) }
         state.withLock { state in
@@ -46,10 +46,10 @@ public final class WorkerThread: Sendable {
         wakeUp.signal()
     }
 
-    /// Runs the queued jobs and ends the thread. Later calls do nothing.
+    /// Runs the queued jobs, and waits for the thread to end. Later calls do nothing.
     public func finish() { end(runningQueuedJobs: true) }
 
-    /// Ends the thread after the current job, and drops the queued ones.
+    /// Drops the queued jobs, and waits for the thread to end after its current job.
     public func close() { end(runningQueuedJobs: false) }
 
     private func end(runningQueuedJobs: Bool) {

@@ -32,7 +32,7 @@ public struct APIReply<Body: Decodable> {
 }
 
 extension APIReply where Body == StartedView {
-    /// The operation that the request started, both decoded and as JSON.
+    /// The operation that the request started, both decoded and as JSON; nil if the response names none.
     public var started: APIReply<OperationView>? {
         body.operation.map { APIReply<OperationView>(body: $0, json: json["operation"]) }
     }
@@ -61,7 +61,7 @@ extension AdminClient {
         return try APIReply(call(Request.endpoint.verb, .object(arguments), deadline: deadline))
     }
 
-    /// The undecoded response, for callers that only print or store it.
+    /// Sends `request` and returns the response as undecoded JSON, for callers that only print or store it.
     public func document<Request: APIRequest>(_ request: Request, deadline: Deadline)
         throws(ClientError) -> JSONValue
     {

@@ -6,8 +6,9 @@ import KVBase
 import WireProtocol
 
 public enum ClientHandshake {
-    /// Exchanges hello frames, and returns the daemon's after checking it against the daemon's certificate. Bytes that
-    /// follow it remain in `received`.
+    /// Sends this client's hello frame, and returns the daemon's hello. Throws if the daemon has presented a
+    /// certificate that does not match the identity in its hello. Bytes that arrive after the hello remain in
+    /// `received`.
     static func exchange(
         _ socket: BlockingSocket, _ received: inout Bytes, as role: Hello.Role = .operatorTool,
         deadline: Deadline

@@ -16,7 +16,7 @@ public struct ClientIdentity: Sendable {
     private let certificate: Certificate
     private let key: PrivateKey
 
-    /// The identity of a client that has the CA root secret but no certificate.
+    /// The identity under which a client that has the CA root secret but no certificate signs a certificate for itself.
     private static let rootSecretIdentity = Identity(.controller, "seal")
 
     /// Reads the certificate and key from `directory`. Throws `.notFound` if the files cannot be read, and
@@ -101,7 +101,9 @@ public struct ClientIdentity: Sendable {
         SignedAuthorization.make(method, path, certificate, key, now: UInt64(time(nil)))
     }
 
-    /// Signs a one-hour certificate with the CA root secret, if any, so that a controller's files work after expiry.
+    /// Uses the CA root secret in `content` to sign a certificate for `identity` that expires in an hour, and returns
+    /// it with the CA's certificate. This keeps a controller's files usable after its own certificate has expired.
+    /// Returns nil without a root secret that matches the current CA.
     private static func sign(
         _ identity: Identity, _ key: PrivateKey, _ content: SecurityDirectory.Content, at now: Int64
     ) -> [Certificate]? {

@@ -79,8 +79,9 @@ public final class ControllerClient {
         }
     }
 
-    /// Connects to the active controller with the highest term. After a metadata restore, a former controller may still
-    /// claim to be active, although no node obeys it.
+    /// Asks every address whether its controller is active, and returns a connection to the active one with the highest
+    /// term, or nil if there is none. After a metadata restore, a former controller may still claim to be active,
+    /// although no node obeys it.
     private func connectToNewest(_ deadline: Deadline) -> ControllerConnection? {
         var newest: (term: UInt64, connection: ControllerConnection)?
         for address in addresses {

@@ -9,13 +9,16 @@ import Threads
 public struct DaemonPage: Sendable {
     public var name: String
     public var page: JSONValue
-    /// How many milliseconds the daemon's clock is ahead of this machine's, or 0 if the page has no timestamp.
+    /// How many milliseconds the daemon's clock is ahead of this machine's; negative if it is behind. It is 0 if the
+    /// page has no timestamp or the difference is below `leadMin`.
     let lead: Int
 
-    /// A smaller clock difference, in milliseconds, is ignored because the response's delay could explain it.
+    /// The smallest difference between a daemon's clock and this machine's that is corrected, in milliseconds. The
+    /// response's delay could explain a smaller one.
     private static let leadMin = 5_000
 
-    /// `clock` is the time at which the page arrived, in milliseconds since 1970.
+    /// Wraps the JSON `page` of the daemon `name`, and computes the offset of that daemon's clock. `clock` is the local
+    /// time at which the page arrived, in milliseconds since 1970.
     init(name: String, page: JSONValue, clock: Int = DaemonPage.wallClock) {
         (self.name, self.page) = (name, page)
         let lead = max(0, page["now"].int ?? clock) - clock
@@ -77,11 +80,11 @@ public struct DaemonPage: Sendable {
 public enum SlowRequests {
     /// The number of slow requests that each router keeps.
     public static let keptMax = 128
-    /// Routers truncate a client's name to this length.
+    /// The length in bytes to which routers truncate a client's name in a slow request.
     public static let clientBytesMax = 128
 
-    /// Returns the time from which all routers' lists of slow requests are complete, in milliseconds since 1970, or nil
-    /// if no list is full yet.
+    /// Returns the time before which some router may have dropped slow requests because its list was full, in
+    /// milliseconds since 1970. Returns nil if no router's list is full.
     public static func keptSince(_ routers: [DaemonPage]) -> Int? {
         routers.map(\.slowRequests).filter { $0.count >= keptMax }
             .compactMap { $0.first?.at }.max()
@@ -97,13 +100,15 @@ public enum SlowRequests {
         [request.client, request.user, request.address].first { !$0.isEmpty }
     }
 
-    /// Returns the node on which the request spent the most time, or nil if it spent longer waiting for a node.
+    /// Returns the node of the request's longest attempt, or its `node` if no attempts were recorded. Returns nil if
+    /// the longest attempt was a wait while no node was available.
     public static func slowestNode(of request: SlowRequestView) -> String? {
         let longest = request.tried.max { $0.tookMillis < $1.tookMillis }
         return (longest?.node ?? request.node).value
     }
 
-    /// Returns the slow requests of all routers, newest last. `since` is in milliseconds since 1970.
+    /// Returns the `limit` newest slow requests of all routers, oldest first. It includes only requests at or after
+    /// `since` (milliseconds since 1970) and, unless `table` is nil, only those on that table.
     public static func list(
         _ routers: [DaemonPage], since: UInt64, table: String?, limit: Int
     ) -> [SlowRequestView] {

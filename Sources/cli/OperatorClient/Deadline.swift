@@ -15,7 +15,7 @@ public struct Deadline: Sendable {
 
     init(nanoseconds: UInt64) { self.nanoseconds = nanoseconds }
 
-    /// The earlier of this one and `seconds` from now.
+    /// Returns this deadline or a deadline `seconds` from now, whichever is earlier.
     public func limited(toSeconds seconds: Double) -> Deadline {
         Deadline(nanoseconds: min(nanoseconds, Deadline(seconds: seconds).nanoseconds))
     }

@@ -3,7 +3,8 @@
 import AdminAPI
 import ShardCore
 
-/// The largest and the fastest-growing keys. Tables count as keys, because clients see a table as a hash of database 0.
+/// The largest and the fastest-growing keys of a cluster. Large tables are listed as keys too, because clients see a
+/// table as a hash in database 0.
 struct KeyLists {
     let largest: [WhoView.Key]
     let growing: [WhoView.Key]
