@@ -4,12 +4,14 @@ import KVBase
 import ShardCore
 
 struct NodeTimeShares {
-    /// The CPU time that one unit of request weight costs, in nanoseconds.
+    /// The measured CPU time per unit of request weight, in nanoseconds. Weight is the estimated cost of untimed
+    /// requests.
     private let price: Double
-    /// The work of all pages, in nanoseconds per second.
+    /// The node CPU time that all summed `/debug/who` pages report, in nanoseconds per second.
     private var total = 0.0
 
-    /// Sums the work on `pages`, the `/debug/who` pages of all routers or of all nodes, at `price` per unit of weight.
+    /// Sums the node CPU time on `pages`, the `/debug/who` pages of all routers or of all nodes. `price` converts the
+    /// estimated cost (weight) of untimed requests to CPU time.
     init(of pages: [JSONValue], price: RequestPrice) {
         self.price = Double(price.permille) / 1_000
         total = pages.reduce(0) { sum, page in
@@ -17,7 +19,8 @@ struct NodeTimeShares {
         }
     }
 
-    /// Returns the CPU time per unit of request weight that the nodes measured, or the nominal price if none did.
+    /// Returns the ratio of the measured CPU time of untimed requests to their estimated cost (weight), from the nodes'
+    /// `/debug/who` pages. Returns the nominal price if the pages report neither.
     static func price(of nodes: [JSONValue]) -> RequestPrice {
         var (cpuTime, weight) = (0.0, 0.0)
         for page in nodes {
@@ -48,6 +51,7 @@ struct NodeTimeShares {
 extension JSONValue {
     /// The period that a `/debug/who` page covers.
     var spanSeconds: Double { Swift.max((self["span_ms"].number ?? 0) / 1_000, 0.001) }
-    /// The entries of a `/debug/who` page for named tables, and the one for all others. They cover all its requests.
+    /// The per-table entries of a `/debug/who` page, followed by the entry that sums all unlisted tables. Together they
+    /// cover all requests that the page counts.
     var tableLines: [JSONValue] { self["tables"].elements + [self["other_tables"]] }
 }

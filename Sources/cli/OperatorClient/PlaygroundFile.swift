@@ -93,7 +93,7 @@ public struct PlaygroundFile: Decodable, Hashable, Sendable {
         self.controllers = controllers
     }
 
-    /// Reads the file in `directory`.
+    /// Reads `playground.json` in `directory`. Throws if it is missing, damaged or in a newer format.
     public init(directory: String) throws(ClientError) {
         let path = directory + "/" + Self.fileName
         guard let data = FileManager.default.contents(atPath: path) else {
@@ -131,7 +131,8 @@ public struct PlaygroundFile: Decodable, Hashable, Sendable {
 }
 
 extension PlaygroundFile {
-    /// The file's content; every field is there, a missing pid as null.
+    /// The content of `playground.json`. A nil pid is written as null; `prometheus`, `identity` and `version` are
+    /// omitted if nil.
     public var json: JSONValue {
         var fields: [String: JSONValue] = [
             "routers": .array(

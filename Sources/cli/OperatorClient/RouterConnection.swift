@@ -18,7 +18,7 @@ public final class RouterConnection {
             address: address, security: identity?.context, checksHost: true, deadline: deadline)
     }
 
-    /// Connects to a Redis server, which is no part of the cluster. The caller logs in.
+    /// Connects to an external Redis server rather than a router. The caller must send `AUTH` itself if it is needed.
     public init(redis address: String, tls: TLSContext?, deadline: Deadline) throws(ClientError) {
         password = nil
         // The longest value that Redis accepts by default.
@@ -27,8 +27,9 @@ public final class RouterConnection {
             address: address, security: tls, checksHost: true, deadline: deadline)
     }
 
-    /// Sends a command and waits for its reply. An error reply is thrown as `.answered`, with the code that its first
-    /// word stands for and the whole line as the message.
+    /// Sends a command and waits for its reply. If the router demands authentication and a password is set,
+    /// authenticates and retries once. An error reply is thrown as `.answered`, with the code for its first word and
+    /// the whole line as the message.
     public func call(_ arguments: [Bytes], deadline: Deadline) throws(ClientError) -> RESPReply {
         do throws(ClientError) {
             return try exchange(arguments, deadline: deadline)
@@ -78,7 +79,7 @@ public final class RouterConnection {
         }
     }
 
-    /// The code that a typed error line stands for.
+    /// Maps the first word of a Redis error reply, such as `TRYAGAIN`, to an error code. Other words map to `.refused`.
     private static func code(of line: String) -> ErrorCode {
         switch line.prefix(while: { $0 != " " }) {
         case "TOOLARGE": .tooLarge

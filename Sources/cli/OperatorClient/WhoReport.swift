@@ -4,10 +4,11 @@ import AdminAPI
 public struct WhoReport {
     public struct Line {
         public var name: [String]
-        /// The share of the time that all routers, or all nodes, spent on requests, in percent.
+        /// This entry's share of the time that all routers spent on requests, in percent. `nodes` is the same for all
+        /// nodes.
         public var routers = 0.0
         public var nodes = 0.0
-        /// The rates per second, as the routers count them.
+        /// Operations per second, as counted by the routers. The next three properties are also rates per second.
         public var operations = 0.0
         public var records = 0.0
         public var receivedBytes = 0.0
@@ -113,14 +114,15 @@ public struct WhoReport {
         return commands.values.sorted { ($1.nodesPercent, $0.name) < ($0.nodesPercent, $1.name) }
     }
 
-    /// The estimated work of all routers, per second.
+    /// Returns the estimated work (`effort`) per second, summed over the routers' `/debug/who` pages.
     private static func effort(_ pages: [JSONValue]) -> Double {
         pages.reduce(0) { sum, page in
             sum + page.tableLines.reduce(0) { $0 + ($1["effort"].number ?? 0) } / page.spanSeconds
         }
     }
 
-    /// Returns the percentage of the total effort per second, `all`, that one unit of effort on this page represents.
+    /// Returns the factor that converts an `effort` value on a router's `/debug/who` page to a percentage of `all`, the
+    /// total effort per second of all routers.
     private static func share(of page: JSONValue, in all: Double) -> Double {
         all > 0 ? 100 / page.spanSeconds / all : 0
     }

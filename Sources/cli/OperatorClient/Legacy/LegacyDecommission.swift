@@ -6,11 +6,13 @@ import AdminAPI
 public struct LegacyDecommission<Client: DecommissionClient> {
     public typealias Failure = Client.Failure
 
-    /// How often a drain is tried. One refusal is not final: a blocking operation may start and end between polls.
+    /// The maximum number of attempts to start the drain of a node. One refusal is not final: a blocking operation may
+    /// start and end between polls.
     private static var attemptsMax: Int { 15 }
 
     private let client: Client
-    /// The nodes that this run has changed, as they were before.
+    /// The original weight and spare status of each node that this run has excluded from placement, kept for a
+    /// rollback.
     private var originals: [LeavingNode] = []
     private var hasStartedDrain = false
     /// Whether `run` was refused before any drain started, and has undone its changes.
@@ -18,7 +20,8 @@ public struct LegacyDecommission<Client: DecommissionClient> {
 
     public init(_ client: Client) { self.client = client }
 
-    /// Drains the nodes in the given order. None of them receives the replicas of another.
+    /// Excludes all the named nodes from placement, so that none receives the replicas of another, and then drains them
+    /// in order. If the cluster refuses before any drain has started, their weights and spare status are restored.
     public mutating func run(_ names: [String]) throws(Failure) {
         do throws(Failure) {
             try excludeFromPlacement(names)
@@ -79,7 +82,8 @@ public struct LegacyDecommission<Client: DecommissionClient> {
         }
     }
 
-    /// Starts a drain if one is needed and none runs. Returns what to wait for, or nil once the node is empty.
+    /// Starts a drain of the node `name` if it has replicas and is not being drained. Returns what to wait for, or nil
+    /// once the node is empty and no operation involves it. Counts tries in `attempts`, and throws at `attemptsMax`.
     private mutating func advanceDrain(of name: String, attempts: inout Int) throws(Failure)
         -> DrainWait?
     {
@@ -118,7 +122,7 @@ public struct LegacyDecommission<Client: DecommissionClient> {
     }
 }
 
-/// The placement of a node before its decommission.
+/// A node that is to be decommissioned, with its original placement weight and spare status.
 public struct LeavingNode {
     let name: String
     let weight: Int
@@ -159,12 +163,13 @@ public protocol DecommissionClient {
     func nodes() throws(Failure) -> [LeavingNode]
     func setWeight(of name: String, to weight: Int) throws(Failure)
     func setSpare(_ name: String, to isSpare: Bool) throws(Failure)
-    /// Throws if the other nodes cannot hold the replicas of these.
+    /// Throws if the remaining nodes cannot hold the replicas of the nodes `names`.
     func check(_ names: [String]) throws(Failure)
     /// The node's replica count, and the running operations that may block its drain. The operations must be read
     /// first: if one ends in between, the count shows its result.
     func inspect(_ name: String) throws(Failure) -> (operations: [OperationView], replicas: Int)
-    /// Starts draining the node. Returns the operation if the client learns it, or a refusal that may be temporary.
+    /// Starts draining the node `name`. On success, returns the drain operation, or nil if the client cannot identify
+    /// it. A refusal that may be temporary is returned as `.failure` rather than thrown.
     func startDrain(_ name: String) throws(Failure) -> Result<OperationView?, Failure>
     /// Calls `step`, with waits in between, until it returns nil or a drain is known to have succeeded.
     func follow(drainOf name: String, _ step: () throws(Failure) -> DrainWait?) throws(Failure)

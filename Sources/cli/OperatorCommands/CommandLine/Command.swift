@@ -56,7 +56,7 @@ struct Positional {
     var name: String
     var isRequired = true
     var kind = Kind.text
-    /// Accepts several values. Only for the last argument.
+    /// Whether the argument accepts several values. Only the last argument of a command may.
     var isRepeated = false
 }
 
@@ -75,7 +75,8 @@ struct Command: Sendable {
     var mayContainPassword = false
     /// Advice for a usage error of a command that takes no arguments but was given one.
     var strayArgumentHint: String?
-    /// The command's other current names. `Spellings` sets this and the next three properties.
+    /// The command's other current names, such as its short form. `Spellings` sets this property, `isShortForm`,
+    /// `replacedBy` and `impliedFlags`.
     var aliases: [String] = []
     var isShortForm = false
     /// If this is a command's former name, the current name of the command that it runs. Help omits former names.
@@ -99,7 +100,7 @@ struct Command: Sendable {
 
     var verb: String { path[path.count - 1] }
 
-    /// The name for help and messages.
+    /// The name to show in help and messages: `replacedBy` if this entry is a former name, otherwise `name`.
     var currentName: String { replacedBy ?? name }
 
     /// The words of `currentName`, followed by the implied flags.
@@ -121,7 +122,8 @@ struct Command: Sendable {
         return (path + words).joined(separator: " ")
     }
 
-    /// The argument that takes the value at `index`; nil if the command takes fewer values.
+    /// Returns the declaration of the positional argument at `index`. Beyond the declared arguments, returns the
+    /// repeated argument, or nil if the command has none.
     func positional(at index: Int) -> Positional? {
         index < positionals.count ? positionals[index] : positionals.last { $0.isRepeated }
     }

@@ -61,8 +61,8 @@ enum CommandHints {
         (["cas"], "for compare-and-set: kvctl record put TABLE KEY VALUE --if SEQUENCER"),
     ]
 
-    /// For each noun, the commands that act on it but belong to another noun. They are listed by
-    /// hand, because matching verbs would mislead: `user del` must not suggest deleting a record.
+    /// For each noun (the first word of a command), related commands that start with another noun, for help and hints.
+    /// They are listed by hand, because matching verbs would mislead: `user del` must not suggest deleting a record.
     static let related: [String: [String]] = [
         "backup": ["table restore", "keys restore", "metadata restore"],
         "cluster": ["load top", "table verify", "backup restore", "metadata recover", "version"],
@@ -72,13 +72,14 @@ enum CommandHints {
         "table": ["shard list", "shard split", "shard move", "shard merge", "load heat"],
     ]
 
-    /// Verbs that different families use for the same job.
+    /// Groups of verbs with the same meaning, used to suggest the verb that a noun actually has.
     private static let synonyms = [
         ["create", "add", "new"], ["drop", "remove", "delete", "del", "rm"],
         ["describe", "show", "get", "info", "status"], ["list", "ls"],
     ]
 
-    /// The error for `words`: an unknown first word, or a family and an unknown verb.
+    /// Returns the usage error for the unknown command `words`, with a suggestion if there is one. Either the first
+    /// word is unknown, or it is a known noun followed by an unknown verb.
     static func unknown(_ words: [String], among commands: [Command]) -> Failure {
         let isFamily = words.count > 1 && commands.contains { $0.path[0] == words[0] }
         let meant = meant(by: words, among: commands)
@@ -89,8 +90,8 @@ enum CommandHints {
             .usage, "unknown command '\(path.joined(separator: " "))'\(hint)\nsee: \(help)")
     }
 
-    /// Returns the command that the user probably meant by `words`, or nil. They may be a noun and a verb in either
-    /// order, of which the noun may be a plural and the verb a synonym.
+    /// Returns the name of the command that the user probably meant by `words`, or nil if none matches. Accepts the
+    /// noun and verb in either order, a plural noun, and a synonym of the verb.
     private static func meant(by words: [String], among commands: [Command]) -> String? {
         guard words.count > 1 else { return nil }
         let (first, second) = (words[0].lowercased(), words[1].lowercased())

@@ -13,7 +13,8 @@ struct Invocation {
     private var flags: [String: [String]]
     private static let warnings = Mutex<Set<String>>([])
 
-    /// Checks `words` (those after the command's name) against the command.
+    /// Parses `words`, the arguments and flags after the command's name. Throws a usage error if they do not match the
+    /// command's declaration.
     init(_ command: Command, _ words: [String]) throws(Failure) {
         self.command = command
         flags = command.impliedFlags.mapValues { [$0] }
@@ -68,7 +69,7 @@ struct Invocation {
         if !condition { throw usage(message()) }
     }
 
-    /// Throws a usage error if one of `flags` was given. Its message is that flag and `reason`.
+    /// Throws a usage error if any of `flags` was given. The message is the flag's name followed by `reason`.
     func reject(_ flags: [String], _ reason: String) throws(Failure) {
         if let flag = flags.first(where: has) { throw usage("--\(flag) \(reason)") }
     }
@@ -84,7 +85,7 @@ struct Invocation {
         return value
     }
 
-    /// The value of a flag whose choices are the cases of `Value`.
+    /// Returns the value of `flag` as a case of `Value`, or nil if the flag was not given or matches no case.
     func choice<Value: RawRepresentable>(
         _ flag: String, _: Value.Type = Value.self
     ) -> Value? where Value.RawValue == String {
@@ -101,7 +102,8 @@ struct Invocation {
         return number
     }
 
-    /// The duration given for `flag`, such as `500ms` or `1h30m`. A bare number counts seconds, with a warning.
+    /// Returns the duration given for `flag`, such as `500ms` or `1h30m`, or nil if the flag was not given. A bare
+    /// number means seconds and prints a warning. Zero is a usage error unless `allowsZero` is true.
     func duration(_ flag: String, allowsZero: Bool = false) throws(Failure) -> Nanoseconds? {
         guard let text = string(flag) else { return nil }
         let duration: Nanoseconds
@@ -118,7 +120,8 @@ struct Invocation {
         return duration
     }
 
-    /// Returns the value of `flag`, which must be a positive duration, in seconds.
+    /// Returns the duration given for `flag` in seconds, or nil if the flag was not given. Throws unless it is
+    /// positive.
     func seconds(_ flag: String) throws(Failure) -> Double? { try duration(flag)?.seconds }
 
     /// Prints a warning about the arguments once, however often a command reads them.
@@ -171,7 +174,7 @@ extension Nanoseconds {
 }
 
 extension Quantity {
-    /// Parses a relative time such as `2h` into seconds. Returns nil for a number without a unit.
+    /// Parses a relative time such as `2h` into seconds. Returns nil unless `text` is a positive duration with a unit.
     static func distance(_ text: String) -> Double? {
         guard text.last?.isLetter == true, let duration = try? DurationText.parseFlag(text),
             duration > .zero
@@ -181,7 +184,8 @@ extension Quantity {
 }
 
 extension SizeText {
-    /// `8MiB` for `8MiB/s`, which is how kvctl prints a rate. Any other text is returned unchanged.
+    /// Removes the `/s` suffix from a rate as kvctl prints it, so that `8MiB/s` becomes `8MiB`. Any other text is
+    /// returned unchanged.
     static func withoutPerSecond(_ text: String) -> String {
         let size = String(text.dropLast(2))
         return text.hasSuffix("/s") && (try? parse(size)) != nil ? size : text

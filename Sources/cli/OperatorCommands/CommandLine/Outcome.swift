@@ -14,7 +14,7 @@ enum ExitCode: Int32 {
     case unhealthy = 5
     case timeout = 6
     case refused = 7
-    /// A newer version wrote the data. `EX_CONFIG`, as in the daemons.
+    /// The data was written by a newer release and cannot be read. The code is `EX_CONFIG`, which the daemons also use.
     case newer = 78
     /// Ctrl-C: 128 + SIGINT.
     case interrupted = 130
@@ -36,7 +36,8 @@ struct Failure: Error {
     /// For an admin request it means that no active controller responded.
     var isTransient: Bool { [.unreachable, .unhealthy, .timeout].contains(code) }
 
-    /// Describes the system call that has just failed: `what`, followed by the text of `errno`.
+    /// Returns a failure for the system call that has just failed. Its message is `what`, followed by the text of
+    /// `errno`.
     static func system(_ what: String, _ code: ExitCode = .failure) -> Failure {
         Failure(code, "\(what): \(String(cString: strerror(errno)))")
     }

@@ -55,7 +55,7 @@ public struct Program {
         }
     }
 
-    /// Moves global flags that precede or interrupt the command's name to after it.
+    /// Returns `words` with the command's name first: global flags before or within the name are moved after it.
     private func commandFirst(_ words: [String]) -> [String] {
         var path: [String] = []
         var flags: [String] = []
@@ -108,7 +108,8 @@ public struct Program {
 
     private func command(_ words: [String]) -> Command? { Command.named(words, in: commands) }
 
-    /// Whether `command` also names a family, and the next word is none of its verbs.
+    /// Returns whether `words` select a subcommand that does not exist, as in `config typo`: `command` takes no
+    /// arguments and has subcommands, and its name is followed by a word that is not a flag.
     private func isUnknownVerb(_ words: [String], of command: Command) -> Bool {
         guard command.positionals.isEmpty, words.count > command.path.count,
             !words[command.path.count].hasPrefix("-")

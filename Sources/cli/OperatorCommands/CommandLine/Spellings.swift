@@ -1,7 +1,8 @@
 // The other names of commands and flags: four short forms, and the former names.
 
-/// Commands are declared as `NOUN VERB`. A former name keeps its behaviour, exit codes and JSON for
-/// good, and completion still offers it, but help, messages and the manual never show it.
+/// Adds short forms and former names to the commands, which are declared as `NOUN VERB`. A former name permanently
+/// keeps its behaviour, exit codes and JSON, and completion still offers it, but help, messages and the manual never
+/// show it.
 enum Spellings {
     /// The short form of each command that has one, by its full name.
     private static let shortForms = [
@@ -23,7 +24,8 @@ enum Spellings {
         }
     }
 
-    /// The names of earlier releases. Entries are never removed, because scripts may use them.
+    /// The command names of earlier releases, each with its current name. Entries are never removed, because scripts
+    /// may use them.
     private static let formerNames: [FormerName] = [
         .init("apply", "ops apply"),
         .init("audit", "audit list"),
@@ -75,7 +77,8 @@ enum Spellings {
         .init("why", "cluster why"),
     ]
 
-    /// For each current command, the former name of each renamed flag.
+    /// The renamed flags, by the command's current name. Each inner dictionary maps a flag's current name to its former
+    /// name.
     private static let formerFlags = [
         "certs rotate": ["new-root-secret": "new-seal"],
         "cluster events": ["search": "words"],
@@ -94,7 +97,8 @@ enum Spellings {
         formerNames.filter { $0.current == current }.map(\.name)
     }
 
-    /// The `declared` commands under all of their names, the former ones last.
+    /// Returns one `Command` for each name of the `declared` commands: full names, short forms and, last, former names.
+    /// Also adds the former names of their flags.
     static func expand(_ declared: [Command]) -> [Command] {
         let current = declared.flatMap { command -> [Command] in
             guard let name = shortForms[command.name] else { return [command] }

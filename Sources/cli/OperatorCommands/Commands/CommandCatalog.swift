@@ -1,5 +1,5 @@
-/// The list of all commands. A new one goes into the `commands` of its family, in the folder of its subject. A new
-/// family is also listed here, and its noun in `HelpOverview.swift`.
+/// The list of all kvctl commands. Add a new command to the `commands` array of the type that declares related ones.
+/// Add a new type to `families`, and a new noun to `HelpOverview.swift`.
 enum CommandCatalog {
     /// Every command under each of its names.
     static let all = Spellings.expand(families.flatMap { $0 })

@@ -147,7 +147,8 @@ enum BackupCommands {
 
     private static func verifyBackup(_ invocation: Invocation) throws(Failure) -> ExitCode {
         if let source = try BackupSource(invocation) { return try verifyBackup(source, invocation) }
-        // In the other scopes, releases have ignored the credentials and the key without --from.
+        // Only --scope data rejects --credentials and --key without --from; released versions ignore them in other
+        // scopes.
         let isDataOnly = BackupScope.requested(invocation) == .data
         let sourceFlags = (isDataOnly ? ["credentials", "key"] : []) + ["cluster"]
         try invocation.reject(sourceFlags, "requires --from")

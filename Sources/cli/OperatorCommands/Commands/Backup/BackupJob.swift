@@ -14,7 +14,8 @@ enum BackupJob {
         try result(of: run(request, cluster, polling: API.ShowBackupJob.init(job:)))
     }
 
-    /// Runs a job on the data backup. If the job fails, its error determines the exit code.
+    /// Runs a job on the data backup, waits for it, and returns its ID and result. If the job fails, its error
+    /// determines the exit code.
     static func onData<Request: APIRequest, Output>(
         _ request: Request, _ cluster: Cluster
     ) throws(Failure) -> (id: UInt64, result: APIReply<Output>)

@@ -18,7 +18,7 @@ struct BackupOverview {
             guard [.refused, .usage].contains(error.code) else { throw error }
             data = nil
         }
-        // The repeated call throws the controller's explanation.
+        // If no backup in scope is configured, ask again so that the controller's explanation is thrown.
         let isMissing = scope.metadata == nil && (data == nil || !scope.includesData)
         metadata = isMissing ? try cluster.call(API.BackupStatus()) : scope.metadata
     }
@@ -84,7 +84,7 @@ struct BackupOverview {
 }
 
 extension DataBackupStatusView {
-    /// The lag beyond the upload interval, in milliseconds.
+    /// The time by which the backup's lag exceeds its upload interval, in milliseconds; 0 if it does not.
     var overdueMillis: UInt64 { lagMillis - min(lagMillis, intervalMillis ?? 1_000) }
 
     var isHealthy: Bool {

@@ -23,7 +23,8 @@ struct BackupScope {
         }
     }
 
-    /// The status of the metadata backup. Nil if there is none, or if it was not requested.
+    /// The status of the metadata backup. Nil if that backup is not configured, the scope is `data`, or the backup is
+    /// read directly with `--from`.
     let metadata: APIReply<BackupStatusView>?
     private let coverage: Coverage
 
@@ -53,14 +54,16 @@ struct BackupScope {
         coverage = Self.requested(invocation) ?? (source.dataLocation != nil ? .all : .metadata)
     }
 
-    /// Returns the JSON of the metadata backup, with that of the data backup under the key `data`.
+    /// Combines the JSON results for both backups: the fields of `metadata`, plus `data` (or null) under the key
+    /// `data`.
     static func document(metadata: JSONValue?, data: JSONValue?) -> JSONValue {
         var fields = metadata?.fields ?? [:]
         fields["data"] = data ?? .null
         return .object(fields)
     }
 
-    /// Runs and prints the command for each backup in scope. A failure does not skip the other one.
+    /// Runs the `metadata` and `data` closures that are in scope, and prints their results. If the first fails, the
+    /// second still runs, unless the user interrupted. Returns the first exit code that is not `.ok`, if any.
     func run(
         _ invocation: Invocation, metadata: () throws(Failure) -> Part,
         data: () throws(Failure) -> Part

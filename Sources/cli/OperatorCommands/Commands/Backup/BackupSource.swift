@@ -59,7 +59,8 @@ struct BackupSource {
         }
     }
 
-    /// Returns the folders in which `cluster apply --restore-from` has put the backups of later clusters.
+    /// Returns the folders under `location` that hold the backups of clusters restored from this backup with `cluster
+    /// apply --restore-from`.
     private static func restoredFolders(in store: any ObjectStore, at location: String) -> [String]
     {
         let names =

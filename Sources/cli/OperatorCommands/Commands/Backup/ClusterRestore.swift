@@ -19,7 +19,8 @@ struct ClusterRestore {
 
     private let invocation: Invocation
     private let cluster: Cluster
-    /// Access to the data backup, or nil if it is at the new cluster's own destination.
+    /// The location and credentials of the data backup named on the command line. Nil if there is none, in which case
+    /// the new cluster reads its own backup destination.
     private let access: RestoreAccess?
     private var request: API.PlanClusterRestore
     private var inherited: InheritedMetadata?
@@ -104,7 +105,8 @@ struct ClusterRestore {
         request.tables = HexText.encode(writer.take())
     }
 
-    /// Returns whether the table `_keys` exists but is certainly empty, as after a health check.
+    /// Returns true if `_keys`, the table of Redis keys, exists and is verified to be empty, as after a health check.
+    /// Returns false if that cannot be verified.
     private func hasEmptyKeyspace() throws(Failure) -> Bool {
         guard
             try cluster.call(API.ListTables()).tables.contains(where: {
@@ -157,8 +159,9 @@ struct ClusterRestore {
         return .refused
     }
 
-    /// Returns whether an earlier attempt has already restored users, quotas and settings, which it does before any
-    /// table. Restoring them again would undo later changes, such as the removal of a user.
+    /// Returns whether to leave users, quotas and settings unchanged because an earlier attempt restored them (it does
+    /// so before any table). Restoring them again would undo later changes, such as the removal of a user. Always false
+    /// with `--reapply-metadata` or `--data`.
     private func keepsMetadata(_ plan: ClusterRestoreView) -> Bool {
         guard !invocation.has("data"), !invocation.has("reapply-metadata") else { return false }
         return !plan.running.isEmpty || !Set(plan.present).isSubset(of: plan.problems.map(\.name))

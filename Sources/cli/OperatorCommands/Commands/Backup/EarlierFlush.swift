@@ -1,4 +1,4 @@
-// Warns that the point before a flush or drop lacks what an earlier flush deleted.
+// Warns when undoing a flush or drop will not bring back the keys that an earlier flush deleted.
 
 import AdminAPI
 import BackupCore
@@ -6,8 +6,9 @@ import KVBase
 import OperatorClient
 
 enum EarlierFlush {
-    /// Warns if `table` was also flushed before the flush or drop that a restore undoes, so that older keys stay
-    /// missing. `point` is the name of the undone deletion, or the sequencer just before it.
+    /// Warns if `table` was also flushed before the flush or drop that a restore undoes, because the keys deleted by
+    /// the earlier flush stay missing. `point` is the recovery point: a name such as `before-flush:SEQUENCER`, or the
+    /// sequencer just before the undone deletion.
     static func warn(of table: String, before point: String, _ cluster: Cluster) {
         // The recovery point is valid without the warning, so a caller who may not list the backup continues.
         guard let selected = sequencer(in: point),
@@ -25,7 +26,8 @@ enum EarlierFlush {
                 + "written since then, if any; to undo that flush, use --at \(earlier.point)")
     }
 
-    /// The sequencer in a point such as `before-flush:SEQUENCER`.
+    /// Parses the sequencer at the end of a recovery point such as `before-flush:SEQUENCER`. Returns nil if there is
+    /// none.
     static func sequencer(in point: String) -> Sequencer? {
         point.split(separator: ":").last.flatMap { Sequencer($0) }
     }

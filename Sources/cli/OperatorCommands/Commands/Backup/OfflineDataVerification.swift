@@ -11,7 +11,8 @@ import Quantities
 
 /// Checks a data backup without a cluster, for `backup verify --from`.
 enum OfflineDataVerification {
-    /// Verifies the data of `cluster`: by default that of the metadata backup, or the only one.
+    /// Verifies the data backup in `source` for the cluster whose hexadecimal ID is `cluster`. If `cluster` is nil,
+    /// uses the cluster that wrote the metadata backup, or else the only cluster in the data backup.
     static func run(_ source: BackupSource, cluster: String?) throws(Failure)
         -> DataVerificationView
     {

@@ -7,7 +7,7 @@ import MetadataBackup
 import Quantities
 
 extension Flag {
-    /// `--before-flush` and `--before-drop`.
+    /// The flags `--before-flush` and `--before-drop`, which select the recovery point just before a flush or drop.
     static let beforeDeletion: [Flag] = Deletion.Kind.allCases.map {
         .toggle($0.pointName, "just before the last \($0.rawValue), or the last one up to --at")
     }
@@ -38,7 +38,8 @@ extension Invocation {
         return try dataRecoveryPoint()
     }
 
-    /// Converts `--at` alone to the API's argument `at`: a sequencer, `ago:` or `time:`.
+    /// Converts `--at` to the API's argument `at`: a sequencer, `ago:MILLISECONDS` or `time:UNIX_MILLISECONDS`. Ignores
+    /// `--before-flush` and `--before-drop`, and throws a usage error if `--at` is missing or invalid.
     func dataRecoveryPoint() throws(Failure) -> String {
         guard let text = string("at") else {
             throw usage("--at is required: a time, how long ago, or a sequencer")

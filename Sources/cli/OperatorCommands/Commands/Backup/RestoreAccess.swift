@@ -25,7 +25,8 @@ struct RestoreAccess: Sendable {
 
     private static let tickMicroseconds: UInt32 = 50_000
     private static let supplyTicks = 40
-    /// Ticks between reloads of the credentials (30 s). That is rare because it can run a `credential_process`.
+    /// The number of 50 ms ticks between reloads of the credentials (30 s). Reloads are infrequent because each can run
+    /// a `credential_process`.
     private static let reloadTicks = 600
 
     let location: String
@@ -39,8 +40,8 @@ struct RestoreAccess: Sendable {
         keys = source.keys
     }
 
-    /// Returns the credentials and keys. kvctl resolves them, so that no request makes a daemon run
-    /// a `credential_process`.
+    /// Returns the backup's encryption keys and, for S3, its credentials. kvctl resolves the credentials itself, so
+    /// that no request makes a daemon run a `credential_process`.
     func secrets() throws(Failure) -> RestoreSecrets {
         var secrets = RestoreSecrets()
         secrets.encryptionKeys = keys.text
@@ -52,7 +53,8 @@ struct RestoreAccess: Sendable {
         return secrets
     }
 
-    /// Starts a thread that keeps sending the secrets to the controller, as they expire and are lost in a failover.
+    /// Starts a thread that periodically resends the credentials and encryption keys to the controller, because they
+    /// expire and are lost in a failover. Returns nil if the backup is neither encrypted nor in S3.
     func startRenewal(_ invocation: Invocation) throws(Failure) -> Renewal? {
         guard !keys.isEmpty || location.hasPrefix("s3://") else { return nil }
         // Only the new thread uses this connection.

@@ -62,7 +62,7 @@ struct ApplyReport {
 
     mutating func show(_ checks: CheckReport) {
         fields["checks"] = CheckOutput.json(checks)
-        // The notes of the plan have reported the names of zones.
+        // Findings about zone names are omitted, because the plan's notes have already reported them.
         write(CheckOutput.lines(checks, palette, omitting: .zoneName))
     }
 
@@ -130,7 +130,8 @@ struct ApplyReport {
         for line in lines { if wantsJSON { Terminal.say(line) } else { Terminal.data(line) } }
     }
 
-    /// Formats remarks. One that several hosts share is printed once.
+    /// Formats the plan's refusals or notes as lines that start with `label`. Identical remarks from several hosts are
+    /// merged into one that lists the hosts.
     private func lines(_ remarks: [ApplyRemark], _ label: String) -> [String] {
         remarks.flatMap { remark -> [String] in
             let same = remarks.filter { ($0.text, $0.details) == (remark.text, remark.details) }

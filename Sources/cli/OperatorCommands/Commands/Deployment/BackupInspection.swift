@@ -12,7 +12,8 @@ import SecurityCore
 import SecurityFiles
 
 struct BackupInspection: BackupReader {
-    /// How many objects are asked for their cluster. A running cluster may delete one meanwhile, or it may be damaged.
+    /// The maximum number of metadata objects whose headers are read to find the cluster ID. Several are tried, because
+    /// an object may be damaged, or deleted meanwhile by a running cluster.
     private static let headersMax = 4
 
     func contents(of location: BackupLocation, in stores: any BackupStores) throws(DatabaseError)
@@ -71,7 +72,8 @@ struct BackupInspection: BackupReader {
         return lost
     }
 
-    /// Returns the secret from which `authority` is derived. During a rotation, the text of a root secret has several.
+    /// Returns the CA root secret in `text` from which `authority` is derived, encoded as text. `text` holds several
+    /// secrets during a rotation. Throws if none matches.
     static func secret(of authority: CertificateAuthority, in text: Bytes) throws(DatabaseError)
         -> Bytes
     {

@@ -177,8 +177,8 @@ private final class ApplyCommand {
         return apply
     }
 
-    /// Logs the operator in to the cluster, and returns the name of the saved context, or nil. A failure is only a
-    /// warning, because behind a jump host the controllers may be out of reach.
+    /// Saves a context for the cluster and, if needed, logs the operator in. Returns the context's name, or nil if no
+    /// login was possible. A failure is only a warning, because behind a jump host the controllers may be out of reach.
     private func logIn(_ apply: ClusterApply) -> String? {
         let addresses = topology.controllerAddresses.map(\.description)
         do throws(Failure) {
@@ -216,7 +216,8 @@ private final class ApplyCommand {
 }
 
 extension Invocation {
-    /// Parses `--remove`. An empty value is an error, so that an unset shell variable is noticed.
+    /// Returns the kinds of removal that `--remove` allows: an empty set for `none`, or nil if the flag was not given.
+    /// An empty value is an error, so that an unset shell variable is noticed.
     fileprivate func removable() throws(Failure) -> Set<Removal.Kind>? {
         guard has("remove") else { return nil }
         let words = strings("remove").flatMap {
@@ -231,7 +232,8 @@ extension Invocation {
 }
 
 extension Contexts {
-    /// Returns the name of a saved context that has one of `addresses`, or else a name for a new context.
+    /// Returns the name of a saved context whose controllers include one of `addresses`. If there is none, returns a
+    /// name for a new context: `preferred`, or the first address if that name is taken.
     fileprivate func name(sharingOneOf addresses: [String], else preferred: String) -> String {
         let known = contexts.filter { $0.value.controllers.contains(where: addresses.contains) }
             .keys.sorted()

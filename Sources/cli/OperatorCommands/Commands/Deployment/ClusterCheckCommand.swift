@@ -50,7 +50,8 @@ enum ClusterCheckCommand {
 }
 
 enum CheckOutput {
-    /// Formats the findings. One that several hosts share is printed once.
+    /// Formats the findings of `report` and their remedies, except findings with `code`. Identical findings from
+    /// several hosts are merged into one that lists the hosts.
     static func lines(
         _ report: CheckReport, _ palette: Palette, omitting code: CheckFinding.Code? = nil
     ) -> [String] {

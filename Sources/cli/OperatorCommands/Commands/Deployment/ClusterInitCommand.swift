@@ -6,7 +6,7 @@ import KVBase
 import Quantities
 import TopologyFile
 
-/// Declares `cluster init`, which writes a topology file: a template, or that of a running cluster.
+/// Declares `cluster init`, which writes a topology file: either a template or a description of a running cluster.
 enum ClusterInitCommand {
     static let command = Command(
         path: ["cluster", "init"],

@@ -42,7 +42,8 @@ extension Topology {
 }
 
 extension Fleet {
-    /// Connects to `targets`, showing progress on standard error.
+    /// Connects to `targets` over SSH, showing progress on standard error. Also installs a handler that exits on
+    /// Ctrl-C.
     convenience init(_ invocation: Invocation, _ targets: [SSHTarget]) throws(Failure) {
         let options = try SSHOptions(invocation)
         // Exiting is safe at any point: each host finishes its running script, then releases its lock.

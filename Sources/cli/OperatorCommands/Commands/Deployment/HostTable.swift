@@ -1,7 +1,7 @@
 import AdminAPI
 import DeployCore
 
-/// The hosts of a topology file, as `cluster check` and `cluster apply` show them first.
+/// The table of a topology file's hosts that `cluster check` and `cluster apply` print before their results.
 struct HostTable {
     let hosts: [HostOverview]
 

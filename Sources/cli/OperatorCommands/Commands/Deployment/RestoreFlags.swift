@@ -19,7 +19,7 @@ enum RestoreFlags {
             .option("cluster", "ID", "restore: the lost cluster's ID, if SOURCE holds several"),
         ] + forwarded
 
-    /// The flags that only `backup restore` interprets.
+    /// The flags that `cluster apply` passes on to `kvctl backup restore`.
     private static let forwarded: [Flag] = [
         .option("at", "TIME", "restore: a point in time or an age; default: the latest"),
         .option(
@@ -52,7 +52,8 @@ enum RestoreFlags {
         return inputs
     }
 
-    /// Returns the request for the planner. The folder is named after the time, so it differs from all earlier ones.
+    /// Returns the restore request for the planner of `cluster apply`. It includes a folder name for the new cluster's
+    /// own backups. That name contains the current time, so it differs from the folders of earlier restores.
     static func request(_ inputs: RestoreInputs) -> SiteRestore.Request {
         let time = Clock.text(Clock.now).filter { $0 != "-" && $0 != ":" }
         return SiteRestore.Request(

@@ -180,7 +180,8 @@ struct RolloutCommand {
         return .ok
     }
 
-    /// Refuses to reboot the machine on which kvctl runs, which would leave its node in maintenance.
+    /// Throws if one of the hosts to reboot is the machine on which kvctl runs. Rebooting it would end kvctl and leave
+    /// the host's node in maintenance.
     private func requireAnotherMachine(_ hosts: [String: HostFacts]) throws(Failure) {
         guard let own = SystemFacts.localBootID,
             let host = required.first(where: { hosts[$0]?.system.bootID == own })
@@ -215,8 +216,8 @@ struct RolloutCommand {
 }
 
 extension Invocation {
-    /// Parses a list of `known` names, or of any names if that is nil. An empty value is an error, so that an unset shell variable
-    /// does not select everything.
+    /// Returns the comma-separated names in all values of `flag`. Unless `known` is nil, each name must be in it. An
+    /// empty name is a usage error, so that an unset shell variable does not select everything.
     func names(_ flag: String, among known: [String]?) throws(Failure) -> [String] {
         let names = strings(flag).flatMap {
             $0.split(separator: ",", omittingEmptySubsequences: false)
@@ -229,14 +230,15 @@ extension Invocation {
         throw usage("--\(flag) must be one of \(known.joined(separator: ", ")), not '\(unknown)'")
     }
 
-    /// The value of `--timeout`, which limits each wait of a deployment command.
+    /// Returns the value of `--timeout`, which limits each wait of a deployment command, or nil if it was not given.
+    /// Throws unless it is from 15 s to one day.
     func waitLimit() throws(Failure) -> Nanoseconds? {
         guard let limit = try time("timeout") else { return nil }
         try require(limit >= .seconds(15), "--timeout must be at least 15s")
         return limit
     }
 
-    /// The SSH flags as they were given, for a command that a message suggests.
+    /// The SSH flags of this invocation with their values, for repeating in a command that a message suggests.
     var sshFlags: [String] {
         DeploymentFlags.ssh.flatMap { flag in
             string(flag.name).map { ["--" + flag.name, $0] } ?? []

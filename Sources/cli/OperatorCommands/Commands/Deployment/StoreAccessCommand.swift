@@ -2,8 +2,9 @@ import Deployment
 import KVBase
 import ObjectStore
 
-/// Accesses an S3 backup location for `cluster check` and `cluster apply`, which run it on the hosts. It is not listed
-/// among the commands. Without arguments it only succeeds, which shows that this kvctl has it.
+/// A hidden command that lists and reads objects in an S3 backup location, and writes and deletes probe objects.
+/// `cluster check` and `cluster apply` run it on the hosts. Without arguments it just succeeds, so that callers can
+/// test whether a host's kvctl supports it.
 enum StoreAccessCommand {
     static let command = Command(
         path: [HostStores.command], summary: "list, get, put or delete an object",

@@ -144,7 +144,8 @@ struct DebugBundle {
         return (files, gaps)
     }
 
-    /// The daemons that the controller knows or, for a playground, those in its file.
+    /// Returns the daemons listed in the playground file in `directory` or, without such a file, in the controller's
+    /// `status`.
     static func daemons(_ status: StatusView?, directory: String?) -> [Daemon] {
         if let directory, let file = try? PlaygroundFile(directory: directory) {
             let addresses: [(name: String, admin: String)] =
@@ -163,7 +164,7 @@ struct DebugBundle {
 
     // MARK: Packing
 
-    /// Packs everything into the compressed archive `path`, below a folder called `name`.
+    /// Packs the collected files into a gzipped tar archive at `path`, under a top-level folder called `name`.
     func pack(into path: String, name: String) throws(Failure) {
         // Inherited by tar, so that the archive is private from its creation.
         let previousMask = umask(0o077)

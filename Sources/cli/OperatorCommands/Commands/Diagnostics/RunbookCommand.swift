@@ -1,4 +1,4 @@
-// `debug runbook`: the page of a finding or an alert, with the answers of its diagnosis.
+// `debug runbook`: the runbook of a finding or an alert, with the output of its diagnostic commands.
 
 import AdminAPI
 import BuildInfo
@@ -119,7 +119,7 @@ enum RunbookCommand {
         let line = TextTable.plain(block.text)
         let comment = block.comment.map { "  # \($0)" } ?? ""
         let words = block.words ?? []
-        // The pages of an older controller have the former names.
+        // An older controller's runbooks use former command names, so the check uses the current name.
         guard let command = Command.named(words, in: CommandCatalog.all),
             isReadOnly(command.currentWords + words.dropFirst(command.path.count))
         else {

@@ -72,7 +72,7 @@ struct ForecastReport {
     private var dangers: [String] {
         let nodes = forecast.dangers.filter { $0.zone == nil }
         let isSingle = nodes.contains { $0.nodes.count == 1 }
-        // Groups that stay down are in no danger, and not safe either.
+        // Groups that stay down are not listed as dangers, but the cluster must not be reported as safe.
         let isDown = forecast.outages.contains { $0.lasts == nil }
         let safe =
             isDown
@@ -105,7 +105,8 @@ struct ForecastReport {
         .number("SIZE"), .number("DISKS"),
     ]
 
-    /// Returns a node's table cells. A cell shows both values, joined by `arrow`, if they differ.
+    /// Returns a node's table cells for two sets of figures, such as before and after. A cell shows both values, joined
+    /// by `arrow`, if they differ.
     static func cells(
         _ one: Forecast.Figures?, _ other: Forecast.Figures?, _ arrow: String
     ) -> [String] {
@@ -126,7 +127,7 @@ struct ForecastReport {
     }
 }
 
-/// A forecast next to the actual outcome.
+/// A comparison of a saved forecast with what actually happened, for `cluster whatif --compare`.
 struct ForecastComparison: Encodable {
     struct Node: Encodable {
         var name: String

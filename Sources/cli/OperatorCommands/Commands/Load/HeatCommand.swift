@@ -101,7 +101,8 @@ struct HeatReport {
             }.max() ?? 0
     }
 
-    /// Returns the number of time columns that fit on the terminal beside the row labels.
+    /// Returns the number of time columns that fit on the terminal beside the row labels, but at least 20.
+    /// `namesTables` is true if the labels include the table name.
     static func columns(namesTables: Bool) -> Int {
         let labels = namesTables ? 3 : 2
         return max(20, Terminal.size().columns - labels * (labelWidth + 2))

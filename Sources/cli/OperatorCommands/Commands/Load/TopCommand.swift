@@ -114,7 +114,8 @@ enum LoadReport {
         }
     }
 
-    /// Returns the COST column, or none if the controller is too old to report costs.
+    /// Returns the COST column, or an empty array if `percent` is nil because the controller is too old to report
+    /// costs.
     private static func costColumn(_ percent: UInt8?) -> [TextTable.Column] {
         percent == nil ? [] : [.number("COST")]
     }

@@ -1,4 +1,4 @@
-// `cluster whatif`: runs the controller's rules here, on a copy of its state.
+// `cluster whatif`: runs the controller's rules inside kvctl, on a copy of the controller's state.
 
 import AdminAPI
 import Compression
@@ -147,7 +147,8 @@ enum WhatIfCommand {
 
     // MARK: The cluster
 
-    /// The most uncompressed bytes accepted for the controller's copy of the cluster state; far above any real size.
+    /// The maximum uncompressed size, in bytes, of the cluster state received from the controller. It is far above any
+    /// real size.
     private static let copyBytesMax = 4 << 30
 
     private static func clusterCopy(

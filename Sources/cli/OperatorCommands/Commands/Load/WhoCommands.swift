@@ -74,7 +74,8 @@ enum WhoCommands {
         return invocation.output.print(json) { _ in SlowReport.lines(requests) }
     }
 
-    /// Fetches a page from each daemon, with a warning for each that does not respond.
+    /// Fetches the admin page `path` from each daemon, and warns about each that does not respond. Throws if all fail;
+    /// `kind` names the daemons in that error, such as `routers`.
     private static func pages(
         _ path: String, _ kind: String, _ daemons: [(name: String, admin: String)],
         _ cluster: Cluster

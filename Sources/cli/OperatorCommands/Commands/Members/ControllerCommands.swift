@@ -105,7 +105,9 @@ enum ControllerCommands {
         }
     }
 
-    /// Submits a change of the controllers' membership, and waits up to 30 s until `isDone` holds for their list.
+    /// Submits a change of the controllers' membership and prints the resulting list. Unless `--no-wait` is given,
+    /// first waits up to 30 s until `isDone` accepts the list. On timeout or Ctrl-C, throws an error that ends with
+    /// `advice`.
     private static func change<Request: APIRequest>(
         _ request: Request, of name: String, _ invocation: Invocation,
         until isDone: ([ControllerView]) -> Bool, advice: () -> String

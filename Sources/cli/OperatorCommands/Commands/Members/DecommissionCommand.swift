@@ -77,7 +77,8 @@ enum DecommissionCommand {
         return .ok
     }
 
-    /// Returns the open decommissions that include some but not all of `names`. They block a new one.
+    /// Returns the unfinished decommission operations that include some but not all of the nodes `names`. They block a
+    /// new decommission.
     private static func overlapping(_ names: [String], _ cluster: Cluster) throws(Failure)
         -> [OperationView]
     {

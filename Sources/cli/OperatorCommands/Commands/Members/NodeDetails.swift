@@ -72,7 +72,8 @@ struct NodeDetails {
 }
 
 extension NodeView {
-    /// The node's state for text output: `drained` if it is empty and gets no replicas. JSON must keep `state`.
+    /// The node's state for text output: `drained` if it has no replicas and is excluded from placement, otherwise
+    /// `state`. JSON output must keep using `state`.
     var displayedState: String {
         let isExcluded = state == "draining" || (state == "up" && weight == 0)
         return isExcluded && replicas == 0 ? "drained" : state
@@ -81,7 +82,8 @@ extension NodeView {
 
 /// Advice that several commands on nodes append to their message.
 enum NodeAdvice {
-    /// Returns a caveat if the node has weight 0, as after `node decommission`, or else nothing.
+    /// Returns a clause to append to a message if the node has weight 0 (as after `node decommission`) and so receives
+    /// no replicas. Otherwise returns an empty string.
     static func weightCaveat(for name: String, in cluster: Cluster) -> String {
         let nodes = (try? cluster.call(API.ListNodes()))?.nodes ?? []
         guard nodes.contains(where: { $0.name == name && $0.weight == 0 }) else { return "" }

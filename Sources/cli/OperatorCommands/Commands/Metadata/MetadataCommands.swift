@@ -119,11 +119,11 @@ enum MetadataCommands {
         }
     }
 
-    /// A migration that reports no progress for this long times out.
+    /// The number of seconds without reported progress after which kvctl stops waiting for a migration.
     private static let stallSecondsMax = 120.0
 
-    /// Waits until a controller is active on the new backend, and returns its report. Throws if the
-    /// migration fails or stalls.
+    /// Waits until the migration `id` is complete and a controller is active on the backend `to`, and returns that
+    /// controller's backend status. Throws if the migration fails or stalls.
     private static func wait(
         for id: String, _ to: String, _ controllers: ControllerClient
     ) throws(Failure) -> APIReply<MetadataBackendView> {

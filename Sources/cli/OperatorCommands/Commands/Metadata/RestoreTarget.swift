@@ -19,7 +19,8 @@ struct RestoreTarget {
     private(set) var peers: [(name: String, address: String)]
     /// The RPC addresses of the nodes to query.
     private(set) var nodes: [String]
-    /// The playground's other controllers. They must hold no metadata, or one could become active.
+    /// The playground's controllers that are not the restore's destination. They must hold no metadata, or one could
+    /// become active.
     private var others: [(name: String, data: String)] = []
     private var playgroundIdentity: String?
     /// The directory with a playground's copy of the CA root secret, which kvctl gives to controllers that it starts.
@@ -81,7 +82,8 @@ struct RestoreTarget {
 
     private var quorum: String { directory + "/quorum" }
 
-    /// The certificate for querying the nodes: the one given, or else that of the target controller.
+    /// Returns the client certificate for querying the nodes: the one that the operator or the playground supplies, or
+    /// else the target controller's. Returns nil if there is none.
     func identity(_ invocation: Invocation) throws(Failure) -> ClientIdentity? {
         if let directory = ClusterAddress.identity(invocation) ?? playgroundIdentity {
             return try ClusterAddress.clientIdentity(in: directory)
@@ -113,8 +115,9 @@ struct RestoreTarget {
             + "rotate --new-root-secret)"
     }
 
-    /// Returns why nothing may be written, or nil: the destination holds metadata or belongs to
-    /// another user, or another controller still holds metadata and could become active.
+    /// Returns the error that forbids writing the metadata, or nil if it may be written. It is forbidden if the
+    /// destination already holds metadata, if root would write to a directory of another user, or if another playground
+    /// controller still holds metadata and could become active.
     func refusal() throws(Failure) -> Failure? {
         let occupied = others.filter { Self.metadata(in: $0.data) != nil }
         guard occupied.isEmpty else {
@@ -146,15 +149,17 @@ struct RestoreTarget {
         return DirectoryOwnership(directory).refusal.map { Failure(.refused, $0) }
     }
 
-    /// Returns the path that shows that a data directory holds metadata, or nil if it holds none.
+    /// Returns the path of an existing metadata file or folder in the controller data directory `directory`, or nil if
+    /// it holds no metadata.
     private static func metadata(in directory: String) -> String? {
         [directory + "/quorum/identity", directory + "/metadata"].first {
             FileManager.default.fileExists(atPath: $0)
         }
     }
 
-    /// Writes the records to etcd, or as the first member of a new metadata group. The identity
-    /// file is written last, so that a crash leaves a directory that counts as empty.
+    /// Writes the recovered metadata to etcd, or to the data directory as the first member of a new metadata group.
+    /// There the identity file is written last, so that a crash leaves a directory that counts as empty. `clock` is the
+    /// current time in Unix milliseconds.
     func write(_ recovered: RecoveredMetadata, clock: UInt64) throws(Failure) {
         if let refusal = try refusal() { throw refusal }
         let state = RevisionedState(

@@ -10,7 +10,8 @@ struct OperationLauncher {
     ]
     static let dryRunFlag = Flag.toggle(
         "dry-run", "only show the plan; with -o json, save it for kvctl ops apply")
-    /// The flags of commands that have a plan.
+    /// The flags of commands that can show a plan instead of starting their operation: `--dry-run`, `--wait` and
+    /// `--no-wait`.
     static let planFlags: [Flag] = [dryRunFlag] + waitFlags
 
     private let invocation: Invocation
@@ -53,7 +54,8 @@ struct OperationLauncher {
         return report(end, succeeds: end.knownStep == goal)
     }
 
-    /// Prints an operation, and returns the exit code for its result.
+    /// Prints `operation`, and returns the exit code: `.ok` if `succeeds` is true, otherwise `.unhealthy` if the
+    /// operation found defects in the data, or else `.failure`.
     func report(
         _ operation: APIReply<OperationView>?, succeeds: Bool
     ) -> ExitCode {

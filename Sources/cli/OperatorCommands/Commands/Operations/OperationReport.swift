@@ -72,7 +72,8 @@ enum OperationReport {
         return lines
     }
 
-    /// Returns texts such as `80.0 MiB/s` and `14 s left`, or nil unless a copy is running.
+    /// Returns the operation's copy rate and remaining time as text, such as `80.0 MiB/s` and `14 s left`. Returns nil
+    /// if it reports no rate.
     static func copyRate(_ entry: OperationView) -> (rate: String, left: String)? {
         guard let rate = entry.bytesPerSecond.value else { return nil }
         let left = entry.secondsLeft.value.map {
@@ -81,7 +82,8 @@ enum OperationReport {
         return ("\(Quantity.bytes(rate))/s", left ?? "time left unknown")
     }
 
-    /// Describes the source's copy of a moved shard: `group 1 keeps its copy for 42 s more`.
+    /// Describes when the source group deletes its old copy of a moved shard, such as `group 1 keeps its copy for 42 s
+    /// more`.
     private static func formerCopy(_ copy: FormerCopyView) -> String {
         let (group, note) = (copy.group, copy.note)
         if !note.isEmpty { return "group \(group) still has its copy: \(note)" }

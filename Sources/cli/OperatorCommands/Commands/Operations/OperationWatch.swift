@@ -6,12 +6,13 @@ import Quantities
 
 /// Polls an operation until it has ended. Polling has no effect, so it can stop at any time.
 struct OperationWatch {
-    /// The shortest and longest pause between polls. It grows by 1 ms per poll, so short operations return fast.
+    /// The shortest and longest pause between polls. The pause grows by 1 ms per poll, so that the end of a short
+    /// operation is noticed quickly.
     private static let intervalMilliseconds = 25...200
     /// How long to keep polling while no controller responds, as during a restart.
     private static let absenceSecondsMax = 60.0
     private static let barWidth = 20
-    /// The narrowest progress bar, in terminal columns. It is omitted if fewer are free.
+    /// The minimum width of the progress bar, in terminal columns. The bar is omitted if there is less room.
     private static let barWidthMin = 3
 
     let cluster: Cluster
@@ -108,8 +109,8 @@ struct OperationWatch {
             + String(repeating: ".", count: width - filled) + "] "
     }
 
-    /// Returns the copy rate and time left, or why they are unknown. Nil if nothing is being
-    /// copied.
+    /// Returns the progress line's text for the copy rate and time left, or a substitute such as `paused` or
+    /// `throttled`. Otherwise returns nil if the current step copies nothing or `isCopied` is true.
     private func copyRate(_ operation: OperationView, isCopied: Bool) -> String? {
         if operation.paused { return "paused" }
         let copies = [.copying, .catchingUp, .moving].contains(operation.knownStep)

@@ -81,7 +81,8 @@ enum ShardCommands {
         }
     }
 
-    /// Reports that a hash cannot be split, and succeeds: a script can go on without the split.
+    /// Reports that `name` is a Redis hash rather than a table, and so cannot be split. Returns success, so that a
+    /// script can continue without the split.
     private static func skipSplit(ofHash name: String, _ invocation: Invocation) -> ExitCode {
         Terminal.say(
             "kvctl: nothing was split: '\(name)' is a hash in \(Table.keyspace), which stays in one"
@@ -102,7 +103,8 @@ enum ShardCommands {
             API.Merge(shard: shard, copy: forcesCopy(invocation)))
     }
 
-    /// Returns true for `--copy` and else nil, since earlier controllers do not know the argument.
+    /// Returns true if `--copy` was given. Otherwise returns nil rather than false, which omits the argument, because
+    /// older controllers do not know it.
     private static func forcesCopy(_ invocation: Invocation) -> Bool? {
         invocation.has("copy") ? true : nil
     }

@@ -11,7 +11,8 @@ struct LiveStatus {
     private var lastLine = ""
     private var operations: [String: (count: Double, at: UInt64)] = [:]
 
-    /// Shows the status until another kvctl stops the playground, or a signal makes this one do so.
+    /// Shows the playground's status until another kvctl stops it or a stop signal such as Ctrl-C arrives. After a
+    /// signal, stops the playground's daemons.
     static func run(
         _ playground: inout Playground, _ invocation: Invocation
     ) throws(Failure) -> ExitCode {
@@ -41,7 +42,8 @@ struct LiveStatus {
 
     private init(palette: Palette) { self.palette = palette }
 
-    /// Returns true once another kvctl has stopped the daemons, and false after a stop signal.
+    /// Refreshes the status display about once a second. Returns true once another kvctl has stopped the daemons, or
+    /// false after a stop signal.
     private mutating func watch(
         _ playground: inout Playground, isScreen: Bool
     ) throws(Failure) -> Bool {
@@ -87,7 +89,8 @@ struct LiveStatus {
         return tables.count > 8 ? shown + ["and \(tables.count - 8) more"] : shown
     }
 
-    /// Requests per second through the routers since the last call.
+    /// Returns a line with the routers' total requests per second since the previous call, or an empty string if there
+    /// is no earlier sample.
     private mutating func operationsLine(_ playground: Playground) -> String {
         var rate: Double?
         for router in playground.daemons where router.kind == .router {

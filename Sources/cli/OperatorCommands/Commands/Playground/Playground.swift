@@ -12,7 +12,8 @@ struct Playground {
 
     /// The seconds that a daemon gets to exit after SIGTERM, before it is killed.
     static let stopSeconds = 15.0
-    /// The seconds that `playground start` waits for the cluster once the daemon itself is alive.
+    /// The number of seconds that `playground start` waits for the whole cluster to serve. After that, it is enough
+    /// that the started daemon is alive.
     private static let clusterWaitSeconds = 15.0
     private static let interruption = "interrupted while starting"
 
@@ -38,7 +39,8 @@ struct Playground {
         state.processes[daemon.name]?.isRunning(daemon) ?? false
     }
 
-    /// Waits for daemons that were just killed, since they seem to run while they hold their files.
+    /// Waits up to 10 s for killed daemons to finish exiting. Until their last thread releases its files, they appear
+    /// to be running.
     func awaitExits() throws(Failure) {
         let deadline = Deadline(seconds: 10)
         while !deadline.hasPassed, state.processes.values.contains(where: \.isExiting) {
@@ -46,7 +48,7 @@ struct Playground {
         }
     }
 
-    /// Rereads the state, which another kvctl may have changed. Returns false if it is gone.
+    /// Rereads the state file, which another kvctl may have changed. Returns false if the playground no longer exists.
     mutating func reload() throws(Failure) -> Bool {
         guard let state = try directory.state() else { return false }
         self.state = state
@@ -59,8 +61,8 @@ struct Playground {
         state.plan.prometheus = plan
     }
 
-    /// Sets the plan's option `backup` to `location` for the next start. Throws if a daemon of these `kinds` is running
-    /// with another value.
+    /// Sets the plan's backup option at the key path `backup` to `location`, for the next start. Throws if that changes
+    /// the value while a daemon of one of the `kinds` is running.
     mutating func use(
         _ location: String?, for backup: WritableKeyPath<PlaygroundPlan, String?>,
         by kinds: [DaemonPlan.Kind]
@@ -119,7 +121,7 @@ struct Playground {
         }
     }
 
-    /// Starts `daemons` and records them. Precondition: none of them runs.
+    /// Starts `daemons` and records their processes in the state file. None of them may be running already.
     mutating func start(_ daemons: [DaemonPlan]) throws(Failure) {
         for daemon in daemons where access(daemon.binary, X_OK) != 0 {
             throw Failure(
@@ -172,9 +174,9 @@ struct Playground {
         ).issueOwnerCertificate(in: own)
     }
 
-    /// Returns the names of the nodes among `stopped` that the cluster has removed, and records them. Only an active
-    /// controller knows that, so this starts the controllers first. A node whose data was deleted does not count,
-    /// because it can join as a new node.
+    /// Returns the names of the nodes among `stopped` that were removed from the cluster, and records them in the state
+    /// file. Only an active controller knows about removals, so this first starts the stopped controllers and etcd. A
+    /// node whose data was deleted is not included, because it can join as a new node.
     mutating func findRemovedNodes(among stopped: [DaemonPlan]) throws(Failure) -> [String] {
         let former = stopped.filter { daemon in
             daemon.kind == .node && state.nodeIDs[daemon.name] != nil
@@ -235,8 +237,9 @@ struct Playground {
         }
     }
 
-    /// Waits up to `seconds` for `daemon`, and throws if it is not ready by then. Returns why the
-    /// rest of the cluster does not serve yet, or nil if it does.
+    /// Waits up to `seconds` for `daemon` and the cluster to be ready, and returns nil once they are. If the daemon is
+    /// alive but the cluster still does not serve after `clusterWaitSeconds`, returns the reason. Throws if the daemon
+    /// exits or the wait times out.
     mutating func waitUntilStarted(
         _ daemon: DaemonPlan, seconds: Double
     ) throws(Failure) -> String? {
@@ -267,7 +270,8 @@ struct Playground {
         return nil
     }
 
-    /// Returns what keeps `daemons` or the cluster from serving. Throws if one of them has exited.
+    /// Returns what keeps `daemons` or the cluster from serving, or nil if all are ready. Also saves newly learned node
+    /// IDs. Throws if one of the daemons has exited.
     private mutating func obstacle(
         to daemons: [DaemonPlan], _ readiness: inout ReadinessCheck
     ) throws(Failure) -> ReadinessCheck.Obstacle? {
@@ -285,7 +289,7 @@ struct Playground {
 
     // MARK: Stopping
 
-    /// Kills `daemons` at once, as a machine failure would. Returns the names of those that ran.
+    /// Kills `daemons` with SIGKILL, to simulate a machine failure. Returns the names of the daemons that were running.
     mutating func kill(_ daemons: [DaemonPlan]) throws(Failure) -> [String] {
         let running = daemons.filter(isRunning)
         signal(SIGKILL, running)
@@ -297,15 +301,15 @@ struct Playground {
         return running.map(\.name)
     }
 
-    /// Stops `daemons` with SIGTERM, or SIGKILL after a timeout, and returns the names of those
-    /// that ran. The order is Prometheus, routers, nodes, controllers and etcd.
+    /// Stops `daemons` with SIGTERM, or SIGKILL after a timeout, and returns the names of the daemons that were
+    /// running. The order is Prometheus, routers, nodes, controllers and etcd.
     @discardableResult
     mutating func stop(_ daemons: [DaemonPlan]) throws(Failure) -> [String] {
         var stopped: [String] = []
         for kind in [DaemonPlan.Kind.prometheus, .router, .node, .controller, .etcd] {
             let running = daemons.filter { $0.kind == kind && isRunning($0) }
             signal(SIGTERM, running)
-            // One that was paused would never see the request.
+            // A daemon that was suspended with SIGSTOP would never handle SIGTERM.
             signal(SIGCONT, running)
             var left = waitForEnd(of: running, seconds: Self.stopSeconds)
             if !left.isEmpty {

@@ -371,7 +371,8 @@ enum PlaygroundCommands {
         }
     }
 
-    /// Starts all `daemons` before it waits for any of them, because they may depend on each other.
+    /// Starts `daemons` and waits up to `timeout` seconds for each. All are started before the first wait, because they
+    /// may depend on each other.
     private static func start(
         _ daemons: [DaemonPlan], of playground: inout Playground, _ timeout: Double
     ) throws(Failure) {
@@ -407,7 +408,8 @@ enum PlaygroundCommands {
         }
     }
 
-    /// Runs `body` for the daemon that the argument names, or for all nodes of that zone.
+    /// Locks the playground and runs `body` with the daemon that the command's first argument names or, if it names a
+    /// zone, with all nodes of the zone.
     private static func withDaemons(
         _ invocation: Invocation,
         _ body: (inout Playground, [DaemonPlan]) throws(Failure) -> Void

@@ -123,7 +123,8 @@ struct PlaygroundDirectory {
         return file
     }
 
-    /// The error to report if this process would create files here that the playground's owner cannot use, or nil.
+    /// An error if this process runs as root and would create files that the owner of the playground could not use,
+    /// otherwise nil.
     var ownershipRefusal: Failure? {
         DirectoryOwnership(path).refusal.map { Failure(.refused, $0) }
     }
@@ -133,7 +134,8 @@ struct PlaygroundDirectory {
         try replace("\(daemon.name)/\(name)", with: Data(text.utf8))
     }
 
-    /// Locks out other kvctl processes while the returned object lives. The directory must exist.
+    /// Takes the playground's lock, which excludes other kvctl processes while the returned object lives. Throws
+    /// without waiting if another process holds it. The directory must exist.
     func lock() throws(Failure) -> PlaygroundLock {
         try PlaygroundLock(file(Self.lockName))
     }

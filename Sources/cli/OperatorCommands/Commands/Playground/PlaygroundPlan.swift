@@ -18,7 +18,7 @@ struct PlaygroundPlan: Codable, Hashable {
     var metadata: String?
     /// The number of zones, to which nodes are assigned in turn. Nil if nodes have no zones.
     var zones: Int?
-    /// One entry for each node of `playground add`, which says whether it began as a spare.
+    /// One entry for each node added by `playground add`: true if it was added as a spare. Nil if no node was added.
     var added: [Bool]?
     /// The destination of the metadata backup, if there is one.
     var backup: String?
@@ -26,15 +26,15 @@ struct PlaygroundPlan: Codable, Hashable {
     var dataBackup: String?
     /// The shared destination of both backups, which replaces `backup` and `dataBackup`.
     var backupDestination: String?
-    /// The path of the encryption key file.
+    /// The path of the file with the backups' encryption key, or nil if they are not encrypted.
     var backupKey: String?
     /// The initial authentication mode. Nil disables authentication, as with `--open` or in older playgrounds.
     var security: PlaygroundSecurity?
     /// The playground's Prometheus, if it has one.
     var prometheus: PrometheusPlan?
 
-    /// The version of the state file. Zones and added nodes need 2, since an older kvctl ignores
-    /// them.
+    /// The format version that the state file needs for this plan: 2 if it has zones or added nodes, which an older
+    /// kvctl would ignore, otherwise 1.
     var version: Int { zones == nil && added == nil ? 1 : 2 }
     var totalNodes: Int { nodes + (added?.count ?? 0) }
 
@@ -53,8 +53,8 @@ struct PlaygroundPlan: Codable, Hashable {
     static let nodesMax = 100
     static let disksMax = 16
 
-    /// The offset of the first controller port from `portBase`. Each router, controller, node and etcd has two ports,
-    /// in that order. Prometheus has one of the two after the routers.
+    /// The offset of the first controller port from `portBase`. Ports are assigned in this order: routers, Prometheus,
+    /// controllers, nodes and etcd. Each daemon gets two, of which Prometheus uses one.
     private static let controllerPorts = 2 * routersMax + 2
     private static let nodePorts = controllerPorts + 2 * controllersMax
     /// The number of ports that a playground may use, starting at `portBase`.

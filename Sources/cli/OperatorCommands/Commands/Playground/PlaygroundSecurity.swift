@@ -30,14 +30,15 @@ struct PlaygroundCA {
     private let signer: Signer
     private let now = UInt64(Date().timeIntervalSince1970 * 1_000)
 
-    /// The identity of the playground's owner.
+    /// The certificate identity of the playground's owner: the user `admin`.
     static let admin = Identity(.user, "admin")
     private static let day: Int64 = 86_400
     private static let hosts = ["localhost", "127.0.0.1", "::1"]
 
     private typealias Known = (rootSecret: Bytes, state: SecurityState, signer: Signer)
 
-    /// Loads the CA from the files of `daemons`, or creates one. `copy` is where kvctl keeps the CA root secret too.
+    /// Loads the CA from the security files of `daemons`, or creates a CA in the mode `security` if there is none.
+    /// `copy` is the directory of kvctl's own copy of the CA root secret, which is written if it is missing or differs.
     init(
         of daemons: [DaemonPlan], copy: String, _ security: PlaygroundSecurity
     ) throws(Failure) {
@@ -63,8 +64,9 @@ struct PlaygroundCA {
         if kept != rootSecret { Self.saveCopy(rootSecret, in: copy) }
     }
 
-    /// Returns the newest security state of any controller or, if all were wiped, that of another
-    /// daemon which matches one of `secrets`. Returns nil if no daemon has one.
+    /// Returns the newest security state that a controller has stored, with its CA root secret and signer. If all
+    /// controllers were wiped, uses the newest state of a node or router that matches one of the root `secrets`.
+    /// Returns nil if there is no such state.
     private static func find(_ daemons: [DaemonPlan], _ secrets: [Bytes]) throws(Failure) -> Known?
     {
         if let known = try newest(daemons.filter { $0.kind == .controller }, nil) { return known }
@@ -109,8 +111,8 @@ struct PlaygroundCA {
         try failing(library: SecurityDirectory(paths).read().content)
     }
 
-    /// Saves a copy of the CA root secret. Errors are ignored: it matters only if all controllers
-    /// are wiped.
+    /// Saves a copy of the CA root secret in the directory `copy`. Errors are ignored, because the copy is needed only
+    /// if all controllers are wiped.
     private static func saveCopy(_ rootSecret: Bytes, in copy: String) {
         var content = SecurityDirectory.Content()
         content.rootSecret = rootSecret
@@ -140,8 +142,8 @@ struct PlaygroundCA {
         try failing(library: directory.write(content, Set(SecurityDirectory.File.allCases)))
     }
 
-    /// Issues the owner's certificate for kvctl and Redis clients, unless one from the current CA
-    /// exists.
+    /// Issues the playground owner's client certificate, for kvctl and Redis clients, into the directory `path`. Does
+    /// nothing if that already holds a certificate from the current CA and the current list of trusted CAs.
     func issueOwnerCertificate(in path: String) throws(Failure) {
         let known = try Self.content([path])
         guard

@@ -1,16 +1,19 @@
 import BuildInfo
 import Glibc
 
-/// How a playground's Prometheus is started. It is kept until `--with-prometheus` is given again.
+/// The executable and rule files of a playground's Prometheus. They are saved in the playground's state and reused
+/// until `--with-prometheus` is given again.
 struct PrometheusPlan: Codable, Hashable {
     /// The path of the executable.
     var binary: String
     /// The directory that holds the subdirectories `rules` and `alerts`.
     var rules: String
-    /// The directory of the runbooks that alerts link to through a controller, if it exists.
+    /// The directory of the installed runbooks, or nil if there is none. If it is set, alerts link to the runbooks that
+    /// a controller serves.
     var runbooks: String?
 
-    /// Returns the port of Prometheus, which follows those of the routers.
+    /// Returns the port of Prometheus in a playground whose first port is `base`. It follows the ports reserved for
+    /// routers.
     static func port(base: Int) -> Int { base + 2 * PlaygroundPlan.routersMax }
 
     /// Finds Prometheus on the PATH, and its rules in `directory` or else near `binaries`.

@@ -19,7 +19,8 @@ struct ReadinessCheck {
     /// The IDs of the nodes by name, as the controller reported them during the last check.
     private(set) var nodeIDs: [String: Int] = [:]
 
-    /// The nodes that are not waited for because the cluster has removed them. Nil if it waits for such nodes too.
+    /// The nodes found to have been removed from the cluster, which the check skips. Nil if `skipsRemoved` was false,
+    /// in which case removed nodes count as not ready.
     private(set) var removed: Set<String>?
 
     init(_ playground: Playground, skipsRemoved: Bool = false) {
@@ -99,7 +100,8 @@ struct ReadinessCheck {
         }
     }
 
-    /// Whether an unregistered node was removed from the cluster, so that it is not waited for.
+    /// Returns whether to skip the unregistered node `name` because it was removed from the cluster, and if so adds it
+    /// to `removed`. Always false if `removed` is nil.
     private mutating func isSkipped(_ name: String) -> Bool {
         guard let removed else { return false }
         if removed.contains(name) { return true }
@@ -108,7 +110,8 @@ struct ReadinessCheck {
         return true
     }
 
-    /// Whether the cluster is finalizing a format version, or is about to without a waiting period.
+    /// Returns whether the cluster is finalizing a new format version, or is about to do so without a waiting period.
+    /// Returns false if a daemon is down or the controller does not answer.
     private func isUpgrading() -> Bool {
         // Release 0.1 has no format versions, and does not know the call.
         guard

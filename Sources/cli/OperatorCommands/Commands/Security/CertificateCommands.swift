@@ -90,7 +90,7 @@ enum CertificateCommands {
             run: rotate),
     ]
 
-    /// Adds `--revoke` to the former name of `join-token create`.
+    /// Adds the flag `--revoke NUMBER` to `kvctl join-token`, the former name of `join-token create`.
     static func addTokenRevocation(to command: inout Command) {
         command.flags.append(.option("revoke", "NUMBER", "revoke an unused token"))
         command.run = { (invocation) throws(Failure) in
@@ -237,7 +237,8 @@ enum CertificateCommands {
             try cluster.call(API.ListCertificates()), CertificateReport.lines)
     }
 
-    /// Prints what depends on the current CA. It asks only on a terminal, because released scripts pass no `--yes`.
+    /// Prints the clients and daemons that depend on the current CA, and asks the operator to confirm the rotation. It
+    /// asks only on a terminal, because existing scripts do not pass `--yes`.
     private static func confirmRotation(_ invocation: Invocation, _ cluster: Cluster)
         throws(Failure)
     {

@@ -8,8 +8,10 @@ import SecurityFiles
 
 /// Logs a user in, and saves the cluster and the certificate as a context.
 enum Login {
-    /// Obtains a certificate for the user `name` and saves it as the current context. `credentials` gets the directory
-    /// for it, and supplies the password. Returns that directory and the certificate's expiry in Unix milliseconds.
+    /// Obtains a certificate for the user `name` from the controllers at `addresses`, and saves it in the context
+    /// `label`, which becomes the current one. Returns the certificate's directory and its expiry in Unix milliseconds.
+    ///
+    /// `credentials` is called with that directory. It supplies the means to verify the controller, and the password.
     static func run(
         _ name: String, at addresses: [String], context label: String, _ invocation: Invocation,
         credentials: (String) throws(Failure) -> (ControllerTrust, password: Bytes)
@@ -49,7 +51,8 @@ enum Login {
         return (directory, Int(own.validity.upperBound) * 1_000)
     }
 
-    /// Asks one controller after the other: only the active one issues certificates.
+    /// Sends the certificate request to each controller in turn until one issues the certificate, which only the active
+    /// controller does. Stops at the first definite refusal, such as a wrong password.
     private static func admit(
         _ request: AdmissionRequest, _ addresses: [String], _ trust: ControllerTrust,
         _ timeout: Double

@@ -6,15 +6,16 @@ import OperatorClient
 import RESP
 import Threads
 
-/// A TLS handshake does not reveal which CAs a client trusts. This therefore lists the clients that may be affected, and
-/// cannot confirm that any of them is prepared.
+/// The clients, users and daemons that a CA rotation may affect. A TLS handshake does not reveal which CAs a client
+/// trusts, so this cannot confirm that a client is prepared.
 struct RotationImpact: Encodable {
     struct Client: Encodable, Equatable {
         var address: String
         var user: String
-        /// The names that its connections have set with `CLIENT SETNAME`.
+        /// The names that the client's connections have set with `CLIENT SETNAME`.
         var names: [String] = []
-        /// Its open connections. Zero if it has only sent requests in the last one to two minutes.
+        /// The number of the client's open connections. Zero if it has none, but sent requests in the last one to two
+        /// minutes.
         var connections = 0
     }
 
@@ -24,7 +25,8 @@ struct RotationImpact: Encodable {
 
     /// The number of the current CA.
     let authority: UInt32
-    /// Whether clients may also connect without TLS, in which case they are listed but not affected.
+    /// Whether the cluster also accepts connections without TLS. Clients that use those are listed, but are not
+    /// affected.
     let allowsPlainText: Bool
     private(set) var clients: [Client] = []
     /// The routers whose connections could not be listed.
@@ -34,7 +36,8 @@ struct RotationImpact: Encodable {
     /// The daemons that cannot renew their certificates now, and so delay the end of the rotation.
     let absentDaemons: [String]
 
-    /// Asks the controller and the routers. Returns nil if there is no CA that could be rotated now.
+    /// Queries the controller and the routers for what depends on the current CA. Returns nil if the cluster has no CA
+    /// of its own, or a rotation is in progress.
     static func survey(_ cluster: Cluster) throws(Failure) -> RotationImpact? {
         let certificates = try cluster.call(API.ListCertificates()).body
         guard certificates.authorities.count == 1,
@@ -82,7 +85,7 @@ struct RotationImpact: Encodable {
         .sorted { ($1.connections, $0.address, $0.user) < ($0.connections, $1.address, $1.user) }
     }
 
-    /// Returns an entry for each connection of the router, except the one that asks.
+    /// Returns an entry for each client connection of `router`, from `CLIENT LIST`, except kvctl's own connection.
     private static func connections(
         of router: RouterView, _ identity: ClientIdentity?, _ deadline: Deadline
     ) throws(ClientError) -> [Client] {
@@ -106,7 +109,8 @@ struct RotationImpact: Encodable {
         }
     }
 
-    /// `hasNewSecret` is true for a rotation to a new CA root secret, whose CA cannot be distributed in advance.
+    /// Formats the impact of the rotation as text. `hasNewSecret` is true for a rotation to a new CA root secret, whose
+    /// CA cannot be distributed in advance.
     func lines(_ palette: Palette, hasNewSecret: Bool) -> [String] {
         var lines = [
             "no Redis client was found that is connected, or was active in the last minute"

@@ -137,7 +137,8 @@ enum SecurityCommands {
         return .ok
     }
 
-    /// Returns the security status, or the dry run of `request`, after waiting up to 2 s for lagging daemons.
+    /// Returns the security status or, if `request` is given, the result of its dry run. Polls for up to 2 s while the
+    /// result lists daemons that are not ready.
     private static func settledStatus(
         _ cluster: Cluster, planning request: API.RequireAuthentication? = nil
     ) throws(Failure) -> APIReply<SecurityView> {
@@ -152,7 +153,8 @@ enum SecurityCommands {
         }
     }
 
-    /// Unauthenticated clients of the last 24 h, and the routers that did not report theirs.
+    /// Returns the clients that used a router without authenticating in the last 24 h, and the names of the routers
+    /// that did not report their clients.
     private static func unauthenticatedClients(
         _ cluster: Cluster
     ) throws(Failure) -> (clients: [UnauthenticatedClient], silent: [String]) {

@@ -7,7 +7,7 @@ import OperatorClient
 
 /// Builds and sends the requests that create or change a user.
 enum UserChange {
-    /// The salted hash that the cluster stores. The password itself is not sent.
+    /// Returns the salted hash of `password` that the cluster stores, in hexadecimal. The password itself is not sent.
     static func verifier(of password: Bytes) -> String {
         HexText.encode(Password.verifier(of: password))
     }

@@ -77,7 +77,8 @@ enum UserCommands {
             examples: ["user remove anna --yes --dir /tmp/rk"], run: removeUser),
     ]
 
-    /// Converts `--allow` and `--deny` to pairs of a pattern and its rights.
+    /// Converts `--allow` and `--deny` to the API's rules: pairs of a pattern and its permissions with their scope.
+    /// `--deny` yields empty permissions. `common` is the scope of the rules that name none.
     private static func rules(_ invocation: Invocation, in common: AccessRule.Scope = .everywhere)
         throws(Failure) -> [[String]]
     {

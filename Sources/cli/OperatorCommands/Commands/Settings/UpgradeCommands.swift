@@ -90,7 +90,8 @@ enum UpgradeCommands {
         }
     }
 
-    /// Sends the request, and retries for 5 s while the controller is busy with an upgrade step.
+    /// Asks the controller to finalize the next format version, and retries for 5 s while it is busy with an upgrade
+    /// step.
     private static func finish(_ cluster: Cluster, _ request: API.FinishUpgrade) throws(Failure) {
         let deadline = Deadline(seconds: 5)
         while true {
@@ -125,7 +126,8 @@ enum UpgradeCommands {
         return .ok
     }
 
-    /// Polls the upgrade status until `isDone` holds, as all disks must record a new version. Throws after 30 s.
+    /// Polls the upgrade status until `isDone` accepts it, and returns it. A change takes time, because all disks must
+    /// record a new format version. After 30 s or on Ctrl-C, throws an error that includes `problem`.
     private static func wait(
         _ cluster: Cluster, _ problem: String, until isDone: (UpgradeView) -> Bool
     ) throws(Failure) -> APIReply<UpgradeView> {

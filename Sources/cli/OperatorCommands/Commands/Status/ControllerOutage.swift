@@ -5,11 +5,12 @@ import OperatorClient
 import Threads
 
 enum ControllerOutage {
-    /// The timeout of a probe. It is short, because the failed request has already used up its own.
+    /// The timeout, in seconds, of the request that checks each controller. It is short, because the command's failed
+    /// request has already waited for its full timeout.
     private static let probeSeconds = 1.0
 
-    /// Probes all controllers and reports that none is active. Returns nil if `failure` has another
-    /// cause, or if one of them is active after all.
+    /// Queries all controllers after a request failed with `failure`, and returns a `doctor` report that none is
+    /// active. Returns nil if the failure is not transient, or if a controller is active after all.
     static func diagnose(_ failure: Failure, in cluster: Cluster) -> DoctorView? {
         guard failure.isTransient else { return nil }
         var names = cluster.controllerNames

@@ -67,8 +67,8 @@ struct NodesStatus {
         count.map { .count($0) } ?? .null
     }
 
-    /// The groups of all replicas that responded, each as its leader or its most advanced replica
-    /// sees it.
+    /// The status JSON of each group that has a replica on a responding node. A group is described by its leader's
+    /// report or, if it has no leader, by the report of the replica with the highest applied index.
     private var groups: [JSONValue] {
         let replicas = census.inventories.flatMap { inventory in
             inventory.replicas.map { (node: inventory.node, report: $0) }
@@ -100,8 +100,8 @@ struct NodesStatus {
             ]
         }
     }
-    /// Describes a group of quorum tables. Its replicas do not know each other, so some may be
-    /// missing.
+    /// Returns the status JSON of a group of quorum tables. Its replicas do not know each other, so only the `members`
+    /// on responding nodes are listed.
     private static func leaderless(
         _ group: GroupID, _ members: [(node: Node, report: ReplicaInventory)]
     ) -> JSONValue {

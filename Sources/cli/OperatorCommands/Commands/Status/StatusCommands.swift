@@ -75,7 +75,8 @@ enum StatusCommands {
         return status.knownVerdict == .healthy ? .ok : .unhealthy
     }
 
-    /// Returns the active controller's status or, if there is none, one gathered from the nodes.
+    /// Returns the active controller's status. If no controller is active, or only node addresses were given, builds
+    /// the status from the nodes' own reports.
     private static func fetchStatus(_ invocation: Invocation) throws(Failure) -> APIReply<
         StatusView
     > {
@@ -99,7 +100,8 @@ enum StatusCommands {
         }
     }
 
-    /// Gathers the status from the nodes if only nodes were specified. Returns nil otherwise.
+    /// Builds the status from the nodes' own reports if node addresses were given, but no controllers or playground.
+    /// Returns nil otherwise.
     private static func statusFromNodesOnly(_ invocation: Invocation) throws(Failure) -> APIReply<
         StatusView
     >? {

@@ -11,7 +11,7 @@ struct StatusReport {
 
     /// Returns the first line of `status`, such as `degraded: group 2 has no leader`.
     func verdictLine(_ palette: Palette) -> String {
-        // Says more than "unknown": the nodes were asked, and they have no controller.
+        // Show "uncontrolled" rather than the health "unknown": the nodes were asked, and they have no controller.
         let health = status.knownVerdict == .uncontrolled ? nil : status.health
         return Self.state(health, verdict: status.verdict, isWhole: status.isWhole, palette) + ": "
             + facts
@@ -27,7 +27,7 @@ struct StatusReport {
                 ? ", with reduced redundancy" : "")
     }
 
-    /// The most findings in the first line, since a failed rack causes thousands.
+    /// The maximum number of findings in the first line of `kvctl status`. A failed rack can cause thousands.
     private static let factsMax = 12
 
     /// The reasons for the cluster's state, or `summary` if there are no findings.
@@ -193,7 +193,8 @@ struct StatusReport {
         }
     }
 
-    /// Describes the table's `acks` option, unless it has the default value.
+    /// Returns a suffix such as `, acks all` for the table's `acks` option, or an empty string if it has the default
+    /// value.
     private static func acks(of table: TableView) -> String {
         table.acks.isEmpty || table.acks == "majority" ? "" : ", acks \(table.acks)"
     }

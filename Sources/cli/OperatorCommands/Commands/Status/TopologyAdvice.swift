@@ -5,7 +5,8 @@ import HealthCore
 import KVBase
 
 extension KnownTopology {
-    /// A line for findings that `kvctl cluster stop` causes too. Only the hosts know whether it has.
+    /// Returns a line that suggests `kvctl cluster start` if `view` has a finding that `kvctl cluster stop` can cause;
+    /// otherwise an empty array. It is only a hint, because only the hosts know whether they were stopped that way.
     func stopHint(_ view: DoctorView) -> [String] {
         let codes: [FindingCode] = [.noActiveController, .nodeInMaintenance, .repairOff]
         guard view.findings.contains(where: { codes.map(\.rawValue).contains($0.code) })
@@ -16,7 +17,8 @@ extension KnownTopology {
         ]
     }
 
-    /// Returns `view` with the file's commands in the advice for each host on which all daemons are down.
+    /// Returns `view` with extended advice for each host whose daemons are all down. The added advice uses this
+    /// topology file's path and host names.
     func advising(_ view: DoctorView) -> DoctorView {
         let outages = [FindingCode.nodeDown, .routerDown, .controllerMissing].map(\.rawValue)
         func daemons(_ findings: [DoctorView.Finding]) -> [String] {

@@ -1,6 +1,7 @@
 // `kvctl table colocate`, `release` and `set`.
 
-/// Sets how the transactions of a table constrain its placement.
+/// The commands that keep tables in one group for transactions, release them again, and set the scope in which a
+/// table's transactions are atomic.
 enum ColocationCommands {
     static let commands: [Command] = [
         Command(

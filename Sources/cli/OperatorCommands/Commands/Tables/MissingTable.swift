@@ -6,7 +6,7 @@ import RESP
 import SettingsCore
 import ShardCore
 
-/// A name that refers to neither a table nor a hash.
+/// A name given as a table that refers to neither a table nor a Redis hash, with advice for the operator.
 struct MissingTable {
     private let name: String
     /// Advice to append to the message, such as a spelling suggestion. It may be empty.
@@ -35,7 +35,8 @@ struct MissingTable {
         advice = Suggestion.text(for: name, in: tables)
     }
 
-    /// Returns a message if `name` is neither a table nor a hash. Errors yield nil, since the message is only advice.
+    /// Returns a "there is no table" message if `name` is neither a table nor a hash. Returns nil if it exists or the
+    /// check fails, since the message is only advice.
     static func report(_ name: String, at router: RouterConnection, deadline: Deadline) -> String? {
         (try? MissingTable(name, at: router, deadline: deadline)).map {
             "there is no table '\($0.name)'\($0.advice)"

@@ -231,13 +231,14 @@ private struct RecordConnection {
         try TableDescription(of: Bytes(name.utf8), at: router, deadline: cluster.deadline)?.id
     }
 
-    /// Returns a message if the table is missing. Make this the connection's last call: after a timeout, its reply
-    /// remains unread.
+    /// Returns a "there is no table" message if the table `name` is missing, or nil if it exists or the check fails.
+    /// Make this the connection's last call: after a timeout, the check's reply remains unread.
     func missing(_ name: String) -> String? {
         MissingTable.report(name, at: router, deadline: checkDeadline)
     }
 
-    /// Checks whether the table is missing. A failed check does not prevent the write.
+    /// Returns a `MissingTable` if the table `name` does not exist, otherwise nil. If the check fails, reconnects to a
+    /// router and returns nil, so that the write can proceed.
     mutating func checkBeforeWriting(to name: String) throws(Failure) -> MissingTable? {
         do {
             return try MissingTable(name, at: router, deadline: checkDeadline)

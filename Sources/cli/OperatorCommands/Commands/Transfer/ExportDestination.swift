@@ -4,7 +4,7 @@ import FoundationEssentials
 struct ExportDestination {
     /// The path that was given, or nil for standard output.
     private let path: String?
-    /// The regular file that the export creates or replaces; nil for a pipe or a device.
+    /// The regular file that the export creates or replaces; nil for standard output, a pipe or a device.
     let target: String?
     let kind: FileKind
 
@@ -21,7 +21,8 @@ struct ExportDestination {
         }
     }
 
-    /// Opens the output. To resume an interrupted export, `kept` is the number of its bytes to keep.
+    /// Opens the output. When an interrupted export is resumed, `kept` is the number of bytes already written that are
+    /// kept.
     func open(keeping kept: Int = 0) throws(Failure) -> OutputFile {
         try OutputFile(path, packer: kind.packing?.packer, keeping: kept)
     }

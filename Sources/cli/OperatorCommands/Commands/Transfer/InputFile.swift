@@ -18,7 +18,7 @@ final class InputFile {
     private let start: off_t
     private let signals = SignalWatch()
     private var hasBegun = false
-    /// The last piece read from the file, which is decompressed up to `offset`.
+    /// The buffer most recently read from the file. The bytes before `offset` have already been decompressed.
     private var piece: Bytes = []
     private var offset = 0
     /// The decompressor, or nil if the file is not compressed.
@@ -37,7 +37,7 @@ final class InputFile {
 
     deinit { if descriptor > 0 { close(descriptor) } }
 
-    /// Returns to the start of the input, which must not be a pipe.
+    /// Restarts reading at the start of the input, which must not be a pipe.
     func rewind() {
         lseek(descriptor, start, SEEK_SET)
         hasBegun = false
@@ -45,7 +45,7 @@ final class InputFile {
         (piece, offset) = ([], 0)
     }
 
-    /// Returns the next piece of decompressed input, or nil at the end.
+    /// Returns the next block of the input, decompressed if necessary, or nil at the end.
     func read() throws(Failure) -> Bytes? {
         if !hasBegun { try begin() }
         guard let unpacker else {

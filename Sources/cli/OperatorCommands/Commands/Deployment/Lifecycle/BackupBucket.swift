@@ -7,13 +7,14 @@ import ObjectStore
 
 /// The S3 destination of a cluster's backup, reached from the operator's machine.
 struct BackupBucket {
-    /// A metadata object has its cluster's ID in these bytes of its header, which is never encrypted.
+    /// The byte range of the cluster ID in the header of a metadata backup object. The header is never encrypted.
     private static let clusterBytes = 9..<17
 
     private let data: any ObjectStore
     private let metadata: any ObjectStore
 
-    /// Returns nil unless the backup is in S3. Throws if it cannot be listed, so that this shows before anything changes.
+    /// Opens the backup at `destination`, or returns nil if it is not in S3. Throws if the bucket cannot be listed, so
+    /// that an access problem is found before the command changes anything.
     init?(_ destination: String?, credentials source: Topology.SecretSource?) throws(DeployError) {
         guard let destination, !BackupLocation(destination).isDirectory else { return nil }
         let credentials = try source.map(Self.file)
@@ -28,7 +29,8 @@ struct BackupBucket {
         }
     }
 
-    /// Deletes the objects of one cluster. Those of other clusters, and unknown objects, stay.
+    /// Deletes the data and metadata backup objects of the cluster `clusterID`. Other clusters' objects and
+    /// unrecognized objects are kept.
     func deleteObjects(of clusterID: String) throws(DeployError) {
         guard let cluster = UInt64(hex: clusterID) else {
             throw DeployError(.failed, "'\(clusterID)' is not a cluster ID")
@@ -60,7 +62,8 @@ struct BackupBucket {
         }
     }
 
-    /// Returns the path of a file with the secret. That of a variable has no name on disk, and ends with the process.
+    /// Returns the path of a file that holds the secret. A secret from an environment variable is written to an unnamed
+    /// temporary file, which disappears when the process exits.
     private static func file(of source: Topology.SecretSource) throws(DeployError) -> String {
         switch source {
         case .file(let path): return path

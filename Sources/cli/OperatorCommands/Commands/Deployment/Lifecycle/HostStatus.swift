@@ -8,13 +8,15 @@ enum HostStatus {
     static let flags =
         [Flag.option("host", "NAME,...", "only these hosts of FILE")] + DeploymentFlags.ssh
 
-    /// Whether the command line asks for the hosts. A file in the working directory alone does not, because scripts rely
-    /// on the other output.
+    /// Returns whether `cluster status` should report on the hosts over SSH, which is the case if a topology file,
+    /// `--host` or an SSH flag was given. A topology file in the working directory is not enough, because scripts rely
+    /// on the default output.
     static func isRequested(by invocation: Invocation) -> Bool {
         !invocation.positionals.isEmpty || flags.contains { invocation.has($0.name) }
     }
 
-    /// Points to the hosts' status if no controller responds and there is a topology file.
+    /// Returns `failure` with a hint to run `kvctl cluster status FILE` if the controllers were unreachable and a
+    /// topology file is readable. Otherwise returns it unchanged.
     static func addingHint(to failure: Failure, _ invocation: Invocation) -> Failure {
         guard failure.code == .unreachable, access(invocation.topologyPath, R_OK) == 0 else {
             return failure
@@ -58,7 +60,8 @@ enum HostStatus {
         return overview.isHealthy ? .ok : .unhealthy
     }
 
-    /// The service's name, with whatever is unusual about it.
+    /// Returns the service's name, followed in parentheses by remarks if it is not running, is in maintenance, or does
+    /// not start at boot.
     private static func summary(_ service: ClusterOverview.Service) -> String {
         var remarks = service.state == .running ? [] : [service.state.rawValue]
         if service.isInMaintenance { remarks.append("maintenance") }

@@ -173,7 +173,8 @@ struct LifecycleCommand {
         }
     }
 
-    /// Throws unless the operator consents. Returns whether that took a prompt.
+    /// Asks the operator for confirmation unless a flag gave it, and throws if it is not given. Returns true if a
+    /// prompt was shown.
     private func confirm() throws(Failure) -> Bool {
         let subject = hosts.isEmpty ? topology.name : hosts.joined(separator: ", ")
         guard verb == .destroy else {

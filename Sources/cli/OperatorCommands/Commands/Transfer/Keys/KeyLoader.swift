@@ -15,7 +15,7 @@ final class KeyLoader {
         var kept = 0
         var keptNames = KeyFindings()
         var expired = 0
-        /// The number of expired fields in the hashes that were written.
+        /// The number of hash fields that were left out because they had expired.
         var expiredFields = 0
     }
 
@@ -34,11 +34,11 @@ final class KeyLoader {
         case keep, create, replace
         /// Replace the fields of a live table. Tables are never dropped.
         case refill
-        /// The key has expired.
+        /// Do not write the key, because it has expired.
         case skip
     }
 
-    /// The most keys in one batch. The batch limits are well below those of a transaction.
+    /// The maximum number of keys in one batch. All batch limits are well below the limits of a transaction.
     private static let batchKeysMax = 128
     private static let batchCommandsMax = 2_048
     private static let batchBytesMax = 1 << 20
@@ -62,10 +62,11 @@ final class KeyLoader {
     private var batch: [Write] = []
     private var batchKeys: Set<Bytes> = []
     private var (batchCommands, batchBytes, batchElements) = (0, 0, 0)
-    /// The action chosen for a large key whose parts are still being added; nil between keys.
+    /// The action chosen for a large key that arrives in several parts, while more parts are expected; otherwise nil.
     private var openAction: Action?
     private var staged: StagedCollection?
-    /// The number of tables that the caller can see, plus those that this run adds.
+    /// The number of tables visible to the user, plus the tables that this run adds. Nil until the first table is
+    /// added.
     private var tableCount: Int?
 
     init(
@@ -216,7 +217,8 @@ final class KeyLoader {
         }
     }
 
-    /// Counts one more table for `key`, or throws at the table limit. Call it before deleting the existing key.
+    /// Counts a new table for `key` against `tablesMax`, and throws if the limit is reached. Call it before deleting
+    /// the existing key.
     private func reserveTable(for key: Bytes) throws(Failure) {
         if tableCount == nil {
             let names = try connection.run([redis("KV.TABLES")], on: key)[0].elements ?? []
@@ -290,7 +292,8 @@ final class KeyLoader {
         }
     }
 
-    /// Finishes a key after its batch was committed: writes any data that needs further steps, and counts the key.
+    /// Finishes writing a key after its batch was committed: writes the data that did not fit in the batch's
+    /// transaction, and updates `counts`.
     private func complete(_ write: Write, _ action: Action) throws(Failure) {
         let (key, writes) = (write.entry.key, action != .keep && !isDryRun)
         if write.isStaged { return try stage(write, action) }
@@ -314,7 +317,8 @@ final class KeyLoader {
         }
     }
 
-    /// Writes one part of a large collection.
+    /// Appends one part of a large collection to a temporary key. After the last part, publishes the collection under
+    /// its real key. Writes nothing in a dry run or if `action` is `.keep`.
     private func stage(_ write: Write, _ action: Action) throws(Failure) {
         guard action != .keep, !isDryRun else { return count(write, action) }
         var collection =
