@@ -25,7 +25,7 @@ public enum Quantity {
         return decimal(Double(count) / 1e9) + "G"
     }
 
-    /// All digits, in groups of three: `1,234,567`.
+    /// Formats a count in full, with thousands separators: `1,234,567`.
     public static func grouped(_ count: Int) -> String {
         var text = ""
         for (index, digit) in String(count).reversed().enumerated() {
@@ -68,7 +68,7 @@ public enum Quantity {
         return "0.\(zeros)\(Int(scaled.rounded()))"
     }
 
-    /// Rounded to a fixed number of `digits` after the point. A negative value counts as zero.
+    /// Formats `value` rounded to `digits` decimal places. A negative value counts as zero.
     public static func decimal(_ value: Double, digits: Int = 1) -> String {
         let factor = (0..<digits).reduce(UInt64(1)) { product, _ in product * 10 }
         let scaled = UInt64((max(0, value) * Double(factor)).rounded())

@@ -58,8 +58,8 @@ public enum FieldEncoding: String, CaseIterable, Sendable {
         return field
     }
 
-    /// Returns whether `byte` is a control character that spreadsheets lose: all but tab, CR and
-    /// LF.
+    /// Returns whether `byte` is a control character that spreadsheets do not preserve: any below 0x20 except tab, CR
+    /// and LF.
     private static func isControl(_ byte: UInt8) -> Bool {
         byte < 0x20 && byte != 0x09 && byte != 0x0A && byte != 0x0D
     }

@@ -6,7 +6,8 @@ struct FieldReading {
     /// The text of a field in the file, and its column for error messages.
     typealias Field = (text: Bytes, column: Int?)
 
-    /// The earliest valid expiry time, in 2001. Smaller numbers are likely seconds, durations or 0.
+    /// The earliest accepted expiry time, in Unix milliseconds (a date in 2001). Smaller numbers are likely seconds,
+    /// durations or 0.
     static let deadlineMin: UInt64 = 1_000_000_000_000
     /// The latest expiry time that a table accepts, in Unix milliseconds.
     static let deadlineMax: UInt64 = (1 << 46) - 1

@@ -46,7 +46,7 @@ public struct RecordColumns: Hashable, Sendable {
 /// Why a file cannot be read, and where.
 public struct FileProblem: Error, Hashable, Sendable, CustomStringConvertible {
     public var line: Int
-    /// The column in a table, or the byte in a line of JSON, counted from 1.
+    /// The column number in a CSV or TSV row, or the byte position in a line of JSON, counted from 1.
     public var column: Int?
     public var message: String
 

@@ -35,8 +35,8 @@ struct JSONScanner {
         self.position = position
     }
 
-    /// Reads the object at `position`. Returns a member for each of `names`, which is nil if it is
-    /// absent, and the names of the first twelve other members.
+    /// Parses the JSON object at `position`. Returns the member for each of `names`, or nil where it is absent, and the
+    /// names of the first twelve other members.
     mutating func object(
         _ names: [Bytes]
     ) throws(Stop) -> (members: [Member?], others: [Bytes]) {

@@ -51,7 +51,7 @@ struct ObjectReader {
         return .passed(end: start + 1, lineEnds: 0, nil)
     }
 
-    /// Throws if the file must not end here.
+    /// Checks the end of the file, and throws if a top-level array is still open.
     func end(line: Int) throws(FileProblem) {
         guard state == .withinList else { return }
         throw FileProblem(
@@ -107,8 +107,8 @@ struct ObjectReader {
             lineEnds: RowScanner.lineEnds(in: text, start..<scanner.position), record)
     }
 
-    /// Returns the problem at `position`, given that `start` is on `line`. The column counts from
-    /// the beginning of the line, or of the buffer if that begins later.
+    /// Builds a `FileProblem` with the line and column of offset `position` in `text`, given that offset `start` is on
+    /// `line`. The column counts from the beginning of the line, or of `text` if the line began earlier.
     private func problem(
         _ text: Bytes, _ start: Int, _ position: Int, line: Int, _ message: String
     ) -> FileProblem {

@@ -9,7 +9,9 @@ struct QuotingCheck {
     let fieldCount: Int
     let keyColumn: Int
 
-    /// Warns or throws if the quotes in a row may be data. `row` has just scanned that row, from offset `start`.
+    /// Checks whether the quotes in a row may be literal data rather than CSV quoting, and adds a warning to `notes` if
+    /// so. Throws if a quoted TSV field joins lines that are all valid rows. `row` must have just scanned the row at
+    /// offset `start`.
     func check(
         _ row: RowScanner, in text: Bytes, from start: Int, line: Int, _ notes: inout ReadingNotes
     ) throws(FileProblem) {
@@ -39,7 +41,8 @@ struct QuotingCheck {
         field.isQuoted && !RecordFileWriter.needsQuotes(text[field.start..<field.end], tab)
     }
 
-    /// Rereads `range` with quotes as data, and counts the nonempty lines that are valid rows and those that are not.
+    /// Rescans `range` with quotes as ordinary characters. Returns how many nonempty lines are valid rows (the expected
+    /// number of fields and a key), and how many are not.
     private func literalLines(
         in text: Bytes, _ range: Range<Int>, separator: UInt8
     ) -> (rows: Int, others: Int) {

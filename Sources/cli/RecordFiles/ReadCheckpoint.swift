@@ -1,4 +1,4 @@
-// Checkpoints for resuming a file read, and detection of wrong keys.
+// Checkpoints for resuming a file read, and detection of duplicate keys.
 
 import KVBase
 
@@ -23,9 +23,10 @@ public struct ReadCheckpoint: Codable, Hashable, Sendable {
     private static func hash(_ bytes: Bytes) -> UInt64 { bytes.withUnsafeBytes { stableHash($0) } }
 }
 
-/// Counts the records that repeat, and so overwrite, the key of an earlier one.
+/// Counts the records of a file that have the same key as an earlier record, and so overwrite it.
 public struct RepeatedKeys: Sendable {
-    /// Only this many keys are remembered, to bound the memory.
+    /// The default limit on the number of distinct keys that are remembered, which bounds memory. Duplicates of further
+    /// keys go undetected.
     public static let keysMax = 1_000_000
 
     public private(set) var found = Tally()

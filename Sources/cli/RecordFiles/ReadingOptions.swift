@@ -31,7 +31,8 @@ public struct ReadingOptions: Sendable {
     public var allowsShortRows = false
     /// How to read a quoted line break that a Windows program may have converted to CR LF. Nil makes it an error.
     public var quotedBreaks: QuotedBreaks?
-    /// How to read quotes. Nil means `csv`, except that ambiguous rows are reported or refused.
+    /// How to read quotes. Nil means `csv`, except that a row whose quotes may be literal data causes a warning or an
+    /// error.
     public var quoting: Quoting?
     /// Whether the file has a header row. If not, `columns` holds column numbers instead of names.
     public var hasHeader = true
@@ -63,7 +64,8 @@ public struct ReadingNotes: Hashable, Sendable {
     public internal(set) var repeatedHeaders = Tally()
     /// Unquoted fields with leading or trailing spaces, which are kept.
     public internal(set) var spacedFields = Tally()
-    /// Keys with combining accents, as macOS writes them. They differ from keys that look the same.
+    /// Keys with combining accents (decomposed Unicode), as macOS writes them. They differ from precomposed keys that
+    /// look the same.
     public internal(set) var combiningAccents = Tally()
     /// Fields that were decoded from a data URL.
     public internal(set) var dataURLFields = Tally()
@@ -71,7 +73,7 @@ public struct ReadingNotes: Hashable, Sendable {
     public internal(set) var removedQuotes = Tally()
     /// Rows with a quoted field whose lines look like rows themselves.
     public internal(set) var joinedRows = Tally()
-    /// Fields that appear to be escaped for a spreadsheet, and were read verbatim.
+    /// Fields that begin with an apostrophe that looks like a spreadsheet escape. The apostrophe was kept.
     public internal(set) var escapedFields = Tally()
 
     public var sentences: [String] {

@@ -14,8 +14,8 @@ public struct RecordFileReader {
     private var text: Bytes = []
     private var position = 0
     private var isLast = false
-    /// The unread bytes needed before the next parse, so that a long row is not rescanned for each
-    /// piece.
+    /// The number of unparsed bytes to accumulate before the next attempt to parse, so that a long row is not rescanned
+    /// after each `append`.
     private var wanted = 1
     private var line = 1
     private var table: TableReader?
@@ -27,7 +27,7 @@ public struct RecordFileReader {
         decoder = TextDecoder(options.encoding)
     }
 
-    /// Adds the next piece of the file.
+    /// Adds the next bytes of the file to the input.
     public mutating func append(_ bytes: Bytes) {
         text.removeSubrange(..<position)
         position = 0
@@ -40,8 +40,8 @@ public struct RecordFileReader {
         isLast = true
     }
 
-    /// Returns the next record. Nil means that more bytes are needed or, after `finish`, the end.
-    /// Reading cannot continue after an error.
+    /// Returns the next record. Returns nil if more input is needed or, after `finish`, at the end of the file. Reading
+    /// cannot continue after an error.
     public mutating func next() throws(FileProblem) -> FileRecord? {
         while true {
             let unread = text.count - position
@@ -95,7 +95,8 @@ public struct RecordFileReader {
         return .passed(end: position, lineEnds: 0, nil)
     }
 
-    /// Throws if the input ran out because of a decoding error, or if the file ends too early.
+    /// Checks the state at the end of the available text. Throws if decoding has failed or, if `isWhole` says that the
+    /// whole file was read, if the file is empty or incomplete.
     private func checkEnd(isWhole: Bool) throws(FileProblem) {
         if let problem = decoder.problem {
             throw FileProblem(

@@ -55,7 +55,8 @@ public struct RecordFileWriter: Sendable {
         return true
     }
 
-    /// The records with a cell that a spreadsheet would evaluate.
+    /// Returns the records whose key or value, as written, a spreadsheet would evaluate as a formula. The result is
+    /// empty for JSON Lines and with `isForSpreadsheet`.
     public func formulas(in records: [FileRecord]) -> [FileRecord] {
         guard format != .jsonl, !isForSpreadsheet else { return [] }
         func isFormula(_ bytes: Bytes, _ encoding: FieldEncoding) -> Bool {
@@ -98,8 +99,8 @@ public struct RecordFileWriter: Sendable {
         file.append(0x0A)
     }
 
-    /// Returns whether a field must be quoted. That includes outer spaces, which some programs
-    /// trim.
+    /// Returns whether a field must be quoted: it contains the separator, a quote or a line break, or it begins or ends
+    /// with a space or tab, which some programs trim.
     static func needsQuotes(_ field: ArraySlice<UInt8>, _ separator: UInt8) -> Bool {
         guard let first = field.first, let last = field.last else { return false }
         return [first, last].contains { $0 == RowScanner.space || $0 == 0x09 }

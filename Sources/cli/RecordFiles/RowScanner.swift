@@ -24,7 +24,8 @@ struct RowScanner {
         var isEmpty: Bool { !isQuoted && start == end }
     }
 
-    /// Bounds the memory for a row: a field takes 24 bytes here, and as little as one in the file.
+    /// The maximum number of fields in a row. It bounds memory: a `Field` takes 24 bytes, while a field can be one byte
+    /// of the file.
     static let fieldsMax = 100_000
     static let quote = UInt8(ascii: "\"")
     static let space = UInt8(ascii: " ")
@@ -37,7 +38,7 @@ struct RowScanner {
     /// If false, quotes are ordinary characters.
     let readsQuotes: Bool
 
-    // The row found last.
+    // The results of the last `scan`.
     private(set) var fields: [Field] = []
     /// The offset after the row's line break.
     private(set) var end = 0
@@ -163,7 +164,7 @@ struct RowScanner {
                 && (position + 1 == text.count || text[position + 1] != lineFeed)
     }
 
-    /// How many lines end in `range`.
+    /// Returns the number of line breaks within `range` of `text`. CR LF counts as one.
     static func lineEnds(in text: Bytes, _ range: Range<Int>) -> Int {
         range.count { isLineEnd(text, $0) }
     }

@@ -14,14 +14,15 @@ enum SpreadsheetCell {
         return Double(String(decoding: text, as: UTF8.self))?.isFinite != true
     }
 
-    /// Adds an apostrophe to anything that could be read as a formula, number, date or boolean.
+    /// Returns `cell` with a leading apostrophe if a spreadsheet could read it as a formula, number, date or boolean.
     static func escaped(_ cell: Bytes) -> Bytes { staysText(cell) ? cell : [apostrophe] + cell }
 
     static func unescaped(_ cell: Bytes) -> Bytes {
         cell.first == apostrophe ? Bytes(cell.dropFirst()) : cell
     }
 
-    /// Whether `cell` is probably a result of `escaped`, rather than text in single quotes.
+    /// Returns whether `cell` begins with an apostrophe that `escaped` probably added, rather than being text in single
+    /// quotes.
     static func looksEscaped(_ cell: Bytes) -> Bool {
         cell.first == apostrophe && cell.last != apostrophe && !staysText(unescaped(cell))
     }

@@ -33,10 +33,12 @@ struct TableReader {
     private var separators: [UInt8]
     private var scanner: RowScanner
     private var header: Header?
-    /// The check for ambiguous quotes. Nil if the options or a quoted header determine the dialect.
+    /// Detects rows whose quotes may be literal data. Nil if `options.quoting` is set or the header is quoted, since
+    /// quoting is then unambiguous.
     private var quotingCheck: QuotingCheck?
     private var rowsAbove = 0
-    /// The widest row above the header, which an error offers as the likely column names.
+    /// The line and fields of the widest row seen while searching for the header. If no header is found, the error
+    /// lists these fields as the likely column names.
     private var widest: (line: Int, names: [String]) = (0, [])
     /// Whether some row has ended with CR LF or CR.
     private var hasReturns = false
@@ -145,7 +147,8 @@ struct TableReader {
         return end.map { .passed(end: $0, lineEnds: 1, nil) } ?? .needsMore
     }
 
-    /// Takes the separator and the number of columns from the first record, without consuming it.
+    /// For a file without a header row, infers the separator and the number of columns from the first record, without
+    /// consuming it.
     private mutating func inferHeader(
         _ text: Bytes, _ position: Int, line: Int, isLast: Bool, _ notes: inout ReadingNotes
     ) throws(FileProblem) -> ReadingStep {
@@ -199,7 +202,7 @@ struct TableReader {
         quotingCheck = QuotingCheck(fieldCount: header.count, keyColumn: header.key)
     }
 
-    /// Parses a first line such as Excel's `sep=;`. Returns nil for any other line.
+    /// Returns the separator that a first line such as Excel's `sep=;` declares, or nil for any other line.
     private static func separator(declaredBy line: ArraySlice<UInt8>) -> UInt8? {
         let words = line.filter { $0 != 0x0A && $0 != 0x0D && $0 != RowScanner.quote }
         guard words.count == 5,
@@ -230,7 +233,8 @@ struct TableReader {
             names: (Bytes(names[positions[0]].utf8), Bytes(names[positions[1]].utf8)))
     }
 
-    /// Returns the indices of `name`. Without an exact match, case and outer spaces are ignored.
+    /// Returns the indices at which the column `name` occurs in `names`. If there is no exact match, case and
+    /// surrounding spaces are ignored.
     private static func positions(of name: String, in names: [String]) -> [Int] {
         let exact = names.indices.filter { names[$0] == name }
         guard exact.isEmpty else { return exact }
@@ -261,7 +265,8 @@ struct TableReader {
 
     // MARK: Records
 
-    /// Returns whether the scanned row has only blank fields, as spreadsheets often leave.
+    /// Returns whether all fields of the scanned row are blank, as in the empty rows that spreadsheets often write. A
+    /// lone Ctrl-Z also counts as blank.
     private func isBlank(_ text: Bytes) -> Bool {
         if scanner.fields.count == 1, let field = scanner.fields.first, !field.isQuoted,
             text[field.start..<field.end].elementsEqual([Self.endOfText])

@@ -18,13 +18,14 @@ final class BenchLane: TCPConnectionDelegate {
     private var awaitsName = false
     /// Whether to send CLIENT SETNAME on connecting. False once the server has closed a connection instead of replying.
     private var sendsName = true
-    /// Whether the lane's first connection has become ready for requests, or has failed.
+    /// Whether the first attempt to connect has ended, with the connection either ready for requests or failed.
     private var isSettled = false
     /// The requests in flight, in a ring buffer of `pipeline` slots.
     private var requests: [BenchRequest]
     private var oldest = 0
     private(set) var inFlight = 0
-    /// The reply to the oldest request's write, while the reply to its WAIT is outstanding.
+    /// With `--wait`, each write is followed by WAIT. This holds the reply to the oldest request's write until the
+    /// reply to its WAIT arrives.
     private var written: ReplyScanner.Reply?
     /// The encoded writes of read-modify-write requests whose reads were answered. They count as in
     /// flight, and are sent before anything else.
@@ -116,8 +117,8 @@ final class BenchLane: TCPConnectionDelegate {
         run.loop.schedule(after: .milliseconds(100)) { [weak self] in self?.connect() }
     }
 
-    /// Sends as many requests as the pipeline allows, up to `most`, in one write. Returns false if
-    /// it sent none.
+    /// Sends any pending read-modify-write writes, and up to `most` new requests if the pipeline has room, in one
+    /// socket write. Returns false if it sent no new request.
     @discardableResult
     func fill(most: Int = .max) -> Bool {
         guard isOpen else { return false }
@@ -164,7 +165,8 @@ final class BenchLane: TCPConnectionDelegate {
         }
     }
 
-    /// Returns the result of a write followed by WAIT: an error if either failed or too few replicas acknowledged it.
+    /// Combines the replies to a write and to the WAIT that followed it. Returns an error if either failed or too few
+    /// replicas acknowledged the write, and otherwise the write's reply.
     private func outcome(
         of write: ReplyScanner.Reply, replicas: ReplyScanner.Reply
     ) -> ReplyScanner.Reply {

@@ -66,13 +66,14 @@ struct BenchOptions {
     var records = 100_000
     /// Warnings about the spelling of flags, for standard error.
     private(set) var warnings: [String] = []
-    /// The possible value sizes in bytes. Each key always gets the same one of them.
+    /// The value sizes in bytes, from `--value-bytes`. If there are several, a given key always gets the same size.
     var valueBytes = [100]
     var distinctValues = 4_096
     var keyBytes = 16
     /// The number of keys in one request.
     var batch = 1
-    /// The replicas that must have a write before it counts as answered (WAIT), or 0 not to wait.
+    /// The number of replicas that must acknowledge a write, as checked by WAIT, before it counts as answered. With 0,
+    /// no WAIT is sent.
     var replicas = 0
     /// The target rate in requests per second, regardless of replies (open loop). Nil sends the
     /// next request when one is answered.
@@ -163,7 +164,8 @@ struct BenchOptions {
         }
     }
 
-    /// The key length, in digits, that suffices for any run that adds keys.
+    /// The minimum `--key-bytes` for workloads that insert records. Keys are decimal numbers, and this many digits
+    /// suffice for any run.
     private static let growingKeyBytes = 12
 
     var keys: Keys {

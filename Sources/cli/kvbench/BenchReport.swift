@@ -79,7 +79,7 @@ struct BenchReport {
             ? "null" : "{\(Self.micros(counters.queueing).joined(separator: ","))}"
         let sizes =
             options.valueBytes.count == 1 ? "\(options.valueBytes[0])" : "\(options.valueBytes)"
-        // Error kinds are words of a protocol; what would need escaping is left out of them.
+        // Error kinds are protocol words, so characters that would need JSON escaping are simply dropped.
         let kinds = errors.map { kind, count in
             "\"\(String(kind.filter { $0.isASCII && $0 != "\"" && $0 != "\\" && $0 >= " " }))\":\(count)"
         }

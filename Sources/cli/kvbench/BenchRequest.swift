@@ -18,11 +18,12 @@ enum BenchOperation {
 struct BenchRequest {
     var operation = BenchOperation.read
     var key: UInt64 = 0
-    /// The further keys of a request with --batch.
+    /// The request's keys after the first, if `--batch` is above 1.
     var otherKeys: [UInt64] = []
     /// When the request was due or, without a target rate, when it was sent.
     var askedAt = Instant.origin
-    /// Whether the request's current command is a write, which the first half of `modify` is not.
+    /// Whether the request's current command is a write. For `modify`, it is false during the read and true during the
+    /// write.
     var isWriting = false
 
     func forEachKey(_ body: (UInt64) -> Void) {

@@ -18,9 +18,11 @@ struct BenchCounters {
     var stalls: StallMeter
     /// The results over time, which are kept only for --plot.
     var timeline: Timeline?
-    /// The failures by the first word of their error, or `unreplicated` for writes that too few
-    /// replicas have, `closed` for requests whose connection broke, and `unanswered` for those that
-    /// still waited at the end.
+    /// Failure counts by kind. The kind is the first word of the error reply, or:
+    /// - `unreplicated`: too few replicas acknowledged a write.
+    /// - `closed`: the request's connection broke.
+    /// - `unanswered`: the request was still waiting at the end of the run.
+    /// - `malformed`: a reply was invalid or unexpected.
     var errors: [String: Int] = [:]
 }
 
@@ -44,7 +46,8 @@ final class BenchRun {
     /// The index of the connection that gets the next request of a run with a target rate.
     private var turn = 0
     private var sent = 0
-    /// Grows by `mix.share` with each request. On reaching 1 it drops by 1, and that request is of the mix's main kind.
+    /// An accumulator that interleaves the workload's two operations evenly. Each new request adds `mix.share`; when
+    /// the sum reaches 1, it drops by 1 and that request uses `mix.main`.
     private var mainDue = 0.0
     private var startedAt: Instant
     private var hasConnected = false
@@ -80,7 +83,8 @@ final class BenchRun {
         startedAt = loop.now
     }
 
-    /// Opens the connections. The run proceeds as the loop does, and stops the loop at its end.
+    /// Opens the connections and installs the signal handlers. The caller must then run the event loop, which is
+    /// stopped when the benchmark ends.
     func start() {
         loop.onSignal(SIGINT) { [unowned self] in end(cutOff: "interrupted") }
         loop.onSignal(SIGTERM) { [unowned self] in end(cutOff: "interrupted") }
@@ -93,8 +97,9 @@ final class BenchRun {
     /// How long to wait for a server that does not answer, before and after the run.
     private static let serverTimeout = Nanoseconds.seconds(10)
 
-    /// Begins the measurement once all connections are ready. Handshakes and passwords take
-    /// milliseconds each, which would count against the requests of a short run.
+    /// Begins the measurement and sends the first requests. It is called once all connections are ready or have failed,
+    /// or after `serverTimeout`, so that the milliseconds of handshakes and authentication do not count against a short
+    /// run.
     private func open() {
         guard openedAt == nil, !isOver else { return }
         startedAt = loop.now
@@ -113,7 +118,8 @@ final class BenchRun {
 
     // MARK: Calls from connections
 
-    /// The next request that is due; nil when there is none.
+    /// Returns the next request to send, and counts it as sent. Failed requests are retried before new ones are
+    /// created. Returns nil if no request is due at `now`.
     func nextRequest(at now: Instant) -> BenchRequest? {
         guard let due = nextDue(at: now) else { return nil }
         sent += 1
@@ -229,15 +235,16 @@ final class BenchRun {
 
     private var hasMore: Bool { options.requests.map { sent < $0 } ?? true }
 
-    /// When the next request of an open loop is due; nil if there are no more.
+    /// With a target rate, the time at which the next request is due. Nil without a target rate, before the measurement
+    /// begins, and once no requests remain.
     private var dueTime: Instant? {
         guard let openedAt, let rate = options.rate, hasMore, !isOver else { return nil }
         let due = UInt64(Double(sent) * 1e9 / Double(rate))
         return due < options.duration ?? .max ? openedAt + Nanoseconds(due) : nil
     }
 
-    /// Sends the requests that are due, to the connections in turn, and sets a timer for the next
-    /// one.
+    /// With a target rate, sends the requests that are due, round-robin over the connections, and sets a timer for the
+    /// next request.
     private func sendDue() {
         var full = 0
         while full < lanes.count, nextDue(at: loop.now) != nil {

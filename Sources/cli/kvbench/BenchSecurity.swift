@@ -16,8 +16,9 @@ struct BenchSecurity {
 
     private var isSecure: Bool { usesTLS || authorities != nil || certificate != nil }
 
-    /// The command that each connection sends first, or nil if it needs none. A client's part of a
-    /// TLS handshake ends before the server's, so only a reply shows that both are done.
+    /// The command that each connection sends first: AUTH if there is a password, else PING with TLS, else nil. The
+    /// PING is needed because a client finishes its TLS handshake before the server, so only a reply shows that both
+    /// are done.
     var greeting: [Bytes]? {
         guard let password else { return isSecure ? [Bytes("PING".utf8)] : nil }
         return [Bytes("AUTH".utf8)] + [user.map { Bytes($0.utf8) }, password].compactMap(\.self)

@@ -34,7 +34,8 @@ struct KeyChooser {
         }
     }
 
-    /// Draws a key below `count`, preferring the highest, which were added last.
+    /// Draws a key number below `count` from a Zipf distribution that favors the highest numbers, which were inserted
+    /// last.
     mutating func chooseNewest(of count: UInt64) -> UInt64 {
         count - 1 - min(count - 1, zipf!.rank(of: unit()))
     }
@@ -52,14 +53,14 @@ struct KeyChooser {
         return cold < hot.keys.lowerBound ? cold : cold + hotCount
     }
 
-    /// A number in `0..<1`, of 53 bits.
+    /// Returns a uniform random number in `0..<1`, with 53 bits of precision.
     private mutating func unit() -> Double { Double(random.next() >> 11) * 0x1p-53 }
 }
 
 /// Tracks the keys that a run inserts, in order, after those that were loaded.
 struct AddedKeys {
     private var next: UInt64
-    /// The first key that may not exist yet; all lower ones do.
+    /// The lowest key number whose insert has not been acknowledged. All lower keys exist.
     private(set) var end: UInt64
     /// The inserted keys above `end`, whose writes finished out of order.
     private var early: Set<UInt64> = []
@@ -103,7 +104,7 @@ struct ZipfDistribution {
             ? 0 : (1 - pow(2 / Double(count), 1 - Self.theta)) / (1 - harmonic(2) / zeta)
     }
 
-    /// The rank, 0 the most frequent, of a number drawn uniformly from `0..<1`.
+    /// Maps `unit`, a uniform random number in `0..<1`, to a Zipf-distributed rank. Rank 0 is the most frequent.
     func rank(of unit: Double) -> UInt64 {
         let scaled = unit * zeta
         if scaled < 1 || count < 2 { return 0 }

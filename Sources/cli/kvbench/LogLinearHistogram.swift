@@ -26,7 +26,8 @@ struct LogLinearHistogram {
 
     var mean: Double { count == 0 ? 0 : sum / Double(count) }
 
-    /// The value that `share` (0...1) of all values are at or below; 0 when there is none.
+    /// Returns the latency in nanoseconds at the quantile `share` (0...1), such as 0.99 for p99, or 0 if the histogram
+    /// is empty.
     func quantile(_ share: Double) -> UInt64 {
         guard count > 0 else { return 0 }
         let wanted = UInt64((Double(count) * share).rounded(.up))

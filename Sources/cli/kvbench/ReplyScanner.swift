@@ -4,7 +4,8 @@ import KVBase
 /// that is not complete are kept until the rest comes.
 struct ReplyScanner {
     enum Reply: Equatable {
-        /// A value or array with this many nulls, each for a record that does not exist.
+        /// A reply that is neither an integer nor an error. `nulls` counts the nulls in it, each of which stands for a
+        /// missing record.
         case value(nulls: Int)
         case number(Int)
         /// An error reply, with its text.
@@ -24,7 +25,7 @@ struct ReplyScanner {
 
     private var kept: Bytes = []
 
-    /// Calls `body` with each reply that `bytes` complete. Returns false if the stream is
+    /// Consumes received bytes, and calls `body` with each reply that is now complete. Returns false if the stream is
     /// malformed.
     mutating func scan(
         _ bytes: UnsafeRawBufferPointer, _ body: (Reply) -> Void
@@ -100,7 +101,7 @@ struct ReplyScanner {
         return .reply(other ?? .value(nulls: nulls), end: offset)
     }
 
-    /// The offset of the line's CR; nil when its end has not come.
+    /// Returns the offset of the first CR LF at or after `start`, or nil if none has arrived yet.
     private static func lineEnd(_ bytes: UnsafeRawBufferPointer, from start: Int) -> Int? {
         var offset = start
         while offset + 1 < bytes.count {

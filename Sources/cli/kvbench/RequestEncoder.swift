@@ -9,11 +9,12 @@ struct RequestEncoder {
     private let writeHead: Bytes
     private let readHead: Bytes
     private let listHead: Bytes
-    /// The encoded WAIT command that follows each write, or nothing.
+    /// The encoded WAIT command that follows each write; empty without `--wait`.
     private let wait: Bytes
     private let keyHead: Bytes
     private let values: [(head: Bytes, count: Int)]
-    /// Random text of which each value is a substring. Values that overlap in it compress well together.
+    /// A buffer of random text from which every value is taken as a substring. Overlapping values compress well
+    /// together.
     private let valuePool: Bytes
     private let valueStarts: Int
 

@@ -1,7 +1,7 @@
 import KVBase
 
-/// Measures outages. The stall of a key is the longest time from a request for it to a successful
-/// reply: its own or, if it failed, that of the next successful request for the key.
+/// Measures outages as stalls. A key's stall is the longest time from a request for the key to a successful reply. If a
+/// request fails, its stall lasts until the next successful request for the same key.
 struct StallMeter {
     /// The most keys for which stalls are tracked individually.
     private static let keysMax = 1 << 24
@@ -36,14 +36,16 @@ struct StallMeter {
         failedSince[key] = min(askedAt, failedSince[key] ?? askedAt)
     }
 
-    /// Ends the run, counting all that still waits as stalled until `now`.
+    /// Ends the measurement. The current silence, and the stalls of keys whose last request failed, count as lasting
+    /// until `now`.
     mutating func finish(now: Instant) {
         if let lastServed { silence = max(silence, now - lastServed) }
         for (key, since) in failedSince { recordStall(key, now - since) }
         failedSince.removeAll()
     }
 
-    /// The stalls of all keys that were asked for; empty when there are too many keys.
+    /// A histogram of the longest stall of each requested key, in nanoseconds. It is empty if the run has more than
+    /// `keysMax` keys.
     var byKey: LogLinearHistogram {
         var stalls = LogLinearHistogram()
         for stall in longest where stall > 0 { stalls.record(UInt64(stall - 1) * 1_000) }

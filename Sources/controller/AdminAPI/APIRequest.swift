@@ -7,7 +7,7 @@ public enum API {}
 
 /// One call of the admin API. The stored properties are its arguments; optional ones may be omitted.
 public protocol APIRequest: Codable, Sendable {
-    /// A call that declares no response returns an empty object.
+    /// The type of the call's response. The default, `NothingView`, is an empty JSON object.
     associatedtype Response: Codable & Sendable = NothingView
 
     static var endpoint: Endpoint { get }

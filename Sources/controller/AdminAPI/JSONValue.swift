@@ -11,7 +11,7 @@ public enum JSONValue: Hashable, Sendable {
     case array([JSONValue])
     case object([String: JSONValue])
 
-    /// The field `name` of an object; `.null` when there is none or this is no object.
+    /// The field `name` of an object; `.null` if the field is missing or this value is not an object.
     public subscript(_ name: String) -> JSONValue {
         if case .object(let fields) = self { return fields[name] ?? .null }
         return .null
@@ -39,7 +39,7 @@ public enum JSONValue: Hashable, Sendable {
         return nil
     }
 
-    /// The value as a signed integer when it is one and fits.
+    /// The value as an `Int`, or nil if it is not a whole number within that range.
     public var int: Int? {
         switch self {
         case .integer(let value): Int(value)
@@ -58,7 +58,8 @@ public enum JSONValue: Hashable, Sendable {
         }
     }
 
-    /// The value for a cell of a table: text as it is, numbers in digits, `-` for null.
+    /// The value as text for a table cell: strings unchanged, `yes` or `no` for booleans, `-` for null, arrays joined
+    /// with commas, and objects as JSON.
     public var text: String {
         switch self {
         case .null: "-"
@@ -80,7 +81,7 @@ extension JSONValue: Codable {
 
     public init(from decoder: any Decoder) throws {
         let container = try decoder.singleValueContainer()
-        // The most frequent first: each attempt that fails costs more than one that succeeds.
+        // Try the most frequent types first, because a failed attempt costs more than a successful one.
         if container.decodeNil() {
             self = .null
         } else if let value = try? container.decode(Int64.self) {
@@ -133,7 +134,7 @@ extension JSONValue {
             (try? JSONEncoder().encode(value)).flatMap { JSONValue(parsing: [UInt8]($0)) } ?? .null
     }
 
-    /// The document as text, object keys sorted.
+    /// Returns the value as JSON text, with object keys sorted.
     public func encoded(pretty: Bool) -> String {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]

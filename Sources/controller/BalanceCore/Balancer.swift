@@ -32,24 +32,27 @@ public struct Balancer: Sendable {
     public var imbalance: Int { layout.imbalance(of: layout.eligible) }
     public var space: SpaceMap { disks.map }
     public var changes: ChangeHistory { detector.history }
-    /// The bytes counted against the hourly copy budget: those of the last hour's copies and of unfinished steps.
+    /// The bytes counted against the hourly copy budget: the bytes copied in the last hour, plus the bytes that
+    /// unfinished steps will copy.
     public var budgetUsed: Int { running.steps.reduce(budget.used) { $0 + $1.copiedBytes } }
     /// Whether a balancing round (move load, measure, correct) is in progress. It can continue after its result is
     /// reported.
     public var isRoundOpen: Bool { round != nil }
-    /// Whether a round has steps that have not finished.
+    /// Whether a balancing round is in its acting phase, in which it starts steps and waits for them to finish.
     public var isActive: Bool { round?.phase == .acting }
     public var isTakingSteps: Bool { isActive && !layout.policy.hasPausedStep }
     /// The groups that have been above `split.rate` for `split.sustain`. It is empty unless `split.rate` is set.
     public var hotGroups: [HotGroup] { groupRate.hotGroups(in: layout) }
-    /// The groups above `split.rate`, including those not above it long enough to be hot.
+    /// The groups whose request rate is currently above `split.rate`, including groups that have not stayed above it
+    /// for `split.sustain` yet.
     public var groupsAboveRate: [GroupID] { groupRate.groupsAboveLimit }
 
-    /// Creates a balancer that numbers its rounds' predictions from `firstCheckID`. That must exceed the IDs of earlier
-    /// controllers, as the wall clock in milliseconds does.
+    /// Creates a balancer. Each round's predicted outcome gets an ID, counting up from `firstCheckID`, which must
+    /// exceed the IDs that earlier controllers used. The wall clock in milliseconds satisfies this.
     public init(firstCheckID: UInt64) { nextCheckID = firstCheckID }
 
-    /// Counts a copy of an earlier controller, which ended `age` ago, towards the budget.
+    /// Charges the hourly copy budget with `bytes` that were copied under an earlier controller, by a copy that ended
+    /// `age` ago.
     public mutating func charge(_ bytes: Int, age: Nanoseconds, now: Instant) {
         budget.charge(bytes, age: age, now: now)
     }
@@ -85,7 +88,7 @@ public struct Balancer: Sendable {
         refusals.add(step, reason: reason, now: now)
     }
 
-    /// Records why a group was left above `split.rate`.
+    /// Records why a group whose request rate exceeds `split.rate` could not be relieved.
     public mutating func recordHotGroup(_ impasse: Impasse) { groupRate.record(impasse) }
 
     /// Records that an operation has split a shard of the group, or moved one out of it.
@@ -239,8 +242,8 @@ public struct Balancer: Sendable {
         }
     }
 
-    /// Returns the layout from which a round that relieves `nodes` starts, and `floor`, the load level below which it
-    /// need not relieve them. The floor limits copying to what their shortage of CPU justifies.
+    /// Returns the layout from which a round that relieves `nodes` starts, and `floor`, the load level below which the
+    /// round need not reduce their load. The floor limits copying to what the nodes' shortage of CPU justifies.
     private func startingLayout(
         _ urgency: Urgency, for nodes: [Int], _ policy: BalancePolicy, now: Instant
     )

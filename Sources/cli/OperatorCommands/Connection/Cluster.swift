@@ -4,7 +4,7 @@ import KVBase
 import OperatorClient
 import RESP
 
-/// Sends requests to the cluster that the flags, the environment or a saved context name.
+/// Sends requests to a cluster, whose addresses come from the flags, the environment or a saved context.
 struct Cluster {
     let controllers: ControllerClient
     /// The Redis addresses of the routers that are known without asking a controller.
@@ -45,14 +45,15 @@ struct Cluster {
         try failing(controllers.call(request, deadline: deadline))
     }
 
-    /// Sends `request` as a dry run.
+    /// Sends `request` to the controller as a dry run, and returns the plan of what it would do.
     func plan<Request: PlannableRequest>(_ request: Request) throws(Failure) -> APIReply<
         Request.Plan
     > {
         try failing(controllers.plan(request, deadline: deadline))
     }
 
-    /// The undecoded response, for callers that only print or store it.
+    /// Sends `request` to the controller and returns the response as undecoded JSON, for callers that only print or
+    /// store it.
     func document(_ request: some APIRequest) throws(Failure) -> JSONValue {
         try failing(controllers.document(request, deadline: deadline))
     }
@@ -62,7 +63,7 @@ struct Cluster {
     func callOutlastingElection<Request: APIRequest>(_ request: Request) throws(Failure)
         -> APIReply<Request.Response>
     {
-        // Seconds. Few, because the controller logs each refusal.
+        // Seconds before each retry. There are few retries, because the controller logs each refusal.
         var pauses = [0.3, 1.2][...]
         while true {
             do throws(ClientError) {
@@ -75,7 +76,8 @@ struct Cluster {
         }
     }
 
-    /// Connects to the first router that accepts. Like redis-cli, it reads `REDISCLI_AUTH`.
+    /// Connects to the first router that accepts a connection. Like redis-cli, it takes the password from
+    /// `REDISCLI_AUTH`.
     func router() throws(Failure) -> RouterConnection {
         let password = getenv("REDISCLI_AUTH").map { Bytes(String(cString: $0).utf8) }
         var addresses = knownRouters

@@ -30,7 +30,8 @@ enum ClusterAddress {
         return try contexts.chosen(invocation)?.context.controllers ?? []
     }
 
-    /// Like `namedControllers`, but throws instead of returning none.
+    /// Returns the controllers' RPC addresses from the flags, the environment or a saved context. Throws a usage error
+    /// if there are none.
     static func controllers(
         _ invocation: Invocation, _ contexts: Contexts
     ) throws(Failure) -> [String] {

@@ -39,7 +39,7 @@ struct Contexts: Codable {
         }
     }
 
-    /// Replaces the file atomically.
+    /// Writes the contexts to `contexts.json`, replacing the file atomically.
     func write() throws(Failure) {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
@@ -55,14 +55,15 @@ struct Contexts: Codable {
         try LocalFiles.createDirectory(directory, attributes: [.posixPermissions: 0o700])
     }
 
-    /// The context for these controllers, preferring the current one.
+    /// Returns the name of a saved context with exactly these controller addresses, preferring the default context.
+    /// Returns nil if there is none.
     func name(of controllers: [String]) -> String? {
         let known = contexts.keys.filter { contexts[$0]?.controllers == controllers }.sorted()
         return known.first { $0 == current } ?? known.first
     }
 
-    /// Returns the context that `--context` or `KVCTL_CONTEXT` names, or else the default one.
-    /// Throws if the named context does not exist.
+    /// Returns the context that `--context` or `KVCTL_CONTEXT` names, or else the default context, or nil if there is
+    /// no default. Throws if the chosen context does not exist.
     func chosen(_ invocation: Invocation) throws(Failure) -> (name: String, context: Context)? {
         let named =
             invocation.string("context") ?? getenv("KVCTL_CONTEXT").map { String(cString: $0) }

@@ -22,7 +22,8 @@ struct ControllerResponse<Body: Decodable> {
 }
 
 extension ControllerClient {
-    /// Queries each address. If none of these controllers is active, also queries their peers.
+    /// Sends `request` to each configured controller, with a timeout of `seconds` for each. If none of them is the
+    /// active controller, also sends it to the other controllers that they list.
     func queryEach<Request: APIRequest>(
         _ request: Request, seconds: Double
     ) -> [ControllerResponse<Request.Response>] where Request.Response: ControllerSelfReport {

@@ -11,8 +11,9 @@ struct KnownTopology {
     let topology: Topology
     let path: String
 
-    /// Returns the file that `--topology` names. Otherwise returns the one that `cluster apply` has saved in a context,
-    /// or `cluster.yaml`, provided that it has one of the cluster's controllers.
+    /// Finds and loads the cluster's topology file. This is the file that `--topology` names, or else the first file
+    /// that lists one of the cluster's controllers: a path that `cluster apply` saved in a context, or
+    /// `./cluster.yaml`. Returns nil if there is none.
     static func find(_ invocation: Invocation) throws(Failure) -> KnownTopology? {
         if let path = invocation.string(flag.name) {
             do {
@@ -35,7 +36,8 @@ struct KnownTopology {
         return nil
     }
 
-    /// Saves the path of the file in the context, if that exists. A failure is ignored, because `--topology` still works.
+    /// Saves the topology file's absolute path in the context `name`, if that context exists. A failure is ignored,
+    /// because `--topology` still works.
     static func remember(_ path: String, inContext name: String) {
         guard var contexts = try? Contexts.read(), let saved = contexts.contexts[name],
             let directory = getcwd(nil, 0)

@@ -19,7 +19,7 @@ struct NodeCensus {
     private static let parallelism = 16
     private static let roundsMax = 10
 
-    /// Asks the nodes at `addresses`, and every further one that they know of.
+    /// Queries the nodes at `addresses` for their inventories, and then every other node that those inventories list.
     init(_ addresses: [String], as identity: ClientIdentity?, timeout: Double) {
         var queried: Set<String> = [""]
         var seen: Set<NodeInventory.Origin> = []

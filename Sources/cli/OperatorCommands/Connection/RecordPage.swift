@@ -18,7 +18,8 @@ struct RecordPage {
         return command
     }
 
-    /// Fails unless `reply` holds a cursor, and then the key, value and sequencer of each record.
+    /// Parses the reply to KV.LIST: a cursor, followed by the key, value and sequencer of each record. Returns nil if
+    /// the reply has another shape.
     init?(_ reply: RESPReply) {
         guard let parts = reply.elements, parts.count == 2, let fields = parts[1].elements,
             fields.count % 3 == 0

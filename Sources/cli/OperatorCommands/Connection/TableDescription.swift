@@ -5,8 +5,8 @@ import OperatorClient
 import RESP
 
 struct TableDescription {
-    /// The table's ID, which is never reused. It also changes with each swap, even one that is
-    /// undone.
+    /// The table's ID, which is never reused. It also changes each time the table is swapped with another table, even
+    /// if the swap is undone.
     let id: String
     let hasLeader: Bool
     let keepsConflicts: Bool
@@ -15,8 +15,8 @@ struct TableDescription {
     /// Whether the name is that of a paged hash, which the router describes like a table.
     let isPagedHash: Bool
 
-    /// Asks `router` about the table `name`. Nil if there is none; a large (paged) hash counts only with
-    /// `includesHashes`.
+    /// Asks `router` to describe the table `name`. Returns nil if there is no such table. A large (paged) hash counts
+    /// as a table only if `includesHashes` is set.
     init?(
         of name: Bytes, at router: RouterConnection, deadline: Deadline,
         includesHashes: Bool = false

@@ -3,8 +3,8 @@
 import FoundationEssentials
 
 enum Clock {
-    /// Parses an ISO 8601 day, or a time with its zone. The patterns are checked first, because
-    /// Foundation would read any text that begins with a day as that day's midnight.
+    /// Parses an ISO 8601 date, or a date and time with a zone. Returns nil for anything else. The format is checked
+    /// first, because Foundation would read any text that begins with a date as that day's midnight.
     static func date(_ text: String) -> Date? {
         let date: Date? =
             if text.wholeMatch(of: /\d{4}-\d\d?-\d\d?/) != nil {

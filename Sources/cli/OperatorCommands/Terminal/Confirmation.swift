@@ -6,7 +6,8 @@ struct Confirmation {
     /// Prints `impact`, which describes what the action destroys, and returns whether the operator typed `word`.
     var prompt: (_ impact: String, _ word: String) -> Bool = Terminal.confirms
 
-    /// Throws unless consent was given or `word` is typed.
+    /// Asks the operator to confirm the action that `impact` describes by typing `word`, unless consent was given in
+    /// advance. Throws if the operator does not, or if there is no terminal to ask on.
     func require(_ impact: String, word: String) throws(Failure) {
         guard !isGiven else { return }
         guard canPrompt else {

@@ -30,8 +30,8 @@ struct LocalTime {
         resolve(text, now, isPast: true).flatMap { $0 <= now ? UInt64($0) * 1_000 : nil }
     }
 
-    /// Like `past`, for a time after `now`: `tomorrow`, `18:30` (the next one), `march` (its first
-    /// day) or `90d` (from now).
+    /// Parses a time after `now` (Unix seconds) into Unix milliseconds, or returns nil. Besides dates, it accepts
+    /// `tomorrow`, `18:30` (the next one), `march` (its first day) and `90d` (from now).
     static func future(_ text: String, now: time_t) -> UInt64? {
         resolve(text, now, isPast: false).flatMap { $0 > now ? UInt64($0) * 1_000 : nil }
     }
@@ -56,7 +56,7 @@ struct LocalTime {
         let (month, date) = (fields.tm_mon, fields.tm_mday)
         fields.tm_isdst = -1
         var time = mktime(&fields)
-        // There is no 30th of February; the days around this one may be of another month.
+        // Reject dates such as 30 February, which `mktime` normalizes. Yesterday and tomorrow may be in another month.
         guard
             ["yesterday", "tomorrow"].contains(first)
                 || (fields.tm_mon, fields.tm_mday) == (month, date)
@@ -76,7 +76,8 @@ struct LocalTime {
         "october", "november", "december",
     ]
 
-    /// Sets `fields` to the first day of the next month named `word`, which may be abbreviated.
+    /// Sets `fields` to the first day of the next month named `word`, which may be abbreviated. Returns false if `word`
+    /// is not a month.
     private static func nextMonth(_ word: Substring, into fields: inout tm) -> Bool {
         let name = word.lowercased()
         guard name.count >= 3, let month = months.firstIndex(where: { $0.hasPrefix(name) }) else {
@@ -120,7 +121,7 @@ struct LocalTime {
         return true
     }
 
-    /// Parses numbers between separators. `digits` gives the exact length of each.
+    /// Splits `word` at `separator` into decimal numbers. Returns nil unless they have exactly the lengths in `digits`.
     private static func numbers(
         _ word: Substring, _ separator: Character, _ digits: [Int]
     ) -> [Int32]? {

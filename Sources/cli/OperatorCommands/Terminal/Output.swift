@@ -23,7 +23,8 @@ struct Output {
         print(reply.json) { render(reply.body, $0) }
     }
 
-    /// Prints a document that kvctl has produced itself.
+    /// Prints a document that kvctl built locally rather than received from a controller: as JSON with `-o json`, and
+    /// otherwise as the lines that `render` returns.
     @discardableResult
     func print<Document: Encodable>(
         local document: Document, _ render: (Document, Palette) -> [String]

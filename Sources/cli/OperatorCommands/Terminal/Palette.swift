@@ -9,7 +9,8 @@ struct Palette {
     func bad(_ text: String) -> String { paint(text, "31") }
     func strong(_ text: String) -> String { paint(text, "1") }
 
-    /// Colors a state word by what it means.
+    /// Colors a state name: green for states such as `up`, yellow for `degraded`, red for `down`. Unknown names are
+    /// unchanged.
     func state(_ word: String) -> String {
         switch word {
         case "up", "healthy", "active", "leader", "running", "spare", "follower": good(word)

@@ -13,7 +13,7 @@ struct SignalWatch {
         signals = set
     }
 
-    /// Waits for `milliseconds` or until a signal arrives. Returns true if it is a stop signal.
+    /// Waits for `milliseconds` or until a blocked signal arrives. Returns true if SIGINT, SIGTERM or SIGHUP arrived.
     func waitForStop(milliseconds: Int) -> Bool {
         var set = signals
         var time = timespec(

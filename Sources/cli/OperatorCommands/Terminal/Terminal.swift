@@ -23,7 +23,7 @@ enum Terminal {
         write(Array(TerminalFilter.output(line + end).utf8), to: 2)
     }
 
-    /// Asks for `word` on the terminal; true when exactly that was typed.
+    /// Prints `question` and asks the operator to type `word`. Returns true if the typed line is exactly `word`.
     static func confirms(_ question: String, word: String) -> Bool {
         say("\(question)\ntype '\(word)' to continue: ", end: "")
         return readLine() == word
@@ -97,8 +97,8 @@ enum Terminal {
 
     // MARK: Failures
 
-    /// Occupies closed standard descriptors, so that no file or socket gets their numbers. I/O on
-    /// them still fails.
+    /// Opens /dev/null in place of each closed standard descriptor (0 to 2), so that no file or socket gets its number.
+    /// I/O on such a descriptor still fails.
     static func reserveStandardDescriptors() {
         for descriptor in 0...2 as ClosedRange<Int32> where fcntl(descriptor, F_GETFD) < 0 {
             _ = open("/dev/null", descriptor == 0 ? O_WRONLY : O_RDONLY)
@@ -114,8 +114,8 @@ enum Terminal {
         outputError.withLock { if $0 == 0 { $0 = error } }
     }
 
-    /// The first error of standard output, if any. Call it last: it closes the descriptor, because
-    /// some file systems report errors only then.
+    /// Closes standard output, and returns the first error in writing to it, or nil if there was none. Call it last.
+    /// Closing is needed because some file systems report errors only then.
     static func lostOutput() -> Failure? {
         if close(1) != 0, errno != EBADF { recordError(errno) }
         let error = outputError.withLock { $0 }

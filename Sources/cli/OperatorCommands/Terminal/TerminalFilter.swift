@@ -8,15 +8,18 @@ enum TerminalFilter {
     /// imitate it, and has no `m`, at which `TextTable.width` ends a sequence.
     private static let marker = "\u{1B}\(UInt64.random(in: .min ... .max))"
 
-    /// The color sequence with this SGR code, in the form that passes the filter.
+    /// Returns the color sequence for an ANSI SGR `code`, with a marker in place of ESC so that the filter does not
+    /// escape it.
     static func style(_ code: String) -> String { "\(marker)[\(code)m" }
 
-    /// Escapes `text` for use within one line. Color markers stay until `output` converts them.
+    /// Escapes the control characters in `text`, including line breaks, for use within one line. kvctl's color markers
+    /// stay until `output` converts them.
     static func inline(_ text: String) -> String {
         filter(text, keepsLayout: false, escape: marker)
     }
 
-    /// Escapes `text` for writing, and converts color markers to escape sequences.
+    /// Escapes the control characters in `text`, except line breaks and tabs, and converts kvctl's color markers to
+    /// ANSI escape sequences.
     static func output(_ text: String) -> String {
         filter(text, keepsLayout: true, escape: "\u{1B}")
     }

@@ -7,16 +7,16 @@ public enum CollectionWrites {
     /// limited number of pages.
     public static let chunkElementsMax = 500
 
-    /// The suffix of the temporary key under which a large collection is built. Its zero byte sorts
-    /// that key right after the collection's own, so both are in one shard.
+    /// The suffix of the temporary key under which a large collection is built. Its leading zero byte sorts the
+    /// temporary key right after the collection's key, so both are in one shard.
     public static let stagingSuffix = [0] + KeyWrites.marker
 
     public static func isStaging(_ key: Bytes) -> Bool {
         key.suffix(stagingSuffix.count).elementsEqual(stagingSuffix)
     }
 
-    /// Commands that append `content` to `key`, grouped so that each group fits a transaction, with the number of
-    /// elements that each group adds.
+    /// Returns the commands that append `content` to `key`, split into batches that each fit one transaction. Each
+    /// batch comes with the number of elements that it adds.
     public static func chunks(
         _ content: KeyEntry.Content, of key: Bytes
     ) -> [(commands: [[Bytes]], count: Int)] {
@@ -42,7 +42,8 @@ public enum CollectionWrites {
         }
     }
 
-    /// Commands that write the consumer groups of the stream `key`, grouped so that each group fits a transaction.
+    /// Returns the commands that write the consumer groups of the stream `key`, split into batches that each fit one
+    /// transaction.
     public static func chunks(_ groups: [StreamGroup], of key: Bytes) -> [[[Bytes]]] {
         var (chunks, count) = ([[[Bytes]]](), 0)
         for part in groups.flatMap(\.parts) {
@@ -83,7 +84,7 @@ public enum CollectionWrites {
         return deleted > history.lastID ? [first, setID(history.lastID)] : [first]
     }
 
-    /// The command that adds elements, in lowercase as COMMAND LIST has it.
+    /// Returns the name of the Redis command that writes a value of `type`, in lowercase as COMMAND LIST reports it.
     public static func commandName(for type: KeyType) -> String {
         switch type {
         case .string: "set"
@@ -95,7 +96,7 @@ public enum CollectionWrites {
         }
     }
 
-    /// The command that returns the number of elements, or of bytes of a string.
+    /// Returns the Redis command that measures `key`: its number of elements, or its length in bytes if it is a string.
     public static func length(of key: Bytes, _ type: KeyType) -> [Bytes] {
         let name =
             switch type {

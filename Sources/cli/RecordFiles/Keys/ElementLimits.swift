@@ -5,15 +5,17 @@ import KVBase
 public enum ElementLimits {
     /// The most bytes in a member of a set or sorted set, or in the name of a hash field.
     public static let memberBytesMax = 256 << 10
-    /// The limit for a list element, and for a stream entry as stored.
+    /// The maximum size in bytes of a list element, and of a stream entry as stored.
     public static let elementBytesMax = 1_000_000
-    /// The limit for a hash field with its value. Before format version 7, `elementBytesMax` applies instead.
+    /// The maximum size in bytes of a hash field's name and value together. Before format version 7, `elementBytesMax`
+    /// applies instead.
     public static let fieldBytesMax = Limits.valueBytesMax + (60 << 10)
 
     /// The most bytes in the name of a consumer group or consumer.
     public static let groupNameBytesMax = 1 << 10
 
-    /// Whether `entry` is a hash that does not fit one record as stored.
+    /// Returns whether `entry` is a hash whose encoded fields exceed the size limit of one record,
+    /// `Limits.valueBytesMax`.
     public static func exceedsRecord(_ entry: KeyEntry) -> Bool {
         guard case .hash(let fields) = entry.content else { return false }
         var total = 0

@@ -16,8 +16,8 @@ public struct KeyAssembler {
         part = KeyEntry(key: key, KeyEntry.Content(empty: type), expires: expires)
     }
 
-    /// Adds a page of elements, which must have the key's type. If the current part of the key was already full,
-    /// returns that part, and starts the next with `page`.
+    /// Adds a page of elements, which must have the key's type. A large key is split into parts: if the current part
+    /// was already full, returns it and starts the next part with `page`. Otherwise returns nil.
     public mutating func add(_ page: KeyEntry.Content) -> KeyEntry? {
         guard page.count > 0 else { return nil }
         let full = takeIfFull()
@@ -38,15 +38,17 @@ public struct KeyAssembler {
         return full
     }
 
-    /// Like `add` for elements, adds a part of a stream's consumer group.
+    /// Adds a stream's consumer group, or a portion of one, to the current part of the key. If that part was already
+    /// full, returns it and starts the next part with `group`. Otherwise returns nil.
     public mutating func add(_ group: StreamGroup) -> KeyEntry? {
         let full = takeIfFull()
         part.groups.append(group)
         return full
     }
 
-    /// Returns the last part, or nil if the key has no elements and is not a stream. `history`
-    /// holds a stream's counters, which are raised if entries were added since they were read.
+    /// Returns the key's last part, or nil if the key has no elements and is not a stream. For a stream, the part
+    /// includes `history`, with its last ID and entry count raised to cover entries that were added after `history` was
+    /// read.
     public func finish(history: StreamHistory? = nil) -> KeyEntry? {
         guard case .stream(let items, _) = part.content else {
             return isFirst && part.content.count == 0 ? nil : part

@@ -24,7 +24,7 @@ public struct KeyCensus {
         add(entry.key, until: min(entry.expires ?? .max, fields), hasTTL: entry.expires != nil)
     }
 
-    /// Records a key whose TTL is unknown, so that it may disappear at any time.
+    /// Records that the current pass has found a key whose value and TTL were not read. It never counts as vanished.
     public mutating func add(unread key: Bytes) { add(key, until: 0, hasTTL: false) }
 
     /// The number of keys that an earlier pass found and the last one did not, although they had not expired by

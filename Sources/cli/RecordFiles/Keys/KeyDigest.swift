@@ -10,8 +10,8 @@ public struct KeyDigest: Sendable {
 
     public struct Builder {
         private var digest: KeyDigest?
-        /// The hashes of the current hash's, set's or sorted set's elements so far, to skip those that a scan repeats.
-        /// For a stream, those of its groups' names.
+        /// Hashes of the current key's fields or members so far, used to skip duplicates from a scan. For a stream, the
+        /// hashes of its consumer groups' names.
         private var seen: Set<UInt64> = []
 
         public init() {}
@@ -44,7 +44,8 @@ public struct KeyDigest: Sendable {
             return part.hasMore ? nil : sum
         }
 
-        /// Leaves out the times, which servers report only as ages.
+        /// Adds a consumer group to the digest `sum`. Seen and delivery times are left out, because servers report them
+        /// only as ages.
         private mutating func add(_ group: StreamGroup, to sum: inout KeyDigest) {
             func hash(_ id: StreamItem.ID) -> UInt64 { chain(id.milliseconds, id.sequence) }
             let name = self.hash(group.name)
@@ -89,7 +90,8 @@ public struct KeyDigest: Sendable {
         self.expires = expires
     }
 
-    /// Returns how `copy` differs, or nil. Expiry times may differ by `tolerance` milliseconds.
+    /// Returns how `copy` differs from this digest, or nil if they match. A nil `copy` is `.missing`. The keys' expiry
+    /// times may differ by `tolerance` milliseconds.
     public func difference(from copy: KeyDigest?, tolerance: UInt64 = 0) -> Difference? {
         guard let copy else { return .missing }
         guard type == copy.type else { return .type }

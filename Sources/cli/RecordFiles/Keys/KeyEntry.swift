@@ -8,7 +8,8 @@ public enum KeyType: String, CaseIterable, Sendable {
     case sortedSet = "zset"
 }
 
-/// A whole key, or one part of a key of any type but string. Expiry times are Unix milliseconds.
+/// A Redis key with its value, or with one part of a large value; strings are never split. Expiry times are Unix
+/// milliseconds.
 public struct KeyEntry: Hashable, Sendable {
     public struct Field: Hashable, Sendable {
         public var name: Bytes
@@ -40,7 +41,8 @@ public struct KeyEntry: Hashable, Sendable {
         case list([Bytes])
         case set([Bytes])
         case sortedSet([ScoredMember])
-        /// A stream's entries. `history`, its last ID and counters, is set only in the key's last part, and if known.
+        /// A stream's entries. `history` holds the stream's last ID and counters; it is nil if they are unknown, and in
+        /// all but the key's last part.
         case stream([StreamItem], history: StreamHistory? = nil)
     }
 
@@ -48,9 +50,9 @@ public struct KeyEntry: Hashable, Sendable {
     public var content: Content
     /// The key's expiry time, which is the same in all of its parts. It is always nil for a table.
     public var expires: UInt64?
-    /// Whether the next entry continues this key.
+    /// Whether the key's value continues in the next `KeyEntry`.
     public var hasMore: Bool
-    /// The consumer groups of a stream. A large group has parts in several entries.
+    /// The consumer groups of a stream. A large group is split across several `KeyEntry` values of the key.
     public var groups: [StreamGroup] = []
 
     public init(key: Bytes, _ content: Content, expires: UInt64? = nil, hasMore: Bool = false) {
@@ -68,7 +70,7 @@ public struct KeyEntry: Hashable, Sendable {
         }
     }
 
-    /// The size of the key and its content.
+    /// The size in bytes of the key and its content.
     public var byteCount: Int { key.count + content.byteCount }
 
     /// Returns this entry, which must be a key's first part, without the fields that expired before `time` (Unix
@@ -130,7 +132,7 @@ extension KeyEntry.Content {
         }
     }
 
-    /// The size of names, values and members, without scores and IDs.
+    /// The size in bytes of names, values and members, without scores and stream IDs.
     public var byteCount: Int {
         switch self {
         case .string(let value): value.count

@@ -7,7 +7,7 @@ public struct KeyFileReader {
 
     private var decoder = TextDecoder(nil)
     private var text: Bytes = []
-    /// Offsets in `text`: the start of the next line, and how far the search for its line feed has come.
+    /// Offsets in `text`: the start of the next line, and the position at which the search for its line feed resumes.
     private var (start, searched) = (0, 0)
     private var line = 1
     private var isFinished = false
@@ -31,7 +31,7 @@ public struct KeyFileReader {
         isFinished = true
     }
 
-    /// Returns the next entry. Nil means that more bytes are needed or, after `finish`, the end.
+    /// Returns the next entry. Returns nil if more input is needed or, after `finish`, at the end of the file.
     public mutating func next() throws(FileProblem) -> KeyEntry? {
         while let end = text[searched...].firstIndex(of: 0x0A) {
             let content = Bytes(text[start..<end])

@@ -40,8 +40,8 @@ public enum KeyLine {
         file.append(0x0A)
     }
 
-    /// Appends a stream's counters. Those that an import derives are omitted, since release 0.4
-    /// refuses them.
+    /// Appends a stream's last ID and counters. Counters that an import can derive by itself are omitted, because
+    /// release 0.4 refuses them.
     private static func append(_ history: StreamHistory, entryCount: Int, to file: inout Bytes) {
         file += #","lastId":"\#(history.lastID)""#.utf8
         if let id = history.greatestDeletedID, id != .zero {

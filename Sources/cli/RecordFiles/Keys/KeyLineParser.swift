@@ -1,7 +1,7 @@
 import KVBase
 
-/// Parses one line of a key file. It rejects unknown members, because a misspelled `expires` would
-/// silently drop a TTL.
+/// Parses one line of a key file. It rejects unknown JSON members, because a misspelled `expires` would silently drop a
+/// TTL.
 struct KeyLineParser {
     private typealias Member = JSONScanner.Member
 
@@ -21,7 +21,7 @@ struct KeyLineParser {
     private static let pendingMembers = ["id", "consumer", "deliveryTime", "deliveryCount"].map {
         Bytes($0.utf8)
     }
-    /// The latest expiry time of a key that routers accept.
+    /// The latest key expiry time that routers accept, in Unix milliseconds.
     private static let keyExpiryMax = UInt64(Int64.max)
 
     let text: Bytes
@@ -200,7 +200,8 @@ struct KeyLineParser {
 
     // MARK: Members
 
-    /// Parses the object at `position` and advances past it. A null member counts as absent.
+    /// Parses the JSON object at `position`, advances past it, and returns the member for each of `names`, or nil where
+    /// it is absent or null. Throws if the object has any other member.
     private func object(_ names: [Bytes], at position: inout Int) throws(FileProblem) -> [Member?] {
         var scanner = JSONScanner(text, from: position, isLast: false)
         let found: (members: [Member?], others: [Bytes])

@@ -7,7 +7,7 @@ public enum KeyWrites {
     /// import distinguish an interrupted copy from an existing key that it must keep.
     public static let marker = Bytes("kvctl:incomplete-import".utf8)
 
-    /// Limits of one chunk of fields. A few chunks fit one transaction.
+    /// The maximum field count and size in bytes of one chunk of hash fields. A few chunks fit one transaction.
     private static let chunkFieldsMax = 1_000
     static let chunkBytesMax = 256 << 10
 
@@ -41,7 +41,8 @@ public enum KeyWrites {
         }
     }
 
-    /// Transactions that add one part's fields to a hash.
+    /// Returns the transactions that add the fields of `entry`, one part of a large hash, to the hash. Each also sets
+    /// the key's TTL, if it has one.
     public static func transactions(adding entry: KeyEntry) -> [[[Bytes]]] {
         chunks(entry.fields, of: entry.key).map {
             set($0.fields, of: entry.key) + expiry(of: entry)

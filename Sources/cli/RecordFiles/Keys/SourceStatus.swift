@@ -50,7 +50,7 @@ public struct SourceStatus: Sendable {
         self.hello = hello
     }
 
-    /// Parses the section keyspace of INFO, by database number.
+    /// Parses the keyspace section of INFO into key counts by database number.
     public static func keyCounts(in keyspace: [String: String]) -> [Int: KeyCount] {
         var counts: [Int: KeyCount] = [:]
         for (name, line) in keyspace where name.hasPrefix("db") {
@@ -72,7 +72,8 @@ public struct SourceStatus: Sendable {
         info["slave_repl_offset"] ?? info["master_repl_offset"]
     }
 
-    /// The problem that this status shows, if any. Detecting `silentPrimary` needs a second status.
+    /// The reason that the server is not a valid import source, or nil if this status shows none. It is never
+    /// `silentPrimary`, which can be detected only by comparing two statuses.
     public var problem: Problem? {
         if mode == "sentinel" { return .sentinel }
         if role == nil { return .unknownRole }
@@ -84,7 +85,8 @@ public struct SourceStatus: Sendable {
         return isClusterNode && info["role"] == nil ? .unverifiedClusterNode : nil
     }
 
-    /// How the server differs from what it was at `earlier`; nil if it is the same source.
+    /// Describes how the server's role, `problem` or primary has changed since `earlier`. Returns nil if none has
+    /// changed.
     public func change(since earlier: SourceStatus) -> String? {
         if isReplica != earlier.isReplica {
             return "it has become a \(isReplica ? "replica" : "primary")"

@@ -55,8 +55,8 @@ public struct StreamGroup: Hashable, Sendable {
     /// The names of the group and its consumers, with repeats.
     var names: [Bytes] { [name] + consumers.map(\.name) + pending.map(\.consumer) }
 
-    /// Divides this into parts of at most `CollectionWrites.chunkElementsMax` consumers or pending entries. A part has
-    /// both only if they fit together.
+    /// This group, split into parts of at most `CollectionWrites.chunkElementsMax` consumers or pending entries. A
+    /// group within that limit stays whole; otherwise consumers and pending entries go into separate parts.
     public var parts: [StreamGroup] {
         let size = CollectionWrites.chunkElementsMax
         guard consumers.count + pending.count > size else { return [self] }
@@ -72,7 +72,8 @@ public struct StreamGroup: Hashable, Sendable {
         return divide(\.consumers) + divide(\.pending)
     }
 
-    /// The idempotent command that writes this part, and creates the stream and the group if they are missing.
+    /// Returns the idempotent KV.XRESTORE command that writes this group, or part of a group, to the stream `key`. It
+    /// creates the stream and the group if they are missing.
     func command(for key: Bytes) -> [Bytes] {
         func word(_ value: some CustomStringConvertible) -> Bytes { Bytes(value.description.utf8) }
         func number(_ value: UInt64) -> Bytes { word(Int64(clamping: value)) }

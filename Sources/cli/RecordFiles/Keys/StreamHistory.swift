@@ -16,7 +16,7 @@ public struct StreamHistory: Hashable, Sendable {
         self.entriesAdded = entriesAdded
     }
 
-    /// Returns whether the two histories are equal in all values that both have.
+    /// Returns whether the two histories are equal, ignoring counters that are unknown in either.
     func agrees(with other: StreamHistory) -> Bool {
         func agree<Value: Equatable>(_ first: Value?, _ second: Value?) -> Bool {
             first == nil || second == nil || first == second

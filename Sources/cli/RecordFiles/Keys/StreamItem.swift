@@ -2,7 +2,7 @@
 
 public struct StreamItem: Hashable, Sendable {
     public struct ID: Hashable, Comparable, Sendable, CustomStringConvertible {
-        /// The ID `0-0`, which is below that of every entry.
+        /// The ID `0-0`, which is lower than any entry's ID.
         public static let zero = ID(0, 0)
 
         public var milliseconds: UInt64

@@ -10,7 +10,7 @@ extension API {
         public var role: String
         /// The SHA-256 of the token, in hexadecimal.
         public var secret: String
-        /// The token's lifetime, or nil if it never expires.
+        /// The token's lifetime in seconds, or nil if it never expires.
         public var seconds: Double?
 
         public init(name: String, role: String, secret: String, seconds: Double? = nil) {

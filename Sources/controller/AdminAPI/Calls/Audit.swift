@@ -22,7 +22,7 @@ extension API {
         public typealias Response = AuditVerdictView
         public static let endpoint = Endpoint(
             "audit.verify", .viewer, .reads, "Verify the audit log's hash chain")
-        /// The newest entry's number and hash (`head`) from an earlier verification, which the log must still match.
+        /// The `head` (`NUMBER:HASH`) that an earlier verification returned. If given, the log must still match it.
         public var value: String?
 
         public init(value: String? = nil) {
@@ -79,10 +79,12 @@ extension AuditedCommandView {
 }
 
 public struct AuditVerdictView: Codable, Sendable {
-    /// The number of the oldest retained entry. `last` is that of the newest, and is below `first` if the log is empty.
+    /// The number of the oldest retained audit entry. `last` is the number of the newest entry, and is below `first` if
+    /// the log is empty.
     public var first: UInt64
     public var last: UInt64
-    /// The newest entry's hash, to store outside the cluster for a later verification.
+    /// The newest entry's number and hash as `NUMBER:HASH`, to store outside the cluster for a later verification. Null
+    /// if the log is empty.
     public var head: Nullable<String>
     /// Whether the log is intact.
     public var isWhole: Bool

@@ -47,7 +47,7 @@ public struct ColocationView: Codable, Sendable {
     public var set: UInt32
     /// The names of up to 100 tables of the set. Only `table.describe` includes them.
     public var tables: [String]?
-    /// Whether an operator declared the set.
+    /// Whether an operator colocated the tables explicitly, rather than a client's transaction causing it.
     public var declared: Bool
     /// The client whose transaction caused the colocation, or whose transaction on these tables failed last.
     public var client: String?

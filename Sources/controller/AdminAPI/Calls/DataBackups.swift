@@ -57,7 +57,7 @@ extension API {
             "data-backup.drill", .operator, .changes,
             "Restore a table, compare it with the original, and drop the copy")
 
-        /// The table to test. By default it is the least recently tested one.
+        /// The table to restore as a test of the backup. By default it is the least recently tested table.
         public var table: String?
 
         public init(table: String? = nil) {
@@ -73,7 +73,8 @@ extension API {
 
         /// The recovery point: `time:MILLISECONDS`, `ago:MILLISECONDS` or a sequencer.
         public var at: String
-        /// Whether to keep the recovery point (the default). False lets a kept one expire again.
+        /// True (the default) keeps the recovery point beyond the retention period. False lets a kept recovery point
+        /// expire again.
         public var enabled: Bool?
         /// A note for the list of recovery points.
         public var value: String?
@@ -104,9 +105,9 @@ public struct DataBackupStatusView: Codable, Sendable {
         public var group: UInt32
         /// The node that uploads the group's changes, or null while none can.
         public var node: Nullable<String>
-        /// The age of the oldest change that the backup lacks.
+        /// The age of the group's oldest change that is not in the backup yet, in milliseconds.
         public var lagMillis: UInt64
-        /// Log entries up to this index were lost before they were backed up; 0 for none.
+        /// The highest index of the group's log entries that were lost before they were backed up, or 0 if none were.
         public var gap: UInt64
         /// The number of the group's key ranges of which a full copy has yet to be uploaded.
         public var pagesDue: UInt32
@@ -140,7 +141,7 @@ public struct DataBackupStatusView: Codable, Sendable {
     /// Tables without a current recovery point: changes were lost, or the first copy is pending.
     public struct GapLine: Codable, Sendable {
         public var tables: [String]
-        /// The latest recovery point of these tables, or 0 if they have none.
+        /// The latest time to which these tables can be restored, in Unix milliseconds, or 0 if there is none.
         public var since: UInt64
         /// The estimated time at which these tables will have a current recovery point again, in Unix milliseconds.
         public var until: UInt64
@@ -154,7 +155,7 @@ public struct DataBackupStatusView: Codable, Sendable {
 
     public var destination: String
     public var isEncrypted: Bool
-    /// The current RPO: the highest lag of any group.
+    /// The current recovery point objective (RPO): the highest backup lag of any group, in milliseconds.
     public var lagMillis: UInt64
     public var groups: [GroupLine]
     public var nodes: [NodeLine]
@@ -167,7 +168,7 @@ public struct DataBackupStatusView: Codable, Sendable {
     public var bytes: UInt64
     /// Why the backup's data or its catalogue of tables cannot be stored; empty if there is no problem.
     public var problem: String
-    /// Why expired objects are not deleted; otherwise empty.
+    /// Why expired backup objects cannot be deleted; empty if there is no problem.
     public var retentionProblem: String
     public var keepSeconds: UInt64
     public var lastVerify: Nullable<TrialView>
@@ -223,9 +224,9 @@ public struct DataBackupListView: Codable, Sendable {
         public var id: UInt32
         public var partitioning: String
         public var engine: String
-        /// When the table was created, or 0 if that was before the backup began.
+        /// When the table was created, in Unix milliseconds, or 0 if that was before the backup began.
         public var since: UInt64
-        /// When the table was dropped, or 0 if it exists.
+        /// When the table was dropped, in Unix milliseconds, or 0 if it still exists.
         public var until: UInt64
         /// The start of the table's latest gap-free recovery window, which ends at `newest`. Both are Unix
         /// milliseconds, and 0 if there is no such window.
@@ -267,7 +268,7 @@ public struct DataBackupListView: Codable, Sendable {
         /// `flush` or `drop`.
         public var kind: String
         public var at: UInt64
-        /// The recovery point just before the deletion, as a value for the argument `at`.
+        /// The recovery point just before the flush or drop, in the form that the `at` argument of a restore accepts.
         public var point: String
 
         public init(table: String, kind: String, at: UInt64, point: String) {
@@ -308,7 +309,7 @@ public struct DataVerificationView: Codable, Sendable {
         public var name: String
         /// False if some of the table's changes are missing from the backup.
         public var isComplete: Bool
-        /// The latest time to which the whole table can be restored, or 0 if there is none.
+        /// The latest time to which the whole table can be restored, in Unix milliseconds, or 0 if there is none.
         public var latestRestorable: UInt64
         /// The names of the missing or damaged objects that make the table's backup incomplete, as far as they are
         /// known.

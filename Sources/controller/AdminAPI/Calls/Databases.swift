@@ -21,10 +21,13 @@ public struct ShardingListView: Codable, Sendable {
     }
 }
 
-/// How much of a database's recent traffic a sharded database would have refused.
+/// Reports whether an unsharded Redis database could be sharded: how many of its recent requests would have been
+/// refused if it were.
 public struct ShardingView: Codable, Equatable, Sendable {
     public struct Command: Codable, Equatable, Sendable {
-        /// A command, `multi` for transactions, or `script:undeclared-key` or `script:keyspace` for the calls of scripts.
+        /// The name of a Redis command, or `multi` for transactions. For scripts, it is `script:undeclared-key` (used a
+        /// key outside the slot of its declared keys) or `script:keyspace` (called a command that covers the whole
+        /// database).
         public var name: String
         public var refused: UInt64
 
@@ -35,12 +38,12 @@ public struct ShardingView: Codable, Equatable, Sendable {
     }
 
     public var database: UInt8
-    /// `yes` if no request would have been refused, `no` if any, `idle` without requests, or `unknown` if no router has
-    /// reported.
+    /// Whether the database's traffic would work with sharding: `yes` if no request would have been refused, `no` if
+    /// some would, `idle` if there were no requests, or `unknown` if no router has reported.
     public var verdict: String
     /// The period observed, which is at most a day.
     public var seconds: UInt64
-    /// The commands on keys, scripts and transactions in that period.
+    /// The number of key commands, scripts and transactions in the observed period.
     public var requests: UInt64
     public var refused: UInt64
     /// The ten commands that would have been refused most often.

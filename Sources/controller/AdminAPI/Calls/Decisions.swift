@@ -43,12 +43,13 @@ public struct DecisionView: Codable, Sendable {
 
 public struct CheckView: Codable, Sendable {
     public var id: UInt64
-    /// The imbalance before the decision: the busiest node's load in thousandths of the mean. The next two fields are
-    /// the imbalance predicted and measured after it.
+    /// The load imbalance before a balancing decision: the busiest node's load in thousandths of the mean.
+    /// `expectedPermille` is the imbalance predicted for afterwards, and `measuredPermille` the imbalance then
+    /// measured.
     public var beforePermille: UInt32
     public var expectedPermille: UInt32
     public var measuredPermille: UInt32?
-    /// Whether the prediction held: `pending`, `met`, `missed` or `inconclusive`.
+    /// Whether the balancer's predicted imbalance was reached: `pending`, `met`, `missed` or `inconclusive`.
     public var verdict: String
 
     public init(

@@ -8,8 +8,8 @@ extension API {
         public static let endpoint = Endpoint(
             "node.decommission", .operator, .changes,
             "Move all replicas off nodes that are to leave the cluster")
-        /// The names of the nodes to decommission. If a running decommission includes them all, the response is that
-        /// operation.
+        /// The names of the nodes to decommission. If a running decommission already includes all of them, the call
+        /// returns that operation instead of starting another.
         public var nodes: [String]
 
         public init(nodes: [String]) {

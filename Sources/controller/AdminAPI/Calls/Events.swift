@@ -2,7 +2,8 @@
 
 import SecurityCore
 
-/// A request that can be restricted to one object. The first field that is set applies.
+/// A request that can be restricted to one table, node, group, shard or operation. If several of these fields are set,
+/// only the first applies.
 public protocol SubjectRequest {
     var table: String? { get set }
     var node: String? { get set }
@@ -113,7 +114,7 @@ public struct TimelineEntryView: Codable, Sendable {
     public var at: UInt64
     /// The time of the last step, if that is later.
     public var until: UInt64?
-    /// `command`, `operation`, `decision`, `leaders`, `daemon`, `finding`, `relief` or `alert`.
+    /// The kind of entry: `command`, `operation`, `decision`, `leaders`, `daemon`, `finding`, `relief` or `alert`.
     public var kind: String
     public var text: String
     /// One event per step. Controllers up to release 0.3 send none.
@@ -165,10 +166,11 @@ public struct DifferenceView: Codable, Sendable {
     /// What has changed: `setting`, `node`, `table`, `shard` or `replicas`.
     public var kind: String
     public var what: String
-    /// The value at the earlier time, or empty if the object did not exist. `now` is likewise the current value.
+    /// The value at the earlier time, or empty if the object did not exist then. `now` is the current value, or empty
+    /// if the object no longer exists.
     public var then: String
     public var now: String
-    /// The last change, in milliseconds since 1970.
+    /// When the value last changed, in Unix milliseconds.
     public var at: UInt64
     public var setting: String?
     public var table: String?

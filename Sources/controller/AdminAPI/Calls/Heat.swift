@@ -54,7 +54,7 @@ extension API {
 
 public struct HeatView: Codable, Sendable {
     public struct Column: Codable, Sendable {
-        /// The start, in milliseconds since 1970.
+        /// The start of the column's time interval, in Unix milliseconds.
         public var at: UInt64
         /// The seconds for which load was recorded; 0 means no data.
         public var seconds: UInt32
@@ -121,12 +121,12 @@ public struct HeatView: Codable, Sendable {
     }
 
     public var by: String
-    /// The node and client filters that were applied.
+    /// The node to which the heat map is restricted, if any. `client` is the client to which it is restricted.
     public var node: String?
     public var client: String?
     /// Caveats about the data.
     public var notes: [String]
-    /// The duration of a column.
+    /// The length of each column's time interval, in seconds.
     public var stepSeconds: UInt64
     public var columns: [Column]
     public var rows: [Row]

@@ -12,7 +12,8 @@ extension API {
 
         /// A glob pattern, as for SCAN.
         public var pattern: String
-        /// The recovery point, in the forms that `PlanTableRestore.at` accepts.
+        /// The recovery point to read, such as `time:MILLISECONDS` or `before-flush`. See `PlanTableRestore.at` for all
+        /// forms.
         public var at: String
         /// The Redis database, from 0 (the default) to 15.
         public var database: Int?
@@ -37,7 +38,8 @@ extension API {
 }
 
 public struct KeyReadView: Codable, Sendable {
-    /// The recovery point as a sequencer, or as it was given if it names a flush or drop.
+    /// The recovery point that is read, as a sequencer. If the request named a flush or drop, such as `before-flush`,
+    /// that name is returned unchanged.
     public var moment: String
     /// Whether keys that the caller may not read are left out, as in SCAN.
     public var isRestricted: Bool

@@ -20,7 +20,7 @@ extension API {
 }
 
 public struct LinksView: Codable, Sendable {
-    /// The nodes between which `links` run, in order of their ids.
+    /// The names of the nodes whose links this response covers, in order of node ID.
     public var nodes: [String]
     public var omittedNodes: Int
     /// The nodes to which bad links are attributed.
@@ -36,7 +36,7 @@ public struct LinksView: Codable, Sendable {
     }
 }
 
-/// The connection on which `from` sends to `to`, as `from` measures it.
+/// The network link from node `from` to node `to`, as the sending node measures it.
 public struct LinkView: Codable, Sendable {
     public var from: String
     public var to: String
@@ -44,7 +44,7 @@ public struct LinkView: Codable, Sendable {
     public var state: String
     /// The round-trip time, which is absent while the link is down.
     public var roundTripMicros: UInt64?
-    /// Thousandths of the TCP segments of about the last 30 seconds that had to be sent again.
+    /// The share of TCP segments that were retransmitted in about the last 30 seconds, in thousandths.
     public var lossPermille: UInt64
     /// The number of interruptions in the last five minutes.
     public var interruptions: Int

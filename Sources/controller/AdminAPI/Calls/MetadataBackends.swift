@@ -136,8 +136,8 @@ public struct MetadataBackendView: Codable, Sendable {
     public var migration: MigrationView?
     /// What to change in the controller's settings, or nil if they match the backend.
     public var staleness: String?
-    /// The number of the last attempt to finalize a format version that this controller has recorded on disk. Nil with
-    /// etcd.
+    /// The ID of the latest upgrade finalization for which this controller has written the new version marker to its
+    /// disk. Nil with the etcd backend.
     public var marked: UInt64?
 
     public init(
@@ -171,7 +171,7 @@ public struct PeerCheck: Codable, Sendable {
 
 public struct PreparedView: Codable, Sendable {
     public var records: Int
-    /// The hash of the whole state, in hexadecimal.
+    /// The SHA-256 of the metadata copy that the controller has written, in hexadecimal.
     public var digest: String
 
     public init(records: Int, digest: String) {

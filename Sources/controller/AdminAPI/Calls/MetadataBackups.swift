@@ -77,10 +77,11 @@ extension API {
     }
 }
 
-/// Slow work on a backup. Unlike an operation, a job does not survive a controller failover.
+/// The status and result of a background job on a backup, such as listing it. Unlike an operation, a job does not
+/// survive a controller failover.
 public struct BackupJobView<Output: Codable & Sendable>: Codable, Sendable {
     public var job: UInt64
-    /// The call that started the job.
+    /// The name of the API call that started the job.
     public var verb: String
     /// `running`, `done` or `failed`.
     public var state: String
@@ -184,9 +185,9 @@ public struct BackupListView: Codable, Sendable {
     public var destination: String
     public var objects: Int
     public var snapshots: [BackupSnapshotView]
-    /// Revisions that can be restored.
+    /// The ranges of metadata revisions that can be restored.
     public var spans: [BackupSpanView]
-    /// Names at the destination that are not backup objects.
+    /// The names of objects at the destination that are not part of the backup.
     public var strangers: [String]
 
     public init(
@@ -248,7 +249,7 @@ public struct BackupContentsView: Codable, Sendable {
     public var at: UInt64
     /// The damaged objects that were skipped to rebuild this revision.
     public var damaged: [String]
-    /// Why this revision may not be the state at the requested time.
+    /// Why this revision may differ from the metadata at the requested time; nil if there is no such reason.
     public var doubt: String?
     public var summary: Summary
 
@@ -280,9 +281,9 @@ public struct BackupVerificationView: Codable, Sendable {
     public var destination: String
     public var objects: Int
     public var bytes: UInt64
-    /// Revisions that can be restored.
+    /// The ranges of metadata revisions that can be restored.
     public var spans: [BackupSpanView]
-    /// Revisions that were lost before they were backed up.
+    /// The ranges of metadata revisions that were lost before they were backed up.
     public var gaps: [BackupSpanView]
     public var findings: [BackupFindingView]
 

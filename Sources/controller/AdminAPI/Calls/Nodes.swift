@@ -16,7 +16,7 @@ extension API {
             "node.weight", .operator, .changes, "Set a node's share of load and replicas")
 
         public var node: String
-        /// The new weight, from 0 to 100.
+        /// The node's new weight, from 0 to 100, which sets its share of load and replicas relative to other nodes.
         public var weight: Int
 
         public init(node: String, weight: Int) {
@@ -110,14 +110,14 @@ public struct NodeView: Codable, Sendable {
     public var zone: String
     public var rpc: String
     public var admin: String
-    /// The number of replicas on the node. It may be absent, like the next two fields, if kvctl built the status from
-    /// the nodes because no controller answered.
+    /// The number of replicas on the node. Like `leaders` and `heartbeatAgeMillis`, it may be absent if no controller
+    /// answered and kvctl built the status by querying the nodes.
     public var replicas: Int?
     public var leaders: Int?
     public var heartbeatAgeMillis: UInt64?
     /// The node's share of load and replicas, relative to other nodes.
     public var weight: UInt8
-    /// When its maintenance ends by itself, in milliseconds since 1970.
+    /// When the node's maintenance mode ends automatically, in Unix milliseconds; nil if it is not in maintenance.
     public var maintenanceUntil: UInt64?
     /// When the node's probation, during which it leads no groups, ends unless it fails again; in Unix milliseconds.
     public var probationUntil: UInt64?

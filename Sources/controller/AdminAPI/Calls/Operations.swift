@@ -113,7 +113,8 @@ public struct OperationView: Codable, Sendable {
     public var note: String
     public var parent: UInt32?
     public var group: UInt32?
-    /// The node that a replica or leadership moves from; `to` is its target. Operations on shards use `work` instead.
+    /// The node that a replica or leadership moves from; `to` is the node that it moves to. Operations on shards use
+    /// `work` instead.
     public var from: String?
     public var to: String?
     public var work: WorkView?
@@ -142,7 +143,7 @@ public struct OperationView: Codable, Sendable {
     public var restore: RestoreView?
     /// The names of the two tables, if the operation is a swap.
     public var tables: [String]?
-    /// The nodes of a decommission.
+    /// The names of the nodes that are being removed, if the operation is a decommission.
     public var nodes: [String]?
     /// The node that a decommission is draining now.
     public var draining: String?
@@ -188,7 +189,7 @@ extension OperationView {
         case proposed, copying, catchingUp, moving, verifying, done, failed, cancelled
     }
 
-    /// The typed form of `step`. It is nil for other steps, including those of later releases.
+    /// `step` as a `Step`, or nil if it is a step that the enum does not list, such as a step of a later release.
     public var knownStep: Step? { Step(rawValue: step) }
 }
 
@@ -209,12 +210,12 @@ public struct RestoreView: Codable, Sendable {
     }
 }
 
-/// The copy of a moved shard that its source group retains.
+/// The old copy of a moved shard's records, which the source group keeps for a while after the move.
 public struct FormerCopyView: Codable, Sendable {
     public var group: UInt32
     /// When the copy is due to be deleted, in Unix milliseconds.
     public var until: UInt64
-    /// Why the copy is retained past that time, or empty.
+    /// Why the copy is still kept after `until`; otherwise empty.
     public var note: String
 
     public init(group: UInt32, until: UInt64, note: String) {
@@ -224,7 +225,7 @@ public struct FormerCopyView: Codable, Sendable {
     }
 }
 
-/// How a shard's records get to another group.
+/// The method by which a shard's records move to another group, and the reason for it.
 public struct MoveMethodView: Codable, Sendable {
     /// `handover`, which copies nothing, or `copy`.
     public var kind: String
@@ -250,7 +251,8 @@ public struct WorkView: Codable, Sendable {
     public var target: UInt32?
     /// Whether the move is being rolled back.
     public var turned: Bool
-    /// How the records move. Absent if nothing moves, and in a cluster in which all moves copy.
+    /// Whether the records move by handover or by copy. Absent if no shard moves, and in a cluster in which all moves
+    /// copy.
     public var method: MoveMethodView?
 
     public init(

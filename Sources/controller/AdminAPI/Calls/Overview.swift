@@ -53,8 +53,8 @@ public struct OverviewView: Codable, Sendable {
     public struct Backup: Codable, Sendable {
         public var metadataConfigured: Bool
         public var dataConfigured: Bool
-        /// The age of the oldest change that the metadata backup lacks; absent until it has stored something.
-        /// `dataAgeMillis` is the same for the data backup, and is absent while that has a gap.
+        /// The age of the oldest change that is not in the metadata backup yet; absent until that backup has stored
+        /// something. `dataAgeMillis` is the same for the data backup, and is absent while the data backup has a gap.
         public var metadataAgeMillis: UInt64?
         public var dataAgeMillis: UInt64?
 
@@ -99,7 +99,8 @@ public struct OverviewView: Codable, Sendable {
         public var replicas: Int?
         public var leaders: Int?
         public var spare: Bool?
-        /// The state of its worst disk, if that is `slow`, `full` or `failed`.
+        /// The state of the member's worst disk: `slow`, `full` or `failed`. Absent if no disk is in one of these
+        /// states.
         public var diskState: String?
         /// The code of the first warning or critical finding about this member.
         public var finding: String?

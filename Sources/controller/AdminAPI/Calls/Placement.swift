@@ -47,7 +47,8 @@ extension API {
             "Recover a group from permanent quorum loss; may lose writes")
 
         public var group: UInt32
-        /// The node whose replica to recover from. By default it is the one with the longest log.
+        /// The node whose surviving replica the group is recovered from. By default it is the node whose replica has
+        /// the longest log.
         public var node: String?
 
         public init(group: UInt32, node: String? = nil) {

@@ -29,9 +29,10 @@ public struct PlanDocument: Codable, Sendable {
     /// The version of the plan format. Documents of another version are refused.
     public static let version = 1
 
-    /// The version of this document.
+    /// The version of the plan format in which this document is written.
     public var plan: Int
-    /// The name of the API call that carries out the plan. `arguments` has all of the controller's choices filled in.
+    /// The name of the API call that carries out the plan. `arguments` holds the call's arguments, with all of the
+    /// controller's choices filled in.
     public var verb: String
     public var arguments: [String: JSONValue]
     public var basis: PlanBasis
@@ -43,14 +44,14 @@ public struct PlanDocument: Codable, Sendable {
     public var warning: String?
     /// Descriptions of the operation's steps, in order.
     public var steps: [String]
-    /// Describes how long client requests are delayed.
+    /// A description of how long the operation would delay client requests.
     public var pause: String
-    /// How the records move, if a shard changes its group.
+    /// Whether a shard's records would move by handover or by copy. Nil if no shard moves to another group.
     public var method: MoveMethodView?
-    /// Estimated data to copy; null if unknown.
+    /// The estimated number of bytes to copy; null if unknown.
     public var bytes: Nullable<UInt64>
     public var records: UInt64?
-    /// Estimated duration at the rate of recent copies; null if there were none.
+    /// The estimated duration in seconds, based on the rate of recent copies; null if there were no recent copies.
     public var seconds: Nullable<UInt64>
     public var replacements: [ReplacementView]?
     public var groups: [ForecastView]
@@ -153,7 +154,8 @@ public struct PlanBasis: Codable, Hashable, Sendable {
 /// The load of a group or node before and after a plan is carried out.
 public struct ForecastView: Codable, Sendable {
     public struct Figures: Codable, Sendable {
-        /// Requests per second, or null if unknown. For a node it counts the groups that it leads.
+        /// Requests per second, or null if unknown. For a node, these are the requests of the groups that the node
+        /// leads.
         public var operations: Nullable<UInt64>
         public var bytes: Nullable<UInt64>
         /// The number of shards. Set only for groups.

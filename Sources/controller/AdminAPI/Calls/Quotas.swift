@@ -18,7 +18,8 @@ extension API {
         /// What the quota applies to: `user` or `table`.
         public var kind: String
         public var name: String
-        /// Limits per second: a number, a size, or `none`. An omitted limit keeps its value.
+        /// The limit on requests per second, as a number or `none`. `bytes` is the limit on bytes per second, as a size
+        /// or `none`. An omitted limit keeps its value.
         public var requests: String?
         public var bytes: String?
 

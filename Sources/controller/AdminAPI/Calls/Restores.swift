@@ -11,14 +11,15 @@ extension API {
 
         public var table: String
         public var name: String
-        /// The recovery point: `time:MILLISECONDS`, `ago:MILLISECONDS` or a sequencer.
-        /// `before-flush` and `before-drop` select the point before the table's last flush or drop.
-        /// Followed by `:` and one of the other forms, they select the last one up to that time.
+        /// The recovery point: `time:MILLISECONDS`, `ago:MILLISECONDS` or a sequencer. `before-flush` and `before-drop`
+        /// select the point just before the table's last flush or drop. With a suffix, as in
+        /// `before-drop:time:MILLISECONDS`, they select the last flush or drop up to that time.
         public var at: String
         /// The key range to restore; `to` is exclusive.
         public var from: String?
         public var to: String?
-        /// If true, no restore will follow, so the backup's objects are only read and checked, not compacted for it.
+        /// If true, no restore will follow, so the backup's objects are only read and checked, and not compacted in
+        /// preparation for a restore.
         public var dryRun: Bool?
 
         public init(
@@ -43,11 +44,13 @@ extension API {
         /// The lost cluster's ID in hexadecimal. It is needed if the destination holds several
         /// clusters.
         public var cluster: String?
-        /// `time:MILLISECONDS`, `ago:MILLISECONDS` or a sequencer. By default the latest recovery points.
+        /// The recovery point: `time:MILLISECONDS`, `ago:MILLISECONDS` or a sequencer. By default the latest available
+        /// recovery points are used.
         public var at: String?
         /// If true, the plan is only for display, and no restore will follow. The same checks are run either way.
         public var dryRun: Bool?
-        /// The data backup, as an absolute path or `s3://` URL; admins only. By default this cluster's destination.
+        /// The location of the data backup, as an absolute path or `s3://` URL. Only admins may set it. The default is
+        /// this cluster's own backup destination.
         public var from: String?
         public var secret: RestoreSecrets?
         /// The lost cluster's table definitions from its metadata backup: an encoded `MetadataTables`, in hexadecimal.
@@ -56,10 +59,11 @@ extension API {
         public var settings: [Setting]?
         /// The maximum replication factor of the restored tables: 1, 3 or 5.
         public var replicas: Int?
-        /// Whether to restore the changes that follow a gap in the backup, although those within the gap are lost.
+        /// Whether to continue past a gap in the backup: the changes after the gap are restored, and the changes within
+        /// it are lost.
         public var skipGaps: Bool?
-        /// Whether to drop this cluster's table `_keys` (database 0), which the caller has found empty, so it can be
-        /// restored.
+        /// Whether to drop this cluster's table `_keys` (database 0), so that the backed-up table can be restored in
+        /// its place. The caller must have found the table empty.
         public var replaceKeys: Bool?
 
         public struct Setting: Codable, Sendable {
@@ -120,7 +124,7 @@ extension API {
             "table.restore", .operator, .changes, "Start the restore that a job has planned")
 
         public var job: UInt64
-        /// Selects one table from the plan for a cluster.
+        /// If the job planned a cluster restore, the name of the table in that plan to restore.
         public var table: String?
 
         public init(job: UInt64, table: String? = nil) {
@@ -183,14 +187,15 @@ public struct RestorePlanView: Codable, Sendable {
 
 public struct ClusterRestoreView: Codable, Sendable {
     public var cluster: String
-    /// The latest write to the backup, in milliseconds since 1970.
+    /// The time of the latest write to the backup, in Unix milliseconds.
     public var newest: UInt64
     public var tables: [RestorePlanView]
-    /// What the restore would lack. A table that is also in `tables` can be restored in part.
+    /// The tables that cannot be restored completely, each with the reason. If such a table is also in `tables`, it can
+    /// be restored in part.
     public var problems: [BackupFindingView]
     /// The backup location that the request named in `from`, or empty if it uses this cluster's own destination.
     public var source = ""
-    /// Tables that exist already, and are not changed.
+    /// The names of the backed-up tables that already exist in this cluster. The restore leaves them unchanged.
     public var present: [String] = []
     /// Tables that an earlier attempt is still restoring.
     public var running: [RunningRestore] = []

@@ -41,10 +41,10 @@ public struct RunbookView: Codable, Sendable {
     }
 
     public struct Block: Codable, Sendable {
-        /// `heading`, `text` (Markdown), `code` or `command`.
+        /// The kind of block: `heading`, `text` (Markdown), `code` or `command`.
         public var kind: String
         public var text: String
-        /// A command's purpose and sample output.
+        /// The purpose of the command, in a `command` block. `example` is its sample output.
         public var comment: String?
         public var example: String?
         /// The arguments of a diagnostic kvctl command. Clients must check that it is read-only before running it.
@@ -62,7 +62,7 @@ public struct RunbookView: Codable, Sendable {
 
     public var code: String
     public var title: String
-    /// When to act: `now`, `perhaps`, `later` or `no`.
+    /// When the operator should act on the finding or alert: `now`, `perhaps`, `later` or `no`.
     public var urgency: String
     public var verdict: String
     /// The code of a critical finding that should be handled before this one, if there is one.
@@ -89,7 +89,8 @@ public struct RunbookView: Codable, Sendable {
 }
 
 public struct StepView: Codable, Sendable {
-    /// `done`, `running`, `next`, `needless`, or `later` (an earlier step is not done).
+    /// The progress of a runbook's mitigation step: `done`, `running`, `next` (should be run now), `needless` (should
+    /// not be run now), or `later` (an earlier step is not done).
     public var state: String
     /// Why the step should not be run now, if its state is `needless`.
     public var reason: String?

@@ -23,7 +23,8 @@ extension API {
         public typealias Plan = SecurityView
         public static let endpoint = Endpoint(
             "security.require", .admin, .plans, "Require authentication on all connections")
-        /// The names of daemons without a certificate that the operator accepts being disconnected.
+        /// The names of daemons that have no certificate and that may be disconnected. The change does not wait for
+        /// them.
         public var without: [String]?
 
         public init(without: [String]? = nil) {
@@ -62,7 +63,7 @@ extension API {
     public struct RotateCA: APIRequest {
         public static let endpoint = Endpoint(
             "certs.rotate", .admin, .changes, "Start a CA rotation")
-        /// The value `new-seal` also generates a new CA root secret.
+        /// If this is `new-seal`, the rotation also generates a new CA root secret.
         public var to: String?
 
         public init(to: String? = nil) {
@@ -135,13 +136,14 @@ public struct SecurityView: Codable, Sendable {
     /// The kvctl command that the operator should run next.
     public var next: Nullable<String>
     public var authorities: [AuthorityView]
-    /// The CA that a rotation would introduce. Absent during a rotation, or without the CA root secret.
+    /// The new CA that a rotation would introduce. Absent during a rotation, or if this controller lacks the CA root
+    /// secret.
     public var nextAuthority: AuthorityView?
     /// Daemons that requiring authentication would cut off.
     public var obstacles: [ObstacleView]
     /// The peers that connected without authentication in the last 24 h, as far as the active controller has seen them.
     public var strangers: [StrangerView]
-    /// Admins who can log in with a password.
+    /// The names of the admin users who can log in with a password.
     public var admins: [String]
 
     public init(
@@ -271,7 +273,7 @@ public struct JoinTokenView: Codable, Sendable {
     }
 }
 
-/// One controller's progress in receiving security changes.
+/// A controller's report of the version of its security state, and of the CAs for which it can sign.
 public struct RootSecretView: Codable, Sendable {
     public var name: String
     /// The version of the controller's security state.

@@ -10,12 +10,14 @@ extension API {
             "Show the last hour of requests, errors, latency and resource use")
         /// The name of a node or router. Default: the whole cluster.
         public var node: String?
-        /// `node` or `router`, for a name that both have. Default: the node.
+        /// Whether `node` names a `node` or a `router`, for a name that both kinds of daemon have. The default is
+        /// `node`.
         public var kind: String?
         /// The start of the period, in Unix milliseconds. `until` is exclusive.
         public var since: UInt64?
         public var until: UInt64?
-        /// If true, the response for the cluster also includes `SeriesView.daemons`.
+        /// If true, the response also includes time series of individual daemons in `SeriesView.daemons`. It cannot be
+        /// combined with `node`.
         public var byDaemon: Bool?
 
         public init(node: String? = nil) {
@@ -38,7 +40,7 @@ public struct SeriesView: Codable, Sendable {
         }
     }
 
-    /// The beginning of the first step, in milliseconds since 1970.
+    /// The start of the first time step of every series, in Unix milliseconds.
     public var start: UInt64
     public var stepMillis: Int
     public var now: UInt64

@@ -17,9 +17,10 @@ extension API {
         public static let endpoint = Endpoint(
             "doctor", .viewer, .reads, "List problems and their remedies")
 
-        /// Selects the findings that have a subject of this name.
+        /// If set, only the findings that concern an object of this name, such as a node or table, are returned.
         public var subject: String?
-        /// The most findings to return for each code. A large outage has one per group and node.
+        /// The maximum number of findings to return for each finding code. A large outage produces a finding for every
+        /// affected group and node.
         public var limit: Int?
 
         public init() {}
@@ -68,7 +69,7 @@ public struct StatusView: Codable, Sendable {
     public var health: String?
     public var summary: String?
     public var findings: [String]
-    /// The findings that do not affect the verdict.
+    /// The texts of the findings that are only informational, and do not affect `verdict`.
     public var notices: [String]
     /// The progress of an upgrade; null if none is running.
     public var upgrade: Nullable<String>
@@ -94,7 +95,8 @@ public struct StatusView: Codable, Sendable {
     }
 }
 
-/// The values of `verdict`. Only kvctl reports `uncontrolled`, when no controller is active.
+/// The cluster's overall health, as in the `verdict` field of `StatusView` and `DoctorView`. Only kvctl reports
+/// `uncontrolled`, when no controller is active.
 public enum ClusterVerdict: String, Sendable {
     case healthy, degraded, unavailable, uncontrolled
 }
@@ -114,15 +116,15 @@ public struct ControllerView: Codable, Sendable {
     public var acting: Bool
     /// The term in which the controller is active, or 0 for a standby.
     public var term: UInt64
-    /// Its role in the metadata group.
+    /// The controller's Raft role in the metadata group.
     public var role: String
     public var reachable: Bool
-    /// The number of log entries by which it is behind the leader, as the active controller sees
+    /// The number of metadata log entries by which this controller is behind the leader, as the active controller sees
     /// it.
     public var lag: UInt64
-    /// Its membership state, such as joining or leaving.
+    /// The controller's membership state in the metadata group, such as joining or leaving.
     public var state: String
-    /// Why it cannot serve requests, if the responding controller knows.
+    /// Why this controller cannot serve requests; nil if the responding controller knows of no problem.
     public var problem: String?
 
     public init(
@@ -173,13 +175,14 @@ public struct GroupView: Codable, Sendable {
     public var leaderless: Bool?
     /// Whether enough replicas are live for reads and writes. It is set only for groups of quorum tables.
     public var served: Bool?
-    /// Requests per second; nil when its leader has not reported them.
+    /// The group's reads per second; `writes` is its writes per second. Both are nil if its leader has not reported
+    /// them.
     public var reads: UInt32?
     public var writes: UInt32?
     /// The replication factor.
     public var replicasWanted: Int
     public var replicas: [ReplicaView]
-    /// `healthy`, `under_replicated` or `unavailable`. Absent in 0.3.
+    /// The group's health: `healthy`, `under_replicated` or `unavailable`. Absent in release 0.3.
     public var health: String?
 
     public init(
@@ -241,7 +244,7 @@ public struct DoctorView: Codable, Sendable {
         public var runbook: String
         /// The objects that the finding concerns, most important first. Absent in 0.3.
         public var subjects: [SubjectView]?
-        /// When it began, in Unix milliseconds. Absent in 0.3.
+        /// When the problem began, in Unix milliseconds. Absent in release 0.3.
         public var since: UInt64?
         /// The code of the finding that most likely explains this one.
         public var causedBy: String?
@@ -261,16 +264,18 @@ public struct DoctorView: Codable, Sendable {
         }
     }
 
-    /// `healthy`, `degraded` or `unavailable`. Notices do not affect it.
+    /// The cluster's overall state: `healthy`, `degraded` or `unavailable`. Findings of severity `notice` do not affect
+    /// it.
     public var verdict: String
     /// Whether all replicas are up to date. False while a node is stopped for maintenance. Absent in 0.1.
     public var isWhole: Bool?
     public var findings: [Finding]
-    /// Whether any node backs up records. Absent in 0.3.
+    /// Whether any node backs up table data. Absent in release 0.3.
     public var hasDataBackup: Bool?
-    /// The number of findings beyond the request's `limit`, if it has one.
+    /// The number of findings left out because of the request's `limit`; nil if the request had no limit.
     public var omitted: Int?
-    /// `healthy`, `at_risk`, `degraded`, `unavailable` or `unknown`. Absent in 0.3, like the next two.
+    /// The cluster's health: `healthy`, `at_risk`, `degraded`, `unavailable` or `unknown`. Absent in release 0.3, like
+    /// `since` and `summary`.
     public var health: String?
     /// When the cluster entered the state in `health`, in Unix milliseconds.
     public var since: UInt64?
@@ -287,7 +292,7 @@ public struct DoctorView: Codable, Sendable {
 public struct TopView: Codable, Sendable {
     public struct TableLine: Codable, Sendable {
         public var name: String
-        /// The table's reads per second, summed over the busiest shards, which are the only ones that leaders report.
+        /// The table's reads per second. Leaders report only their busiest shards, so the other shards are not counted.
         public var reads: UInt64
         public var writes: UInt64
         /// The table's share of the CPU cost of all requests, on all replicas. Absent before 0.5.
@@ -304,7 +309,8 @@ public struct TopView: Codable, Sendable {
         public var id: UInt32
         public var leader: Nullable<String>
         public var leaderless: Bool?
-        /// Requests per second; nil when its leader has not reported them.
+        /// The group's reads per second; `writes` is its writes per second. Both are nil if its leader has not reported
+        /// them.
         public var reads: UInt32?
         public var writes: UInt32?
         public var shards: Int
@@ -337,7 +343,7 @@ public struct TopView: Codable, Sendable {
         public var writes: UInt32
         public var bytes: Nullable<UInt64>
         public var records: Nullable<UInt64>
-        /// The key with the largest share of the requests, when that is a tenth or more.
+        /// The shard's most requested key, or nil if no key gets at least a tenth of the shard's requests.
         public var hottest: String?
         public var hottestPercent: UInt8?
         /// The split key that would halve the shard's load.
@@ -364,7 +370,7 @@ public struct TopView: Codable, Sendable {
         }
     }
 
-    /// The tables with requests. Each list is sorted by descending CPU cost.
+    /// The busiest tables that have requests. Like `groups` and `shards`, the list is sorted by descending CPU cost.
     public var tables: [TableLine]
     public var groups: [GroupLine]
     public var shards: [ShardLine]

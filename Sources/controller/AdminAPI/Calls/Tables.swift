@@ -68,7 +68,8 @@ extension API {
         public var ifMissing: Bool?
         /// The replicas that must acknowledge a write: `leader`, `majority` (default) or `all`.
         public var acks: String?
-        /// `leader` (default) or `quorum`. The remaining arguments apply to quorum tables.
+        /// The table's consistency model: `leader` (default) or `quorum`. The arguments `write`, `read`, `conflicts`,
+        /// `sloppy` and `weak` apply only to quorum tables.
         public var consistency: String?
         public var write: Int?
         public var read: Int?
@@ -131,7 +132,7 @@ extension API {
 
 public struct TablesView: Codable, Sendable {
     public var tables: [TableView]
-    /// The number of matches before `offset` and `limit`. Absent in 0.3.
+    /// The number of matching tables, before `offset` and `limit` are applied. Absent in release 0.3.
     public var total: Int?
 
     public init(tables: [TableView], total: Int? = nil) {
@@ -164,10 +165,11 @@ public struct TableView: Codable, Sendable {
     public var acks: String
     /// The options of a quorum table. It is absent for other tables.
     public var quorum: QuorumView?
-    /// The table's reads per second, summed over the busiest shards, which are the only ones that leaders report.
+    /// The table's reads per second. Leaders report only their busiest shards, so the other shards are not counted.
     public var reads: UInt64
     public var writes: UInt64
-    /// `shard` if a `MULTI` block without `WATCH` is atomic only within each shard.
+    /// `shard` if a `MULTI` transaction without `WATCH` is atomic only within each shard; nil if it is atomic as a
+    /// whole.
     public var transactions: String?
     /// The set of tables with which this one is kept in one group for transactions; nil if it is not colocated.
     public var colocation: ColocationView?
@@ -198,7 +200,8 @@ public struct TableView: Codable, Sendable {
 
 /// The options of a quorum table.
 public struct QuorumView: Codable, Sendable {
-    /// The write quorum and the read quorum.
+    /// The write quorum: the number of replicas that must acknowledge a write. `read` is the number that must answer a
+    /// read.
     public var write: Int
     public var read: Int
     /// How concurrent writes are resolved: the `last` one wins, or `keep` all versions.
@@ -237,7 +240,7 @@ public enum TableShards: Codable, Sendable {
         }
     }
 
-    /// The shards, or none if only their count was sent.
+    /// The list of shards, or an empty array if only their count was sent.
     public var elements: [ShardView] { if case .list(let list) = self { list } else { [] } }
 
     public func encode(to encoder: any Encoder) throws {
@@ -251,7 +254,7 @@ public enum TableShards: Codable, Sendable {
 
 public struct ShardsView: Codable, Sendable {
     public var shards: [ShardView]
-    /// The number of matches before `offset` and `limit`. Absent in 0.3.
+    /// The number of matching shards, before `offset` and `limit` are applied. Absent in release 0.3.
     public var total: Int?
 
     public init(shards: [ShardView], total: Int? = nil) {
@@ -272,7 +275,8 @@ public struct ShardView: Codable, Sendable {
     /// The size as last counted, or estimated after a split or merge. Null before the first count.
     public var bytes: Nullable<UInt64>
     public var records: Nullable<UInt64>
-    /// Requests per second; nil when its group's leader has not reported any load.
+    /// The shard's reads per second; `writes` is its writes per second. Both are nil if its group's leader has not
+    /// reported any load.
     public var reads: UInt32?
     public var writes: UInt32?
 

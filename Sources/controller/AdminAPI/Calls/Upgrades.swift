@@ -61,8 +61,12 @@ public struct UpgradeView: Codable, Sendable {
     public var level: UInt8
     /// The next format version, or null if this controller supports no later one.
     public var next: Nullable<UInt8>
-    /// `mixed` (some daemon lacks the next format version), `waiting` (to finalize it), `held` (by an operator),
-    /// `closing` (finalizing) or `done`.
+    /// The phase of the upgrade:
+    /// - `mixed`: some daemon does not support the next format version.
+    /// - `waiting`: the next format version is waiting to be finalized.
+    /// - `held`: an operator has put finalization on hold.
+    /// - `closing`: finalization is in progress.
+    /// - `done`: no upgrade is in progress.
     public var phase: String
     /// When `next` is finalized automatically, in milliseconds since 1970; null if not scheduled.
     public var risesAt: Nullable<UInt64>

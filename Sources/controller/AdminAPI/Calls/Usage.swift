@@ -37,7 +37,7 @@ public struct WhoView: Codable, Sendable {
         /// The table's share of all request processing time, on routers and on nodes.
         public var routersPercent: Double
         public var nodesPercent: Double
-        /// The request rate. This and the following figures are per second.
+        /// Requests per second. `records`, `receivedBytes` and `sentBytes` are also per second.
         public var operations: Double
         public var records: Double
         public var receivedBytes: Double
@@ -66,7 +66,7 @@ public struct WhoView: Codable, Sendable {
         /// The client's share of all request processing time, on routers and on nodes.
         public var routersPercent: Double
         public var nodesPercent: Double
-        /// The request rate. This and the following figures are per second.
+        /// Requests per second. `records`, `receivedBytes` and `sentBytes` are also per second.
         public var operations: Double
         public var records: Double
         public var receivedBytes: Double
@@ -92,17 +92,18 @@ public struct WhoView: Codable, Sendable {
 
     /// A command or script that nodes evaluate.
     public struct Command: Codable, Sendable {
-        /// The command's name. A script is `script` and its SHA-1 digest, and all scans are
-        /// `(scan)`.
+        /// The command's name. For a script it is `script` followed by the script's SHA-1 digest, and all scans are
+        /// grouped as `(scan)`.
         public var name: String
-        /// The share of all request processing time.
+        /// The command's share of all request processing time on nodes, in percent.
         public var nodesPercent: Double = 0
         /// Calls, errors and aborts per second. An aborted call exceeded a limit and was rolled
         /// back.
         public var calls: Double = 0
         public var errors: Double = 0
         public var aborts: Double = 0
-        /// The p99 of its execution time on the node where that is highest, without waiting and replication.
+        /// The command's p99 execution time in milliseconds, excluding waiting and replication. It is the highest p99
+        /// of any node.
         public var p99Ms: Double = 0
 
         public init(name: String) { self.name = name }
@@ -117,7 +118,7 @@ public struct WhoView: Codable, Sendable {
         public var type: String
         /// The uncompressed size on one replica.
         public var bytes: Int
-        /// The growth per second, which may be negative. Null until the size was measured twice.
+        /// The growth in bytes per second, which may be negative. Null until the size has been measured twice.
         public var growthBytes: Nullable<Int>
 
         public init(database: Int, key: String, type: String, bytes: Int, growthBytes: Int?) {
@@ -161,7 +162,7 @@ public struct WhoView: Codable, Sendable {
 public struct ResponseStatisticsView: Codable, Sendable {
     /// A period of five minutes that had slow or failed requests.
     public struct Interval: Codable, Sendable {
-        /// The start, in milliseconds since 1970.
+        /// The start of the interval, in Unix milliseconds.
         public var at: Int
         public var slow: Double = 0
         public var errors: Double = 0
@@ -178,7 +179,7 @@ public struct ResponseStatisticsView: Codable, Sendable {
     /// The length of the period that `troubles`, the list of intervals with slow or failed requests, covers.
     public var troubleSeconds: Double
     public var troubles: [Interval]
-    /// Routers too old to report these statistics.
+    /// The names of the routers that are too old to report these statistics.
     public var without: [String]
 
     public init(

@@ -20,11 +20,15 @@ extension API {
         public var enabled: Bool?
         /// `viewer`, `operator`, `admin` or `none`.
         public var role: String?
-        /// The access rules to change, each as `[pattern, rights]`. Rights without permissions, such as an empty string or
-        /// `@3`, remove the rule with that pattern and scope.
+        /// The access rules to change, each as `[pattern, rights]`, where `rights` is a list of permissions with an
+        /// optional scope, as in `UserView.Rule`. If it lists no permissions, as in an empty string or `@3`, the rule
+        /// with that pattern and scope is removed.
         public var rules: [[String]]?
-        /// How to change the passwords: `only` replaces all with `secret`, `beside` adds `secret` to the newest one,
-        /// `newest` keeps only the newest, and `none` removes all.
+        /// How to change the user's passwords:
+        /// - `only`: replace all of them with `secret`.
+        /// - `beside`: keep the newest, and add `secret`.
+        /// - `newest`: keep only the newest.
+        /// - `none`: remove all of them.
         public var password: String?
         /// The new password's verifier (salted hash), in hexadecimal.
         public var secret: String?

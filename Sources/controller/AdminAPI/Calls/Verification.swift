@@ -25,7 +25,7 @@ public struct TableVerificationView: Codable, Sendable {
     public var shards: UInt64
     public var records: UInt64
     public var collections: UInt64
-    /// The number of shards of which some replica was unavailable and was not compared.
+    /// The number of shards that were only partly verified, because some replica was unavailable for comparison.
     public var partialShards: UInt64
 
     public init(
@@ -39,8 +39,8 @@ public struct TableVerificationView: Codable, Sendable {
     }
 }
 
-/// The defects found in the data. The counts are exact. The lists are bounded, and empty in
-/// `ops.list`.
+/// The damaged keys and divergent shards that a verification, restore or restore drill has found. The counts are exact.
+/// The lists are limited in length, and are empty in the response to `ops.list`.
 public struct DataFindingsView: Codable, Sendable {
     public var damagedKeyCount: UInt64
     public var damagedKeys: [DamagedKeyView]

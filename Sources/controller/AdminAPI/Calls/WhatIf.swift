@@ -19,7 +19,7 @@ public struct ClusterCopyView: Codable, Sendable {
     /// The uncompressed size of `copy`.
     public var bytes: Int
     public var controllers: [String]
-    /// The name of the active controller. `live` lists the reachable ones.
+    /// The name of the active controller. `live` lists the names of the reachable controllers.
     public var acting: String
     public var live: [String]
     /// The number of controllers needed to elect an active one.

@@ -5,9 +5,9 @@ import KVBase
 /// The size limit of an API argument. It applies to each string and each list within the argument.
 /// Members of a nested object have limits of their own.
 struct ArgumentLimit: Equatable, Sendable {
-    /// The most bytes of a string, in UTF-8.
+    /// The maximum length of a string, in UTF-8 bytes.
     var bytes: Int?
-    /// The most elements of a list, or members of a free-form object.
+    /// The maximum number of elements in a list, or of members in a free-form object.
     var items: Int?
 
     /// The limit for names, addresses, paths, times and keywords.
@@ -15,7 +15,7 @@ struct ArgumentLimit: Equatable, Sendable {
     /// The limit for values of settings, and for URLs with options.
     private static let longText = ArgumentLimit(bytes: 64 << 10)
     private static let secret = ArgumentLimit(bytes: 1 << 20)
-    /// The limit for an escaped key, in which each byte takes up to four.
+    /// The limit for a record key in escaped form, in which each byte of the key takes up to four bytes.
     private static let key = ArgumentLimit(bytes: 4 * Limits.keyBytesMax + 1_024)
     private static let names = ArgumentLimit(bytes: text.bytes, items: 4_096)
     private static let perTable = ArgumentLimit(items: 2 * Limits.tablesMax)

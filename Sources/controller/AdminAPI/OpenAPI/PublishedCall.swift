@@ -41,8 +41,8 @@ public struct PublishedCall: Sendable {
         return arguments
     }
 
-    /// Counts object members, including duplicates: valid JSON has one colon outside strings for
-    /// each.
+    /// Returns the number of object members in valid JSON text, including duplicates, by counting the colons outside
+    /// strings.
     private static func memberCount(in json: Bytes) -> Int {
         var (count, isInString, isEscaped) = (0, false, false)
         for byte in json {

@@ -10,7 +10,8 @@ public struct RequestSchema: Sendable {
         schema = try SchemaDecoder().schema(of: type).limited(by: nil, "", in: type.endpoint.verb)
     }
 
-    /// Refuses an argument above its limit. Values of the wrong type are left to the decoding that follows.
+    /// Throws if an argument exceeds its size limit. Values of the wrong type are ignored here, and rejected later when
+    /// the request is decoded.
     public func checkLimits(of arguments: any Decoder) throws(DatabaseError) {
         try schema.check(arguments, within: nil, "", depth: 0)
     }
@@ -25,8 +26,8 @@ private struct MemberName: CodingKey {
 }
 
 extension Schema {
-    /// Returns the schema with a size limit on each property of the API call `verb`, and throws if one is missing.
-    /// `name` and `limit` are those of the property that this schema describes.
+    /// Returns this schema with each nested property's `ArgumentLimit` for the API call `verb` attached. Throws if a
+    /// string or list has no limit. `name` and `limit` belong to the property that this schema describes.
     fileprivate func limited(by limit: ArgumentLimit?, _ name: String, in verb: String)
         throws(DatabaseError) -> Schema
     {

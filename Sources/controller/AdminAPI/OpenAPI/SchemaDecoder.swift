@@ -13,7 +13,8 @@ protocol CustomSchema {
 final class SchemaDecoder: Decoder {
     let codingPath: [any CodingKey] = []
     let userInfo: [CodingUserInfoKey: Any] = [:]
-    /// The types being derived, outermost first.
+    /// The names of the enclosing types whose schemas are being derived, outermost first. They are used to detect
+    /// recursive types.
     private let ancestors: [String]
     private var properties: [String: Schema.Property] = [:]
     private var optionalKeys: Set<String> = []
@@ -72,7 +73,8 @@ final class SchemaDecoder: Decoder {
 
         func contains(_ key: Key) -> Bool { true }
 
-        /// Records the key as optional, since only `decodeIfPresent` calls this.
+        /// Records the key as optional, since only `decodeIfPresent` calls this. Returns false, so that the value is
+        /// decoded and its schema recorded.
         func decodeNil(forKey key: Key) -> Bool {
             decoder.optionalKeys.insert(key.stringValue)
             return false

@@ -13,7 +13,8 @@ struct BurstDetector: Sendable {
     private var lastSwing = Instant.origin
     private var longestInterval = Nanoseconds.zero
 
-    /// Whether the load is bursty. One that has only started and stopped is not.
+    /// Whether the load is bursty, which takes at least three swings. A load that has only started and then stopped
+    /// once is not bursty.
     var isBursty: Bool { swings >= 3 }
 
     mutating func observe(_ report: Load, now: Instant) {
@@ -36,6 +37,7 @@ struct BurstDetector: Sendable {
 
     mutating func forgetSwings() { (swings, longestInterval) = (0, .zero) }
 
-    /// Keeps the next report from counting as a swing, because it will differ after a shard has moved.
+    /// Prevents the next load report from counting as a swing. Call it after a shard has moved, since the move itself
+    /// changes the load.
     mutating func rebase() { extreme = nil }
 }

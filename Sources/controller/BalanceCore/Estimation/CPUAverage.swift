@@ -11,9 +11,9 @@ struct CPUAverage: Sendable {
     /// For how many seconds in a row the node has been saturated.
     private(set) var saturatedSeconds = 0
 
-    /// The mean over the last few seconds.
+    /// The mean CPU utilization over the last few seconds, in thousandths.
     var recent: Int { latest.reduce(0, +) / max(1, latest.count) }
-    /// The mean utilization since `restart` was last called, over at most about two minutes.
+    /// The mean CPU utilization in thousandths since `restart` was last called, over at most about two minutes.
     var long: Int { (longMean + 500) / 1_000 }
 
     mutating func observe(_ utilization: Int) {

@@ -1,9 +1,10 @@
-// Distinguishes new problems from old ones. Rounds, backoff and the cooldown of shards all end by
-// its findings.
+// Detects changes of load and capacity, to tell new problems from old ones. Such changes end balancing rounds, backoffs
+// and the cooldown of shards.
 
 import KVBase
 
-/// When the cluster's capacity, and the load that each node leads, last changed for reasons other than balancing.
+/// Records when the cluster's capacity (its eligible nodes and their weights) and each node's leader load last changed.
+/// Changes caused by balancing are not counted.
 public struct ChangeHistory: Equatable, Sendable {
     /// The minimum lag of load reports. A change detected within this time after an event is taken to precede it.
     private static let delay = Nanoseconds.seconds(3)
@@ -23,7 +24,7 @@ public struct ChangeHistory: Equatable, Sendable {
 
     func lastLoadChange(of node: NodeID) -> Instant? { loads[node] }
 
-    /// The time of the node's last change of load, if that was after `since`.
+    /// Returns when the node's load last changed, or nil unless that was more than `delay` after `since`.
     func loadChange(of node: NodeID, since: Instant) -> Instant? {
         loads[node].flatMap { $0 > since + Self.delay ? $0 : nil }
     }
@@ -54,14 +55,15 @@ struct ChangeDetector: Sendable {
     /// The recent sets of eligible nodes with their weights, the current one last.
     private var capacities: [(weights: [NodeID: Int], seenAt: Instant)] = []
     private var startedAt: Instant?
-    /// When the current change began. Reports take `LoadEstimates.lag` to show all of it, and
-    /// further deviations until then are part of it.
+    /// When the current workload change began, or nil if none is in progress. Load reports take `LoadEstimates.lag` to
+    /// reflect a change fully, so further deviations within that time count as the same change.
     private var onset: Instant?
-    /// When a shard last changed groups. It is set while the baselines rest on predictions instead of reports.
+    /// When a shard last moved to another group. It is nil again once the baselines are taken from load reports instead
+    /// of predicted loads.
     private var lastHandover: Instant?
 
-    /// Records the nodes' weights, and returns whether they are new. Recently seen ones are not, so
-    /// that a flapping node does not end backoffs again and again.
+    /// Records the nodes' current weights. Returns true if this set of weights has not been seen within
+    /// `capacityMemory`, so that a flapping node does not count as a capacity change and end backoffs again and again.
     private mutating func recordCapacity(_ weights: [NodeID: Int], now: Instant) -> Bool {
         let known = capacities.lastIndex {
             $0.weights == weights && now - $0.seenAt <= Self.capacityMemory

@@ -3,11 +3,12 @@
 import KVBase
 
 struct LoadAverage: Sendable {
-    /// A report is itself an average over this many seconds.
+    /// The period in seconds over which each load report is already averaged.
     static let reportSeconds = 10
     private static let samplesMax = 120
 
-    /// The mean load since the load last changed, times 1,000 (like `long`) so that small updates are not lost.
+    /// The mean load since the load last changed. It is stored multiplied by 1,000, so that small updates are not lost
+    /// to rounding.
     private var recent = Load.zero
     private var samples = 0
     /// The long-term mean load, multiplied by 1,000. Changes of load do not reset it, and it is used for bursty groups.
@@ -20,7 +21,7 @@ struct LoadAverage: Sendable {
 
     var load: Load { (isBursty ? long : recent).scaled(1) }
 
-    /// The standard error of `load`, in thousandths of it.
+    /// The standard error of the estimate `load`, in thousandths of `load`.
     var error: Int {
         let seconds = Self.reportSeconds + (isBursty ? Self.samplesMax : samples)
         let ofReport = isBursty ? Noise.ofCounting(load) : noise.relative(to: load)
@@ -49,7 +50,8 @@ struct LoadAverage: Sendable {
 
     mutating func forgetBursts() { bursts.forgetSwings() }
 
-    /// Transfers the load of a moved shard from this group's averages to those of `other`.
+    /// Moves `moved`, the load of a shard that changed groups, out of this group's averages and into `other`, the
+    /// receiving group's averages.
     mutating func give(_ moved: Load, to other: inout LoadAverage) {
         let whole = load
         // The shard may have all of the group's writes, or none.
@@ -75,20 +77,22 @@ struct LoadAverage: Sendable {
     }
 }
 
-/// How much reports scatter while the load stays the same.
+/// Estimates how much a group's load reports scatter while its actual load stays the same.
 private struct Noise: Sendable {
     private var last = 0
     private var slope = 0
-    /// The mean change of slope between reports, in sixteenths. A steady ramp does not raise it.
+    /// A moving average of how much the slope of the reported leader cost changes between reports, multiplied by 16. A
+    /// steady ramp does not raise it.
     private var roughness = 0
 
-    /// The standard error of counting independent requests, in thousandths.
+    /// Returns the relative standard error, in thousandths, that comes from counting randomly arriving requests over
+    /// one report period.
     static func ofCounting(_ load: Load) -> Int {
         1_000 / (max(1, load.requests) * LoadAverage.reportSeconds).squareRoot
     }
 
-    /// Returns the noise in thousandths of the load. It exceeds the error of counting if a few
-    /// requests, such as scans, cause most of the cost.
+    /// Returns the noise of reports in thousandths of `load`, at most 300. It exceeds the counting error (`ofCounting`)
+    /// if a few expensive requests, such as scans, cause most of the cost.
     func relative(to load: Load) -> Int {
         // A sliding sum of ten seconds scatters about 2.4 times as much as its slope changes.
         min(300, max(Self.ofCounting(load), roughness.scaled(2_400 / 16, of: load.leader)))
@@ -104,7 +108,7 @@ private struct Noise: Sendable {
 }
 
 extension Int {
-    /// The square root, rounded down. It uses Newton's method, because cores use no floating point.
+    /// The square root, rounded down. It uses Newton's method, because the core modules use no floating point.
     var squareRoot: Int {
         guard self > 1 else { return self }
         var root = 1 << ((bitWidth - leadingZeroBitCount + 1) / 2)

@@ -2,8 +2,8 @@ import KVBase
 import OperatorClient
 import RESP
 
-/// The connection of an import or export, for tables and for keys.
-/// It reconnects and retries after transient errors: a transfer can take hours, and daemons restart.
+/// A connection to a router, used by imports and exports of tables and keys. It reconnects and retries after transient
+/// errors, because a transfer can take hours and daemons restart.
 final class RouterSession {
     /// How long transient errors are retried.
     private static let retrySecondsMax = 60.0
@@ -26,7 +26,7 @@ final class RouterSession {
         self.connect = connect
     }
 
-    /// Connects if necessary, without retries.
+    /// Returns the router connection, opening it if necessary. A failure to connect is not retried.
     @discardableResult
     func reach() throws(Failure) -> RouterConnection {
         if let router { return router }
@@ -110,8 +110,9 @@ final class RouterSession {
         try exchange(commands, router).map { (result) throws(ClientError) in try result.get() }
     }
 
-    /// Tests write permissions without writing: queues `writes` in a transaction, which checks them, and discards it.
-    /// Returns the replies to the writes, or none if the router is too old for transactions, and so has no users.
+    /// Checks write permissions without writing: queues `writes` in a transaction, where the router checks them, and
+    /// then discards it. Returns the replies to the writes, or an empty array if the router is too old for
+    /// transactions, and so has no users.
     func queueAndDiscard(
         _ writes: [[Bytes]], _ router: RouterConnection
     ) throws(ClientError) -> [Result<RESPReply, ClientError>] {

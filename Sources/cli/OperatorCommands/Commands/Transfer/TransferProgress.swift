@@ -19,7 +19,7 @@ struct TransferProgress {
         self.isShown = isShown
     }
 
-    /// Updates the progress line, and throws after Ctrl-C. `bytes` counts this run, and `part` is
+    /// Updates the progress line, and throws after Ctrl-C. `bytes` is the amount transferred in this run, and `part` is
     /// the fraction done, if known.
     mutating func show(records: Int, bytes: Int, part: Double?) throws(Failure) {
         guard !signals.waitForStop(milliseconds: 0) else {

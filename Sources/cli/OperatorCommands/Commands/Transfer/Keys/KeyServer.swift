@@ -9,12 +9,13 @@ enum KeyKind: Equatable {
     case value(KeyType)
     /// The key names a Rangekeeper table, which Redis clients see as a hash.
     case table
-    /// The key has a type that kvctl does not know, such as that of a Redis module. The value is the type's name.
+    /// The key has a type that kvctl does not know, such as a Redis module's type. The value is the type's name.
     case foreign(String)
 }
 
 protocol KeyServer: AnyObject {
-    /// Runs idempotent commands, in any order. A permanent error is returned as that command's reply.
+    /// Runs idempotent commands, in any order, and returns their replies in the order of `commands`. A permanent error
+    /// is returned as that command's reply.
     func replies(to commands: [[Bytes]]) throws(Failure) -> [RESPReply]
     func kinds(of keys: [Bytes]) throws(Failure) -> [KeyKind]
 }
@@ -51,7 +52,7 @@ extension RESPReply {
 
     var isUnknownCommand: Bool { isError(beginning: "ERR unknown command") }
 
-    /// Returns whether this is an error with that prefix. Redis errors have no other code.
+    /// Returns whether this is an error whose message begins with `prefix`. Redis errors have no separate error code.
     func isError(beginning prefix: String) -> Bool {
         if case .error(let line) = self { line.hasPrefix(prefix) } else { false }
     }
@@ -64,7 +65,8 @@ extension RESPReply {
         return parts[0] * 1_000 + parts[1] / 1_000
     }
 
-    /// Parses a flat array of groups of `stride` elements, each starting with a field's name and value.
+    /// Parses a flat array of groups of `stride` elements, each starting with a field's name and value. Returns nil if
+    /// the reply has another shape.
     func fields(stride: Int) -> [KeyEntry.Field]? {
         guard let elements, elements.count % stride == 0 else { return nil }
         var fields: [KeyEntry.Field] = []

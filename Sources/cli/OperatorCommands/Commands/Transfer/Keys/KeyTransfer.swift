@@ -24,7 +24,8 @@ struct KeyTransfer {
         self.invocation = invocation
     }
 
-    /// Writes all keys to `file`. `isNamed` means that it is a regular file, so standard output is free for a summary.
+    /// Writes all keys to `file`, and returns `.unhealthy` if the export is incomplete. `isNamed` means that `file` is
+    /// a regular file, so standard output is free for a summary.
     func export(to file: OutputFile, isNamed: Bool) throws(Failure) -> ExitCode {
         var buffer: Bytes = []
         var isReaderGone = false

@@ -59,7 +59,8 @@ final class KeyspaceConnection: KeyServer {
 
     // MARK: Transactions
 
-    /// Runs idempotent commands atomically, unless one of `missing` exists.
+    /// Runs idempotent commands in one transaction. Returns `.conflict`, and runs nothing, if one of the keys in
+    /// `missing` exists or changes before the commit.
     func commit(_ commands: [[Bytes]], ifMissing missing: [Bytes] = []) throws(Failure) -> Commit {
         let outcome = try session.call { (router) throws(ClientError) -> Commit? in
             var start = [redis("UNWATCH")]
@@ -119,7 +120,7 @@ final class KeyspaceConnection: KeyServer {
 
     // MARK: Queries
 
-    /// Returns the routers' commands in lowercase, with subcommands as `client|list`.
+    /// Returns the lowercase names of the commands that the routers support. Subcommands have the form `client|list`.
     func commandNames() throws(Failure) -> Set<String> {
         if let knownCommands { return knownCommands }
         guard let names = try replies(to: [redis("COMMAND", "LIST")])[0].elements else {
@@ -136,10 +137,12 @@ final class KeyspaceConnection: KeyServer {
         return try commandNames().contains(CollectionWrites.commandName(for: type))
     }
 
-    /// Returns whether the routers can store a hash larger than one record. That came in the same release as lists.
+    /// Returns whether the routers can store a hash larger than one record. It checks for lists, which came in the same
+    /// release.
     func hasLargeHashes() throws(Failure) -> Bool { try supports(.list) }
 
-    /// Returns whether the cluster allows the larger hash fields of format version 7. Routers list XINFO from then on.
+    /// Returns whether the cluster allows the larger hash fields of format version 7. It checks for XINFO, which
+    /// routers list from that version on.
     func hasLargeFields() throws(Failure) -> Bool { try commandNames().contains("xinfo") }
 
     /// Returns whether the cluster can store consumer groups, as it can from format version 7.
@@ -197,8 +200,8 @@ final class KeyspaceConnection: KeyServer {
         return description.isPagedHash ? nil : description
     }
 
-    /// Returns the page of records at `cursor`, without their TTLs, and advances `cursor`. A nil cursor starts the
-    /// listing, and marks its end.
+    /// Returns the page of the table's records at `cursor`, without their TTLs, and advances `cursor`. Pass a nil
+    /// cursor for the first page; it is set to nil after the last page.
     func list(table: Bytes, cursor: inout Bytes?) throws(Failure) -> [KeyEntry.Field] {
         let command = RecordPage.command(table: table, limit: 1_000, cursor: cursor)
         guard let page = RecordPage(try run([command], on: table)[0]) else {

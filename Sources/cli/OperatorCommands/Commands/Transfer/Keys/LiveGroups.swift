@@ -9,8 +9,8 @@ struct LiveGroups {
     /// The groups without their consumers and pending entries.
     private var groups: [StreamGroup] = []
 
-    /// Reads the position of each group. They precede the pending entries, so an entry that is delivered during the read
-    /// is delivered again by the copy, and never lost.
+    /// Reads the name and last delivered ID of each consumer group. These are read before the pending entries, so an
+    /// entry that is delivered during the read is delivered again by the copy, and never lost.
     init(of key: Bytes, on server: any KeyServer) throws(Failure) {
         self.key = key
         self.server = server
@@ -24,7 +24,8 @@ struct LiveGroups {
         }
     }
 
-    /// Passes each group to `emit`, in parts.
+    /// Reads the consumers and pending entries of each group, and passes the group to `emit`, split into parts if it is
+    /// large.
     func read(_ emit: (StreamGroup) throws(Failure) -> Void) throws(Failure) {
         let pageSize = CollectionWrites.chunkElementsMax
         for var group in groups {
@@ -42,8 +43,8 @@ struct LiveGroups {
         }
     }
 
-    /// Runs a command that returns an array, and parses its elements. `parse` also gets the server's time, because
-    /// replies have only idle times. A key or group that was deleted meanwhile has no elements.
+    /// Runs a command that returns an array, and parses its elements. `parse` also gets the server's time in Unix
+    /// milliseconds, because replies have only idle times. Returns an empty array if the key or group no longer exists.
     private func list<Element>(_ command: [Bytes], _ parse: (RESPReply, UInt64) -> Element?)
         throws(Failure) -> [Element]
     {

@@ -22,15 +22,17 @@ final class LiveKeys: KeySource {
     /// The most attempts to read a key that keeps changing.
     private static let attemptsMax = 50
 
-    /// Whether streams are read with their consumer groups. If not, `KeyItem.consumerGroups` announces the loss.
+    /// Whether streams are read with their consumer groups. If false, `KeyItem.consumerGroups` is emitted for each
+    /// stream whose groups are left out.
     var readsGroups = true
-    /// Whether the server has PEXPIRETIME (Redis 7.0). Times computed from TTLs vary between reads.
+    /// Whether the server has PEXPIRETIME (Redis 7.0). Without it, expiry times are computed from PTTL and vary between
+    /// reads.
     private(set) var hasExpiryTimes = true
     /// Whether the server has TTLs for hash fields (Redis 7.4).
     private var hasFieldTTLs = true
 
     private let connection: any KeyServer
-    /// The same as `connection` if that leads to a router, and nil for a Redis server.
+    /// `connection` as a `KeyspaceConnection` if the server is a Rangekeeper router; nil if it is a Redis server.
     private let router: KeyspaceConnection?
     private let pattern: Bytes
     private let signals = SignalWatch()
@@ -63,7 +65,7 @@ final class LiveKeys: KeySource {
         } while cursor != "0"
     }
 
-    /// Passes those of `keys` that exist to `emit`, in order.
+    /// Reads the values of `keys` and passes them to `emit`, in order. Missing keys are skipped.
     func read(_ keys: [Bytes], _ emit: (KeyItem) throws(Failure) -> Void) throws(Failure) {
         for start in stride(from: 0, to: keys.count, by: Self.batchKeys) {
             try read(Array(keys[start...].prefix(Self.batchKeys)), attempt: 1, emit)
@@ -97,7 +99,8 @@ final class LiveKeys: KeySource {
         }
     }
 
-    /// Reads the first page and the TTLs of each key. Nil for one that was deleted or changed its type meanwhile.
+    /// Reads the first page and the TTLs of each cursor's key. An element of the result is nil if its key was deleted
+    /// or changed its type meanwhile.
     private func begin(_ cursors: [ValueCursor]) throws(Failure) -> [Beginning?] {
         guard !cursors.isEmpty else { return [] }
         let expiry = redis(hasExpiryTimes ? "PEXPIRETIME" : "PTTL")
@@ -179,7 +182,8 @@ final class LiveKeys: KeySource {
             entriesAdded: reply.member("entries-added")?.integer.flatMap { UInt64(exactly: $0) })
     }
 
-    /// Reads the remaining pages and emits the key. False if it has no elements left.
+    /// Reads the remaining pages of a key and emits the key. Returns false if the key has no elements left, in which
+    /// case the caller reads it again.
     private func finish(
         _ beginning: Beginning, _ emit: (KeyItem) throws(Failure) -> Void
     ) throws(Failure) -> Bool {
@@ -229,7 +233,8 @@ final class LiveKeys: KeySource {
         return true
     }
 
-    /// Each hash's fields with their expiry times, without those deleted meanwhile; nil if it is no longer a hash.
+    /// Returns each hash's fields with their expiry times, omitting fields that were deleted meanwhile. An element of
+    /// the result is nil if its key now has another type.
     private func withTTLs(
         _ hashes: [(key: Bytes, fields: [KeyEntry.Field])]
     ) throws(Failure) -> [[KeyEntry.Field]?] {

@@ -8,7 +8,7 @@ import ShardCore
 struct StagedCollection {
     enum Outcome { case written, kept, expired }
 
-    /// Most bytes that `stagingKey` adds: the suffix and a hash tag.
+    /// The maximum number of bytes that `stagingKey` adds to a key: the suffix and a hash tag.
     static let keyOverheadMax = CollectionWrites.stagingSuffix.count + 8
     /// The TTL of the temporary key, renewed by each step, so that an abandoned one disappears.
     private static let lifetimeSeconds = 86_400
@@ -33,7 +33,7 @@ struct StagedCollection {
         func slot(_ key: Bytes) -> UInt16 { key.withUnsafeBytes { HashSlot.of($0) } }
         let (plain, wanted) = (key + CollectionWrites.stagingSuffix, slot(key))
         guard isSharded, slot(plain) != wanted else { return plain }
-        // RENAME needs both keys in one slot. Each slot has a number below 110,000.
+        // RENAME needs both keys in one slot, so find a number that hashes to it. Every slot has one below 110,000.
         var number = 0
         while slot(Bytes(String(number).utf8)) != wanted { number += 1 }
         let tag = Bytes("{\(number)}".utf8)
@@ -53,7 +53,8 @@ struct StagedCollection {
         if !ending.isEmpty { try step(ending, adding: 0) }
     }
 
-    /// Renames the temporary key to the real one, with the TTL `expires`.
+    /// Renames the temporary key to the real key, which expires at `expires` (Unix milliseconds), or never if nil.
+    /// Unless `replaces` is set, an existing key is left unchanged and the result is `.kept`.
     func publish(expires: UInt64?, replaces: Bool) throws(Failure) -> Outcome {
         let setTTL = expires.map { redis("PEXPIREAT") + [staging] + redis("\($0)") }
         try connection.run([setTTL ?? redis("PERSIST") + [staging]], on: key)

@@ -13,7 +13,7 @@ struct ValueCursor {
     private(set) var isAtEnd = false
     /// The number of elements to request for the next page.
     private var count = 250
-    /// A scan's cursor, a list index or a stream ID.
+    /// The position of the next page: the cursor of HSCAN, SSCAN or ZSCAN, or a stream ID. Lists use `listIndex`.
     private var position: Bytes
     private var listIndex = 0
 
@@ -36,7 +36,8 @@ struct ValueCursor {
         }
     }
 
-    /// Consumes the reply to `command`. Returns nil after an error that a smaller page may avoid.
+    /// Parses the reply to `command`, advances the cursor, and returns the page. After an error that a smaller page may
+    /// avoid, it reduces the page size and returns nil, so that the caller retries.
     mutating func advance(_ reply: RESPReply) throws(Failure) -> KeyEntry.Content? {
         if case .error(let message) = reply {
             guard count > 1, type != .string else { throw Failure(key: key, message) }

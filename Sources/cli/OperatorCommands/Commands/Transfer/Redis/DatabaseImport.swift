@@ -5,7 +5,7 @@ import ShardCore
 
 /// Checks, copies and verifies one Redis database. Each pass returns the lines of its report.
 final class DatabaseImport {
-    /// The counts of the dry run, and later those of the writes.
+    /// The numbers of created, replaced, kept and expired keys, as counted by the latest `check` (dry run) or `copy`.
     private(set) var counts = KeyLoader.Counts()
 
     let number: Int

@@ -17,7 +17,7 @@ struct KeyFindings {
 
     var count: Int { groups.values.reduce(0) { $0 + $1.keys } }
 
-    /// Counts `key` under a finding that has `code` for scripts and `text` for people.
+    /// Counts `key` under a finding, which is identified by a machine-readable `code` and a human-readable `text`.
     mutating func add(_ key: Bytes, _ code: String, _ text: String) {
         var group = groups[[code, text]] ?? Group()
         group.keys += 1

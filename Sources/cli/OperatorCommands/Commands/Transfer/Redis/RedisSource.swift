@@ -24,7 +24,8 @@ final class RedisSource: KeyServer {
     private let timeout: Double
     private var connection: RouterConnection?
     private var database = 0
-    /// Identifies the server process of the first connection; nil if the server does not say.
+    /// The `run_id` from INFO, used to detect that a reconnect reached another server process. Nil if the server does
+    /// not report it.
     private var runID: String?
 
     init(_ invocation: Invocation) throws(Failure) {
@@ -48,7 +49,7 @@ final class RedisSource: KeyServer {
     }
 
     func select(_ database: Int) {
-        // The next connection selects it.
+        // Drop the connection; the next one selects the new database.
         if database != self.database { connection = nil }
         self.database = database
     }
@@ -133,7 +134,7 @@ final class RedisSource: KeyServer {
         } catch {
             guard error.kind != .unreachable, error.kind != .timeout else { throw error }
         }
-        // Without the server's reply, which may quote the password.
+        // Omit the server's reply, which may quote the password.
         throw ClientError(
             .answered(.unauthenticated), "\(url.address) refused the user or password")
     }

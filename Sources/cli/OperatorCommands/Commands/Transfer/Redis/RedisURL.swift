@@ -25,7 +25,7 @@ struct RedisURL {
         }
         var rest = Bytes(text.utf8).dropFirst(usesTLS ? 9 : 8)
         var login: [Bytes] = []
-        // The last one, so that a password may contain @ and / unescaped.
+        // Split at the last @, so that a password may contain @ and / unescaped.
         if let at = rest.lastIndex(of: UInt8(ascii: "@")) {
             login = try Self.split(rest[..<at], at: ":").map(Self.unescaped)
             rest = rest[(at + 1)...]

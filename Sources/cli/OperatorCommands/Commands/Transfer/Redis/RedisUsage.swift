@@ -3,8 +3,8 @@
 import Quantities
 
 struct RedisUsage {
-    /// Commands of operators, monitoring, replicas and this import, which the application does not
-    /// need.
+    /// Commands that operators, monitoring, replicas and this import use. Applications do not need them, so they are
+    /// not reported as unsupported.
     private static let administrative: Set<Substring> = [
         "acl", "bgrewriteaof", "bgsave", "config", "debug", "failover", "lastsave", "latency",
         "memory", "module",
@@ -12,7 +12,8 @@ struct RedisUsage {
         "sync", "xinfo|stream",
     ]
 
-    /// The commands that the server has run and the routers lack, most frequent first; nil if it has no statistics.
+    /// The commands that the Redis server has run and the routers do not support, most frequent first. Nil if the
+    /// server refuses INFO commandstats.
     let unsupportedCommands: [(name: String, calls: Int)]?
     /// The numbers of the databases that have keys, or nil if the server does not report them.
     let databases: [Int]?

@@ -6,7 +6,7 @@ struct ImportCheckpoint: Codable {
     var cluster: String
     /// The ID of the table.
     var table: String
-    /// The position after the records that were written or skipped.
+    /// The position in the input file after the records that were written or skipped.
     var mark: ReadCheckpoint
     /// The number of records that were skipped because they had expired. Release 0.3 omits it.
     var expired: Int?
@@ -28,7 +28,7 @@ struct ExportCheckpoint: Codable {
     var warnings: ExportWarnings?
 }
 
-/// A checkpoint stored as JSON.
+/// A JSON file that stores the progress of an import or export, so that a later run can resume.
 struct CheckpointFile<Checkpoint: Codable> {
     let path: String
 

@@ -3,8 +3,8 @@ import KVBase
 import OperatorClient
 import RESP
 
-/// A retrying connection to one table. Commands address tables by name, and a missing table reads
-/// as empty. So a result counts only if the router still has the same table afterwards.
+/// A connection to one table that retries transient errors. After each call it checks that the table's ID is unchanged,
+/// because commands address tables by name and a dropped table would read as empty.
 final class TableConnection {
     /// The placeholder table ID, stored in `number`, for a large (paged) hash, which has no ID of its own.
     private static let pagedHash = "0"
@@ -53,7 +53,7 @@ final class TableConnection {
         }
     }
 
-    /// Throws at format version 1, which has no TTLs.
+    /// Throws if the cluster does not support TTLs, which is the case at format version 1.
     func checkTTLSupport() throws(Failure) {
         let command = redis("HPEXPIRETIME") + [table] + redis("FIELDS", "1", "")
         try call { (router) throws(ClientError) in
@@ -67,7 +67,8 @@ final class TableConnection {
         return router
     }
 
-    /// Records the table's ID on the first call, and compares it on later ones.
+    /// Looks up the table and records its ID and options. Throws if the table does not exist, or if its ID differs from
+    /// the ID recorded earlier.
     private func identifyTable(at router: RouterConnection) throws(Failure) {
         guard let found = try TableDescription(of: table, at: router, deadline: cluster.deadline)
         else {
@@ -83,7 +84,8 @@ final class TableConnection {
         (number, hasLeader, keepsConflicts) = (found.id, found.hasLeader, found.keepsConflicts)
     }
 
-    /// Returns whether the name is that of a paged hash, which supports the commands of a table.
+    /// Returns whether `table` names a paged hash (a large hash stored in several records), which supports the commands
+    /// of a table.
     private func isPagedHash(at router: RouterConnection) -> Bool {
         func query(_ words: String...) -> String? {
             try? router.call(words.map { Bytes($0.utf8) } + [table], deadline: cluster.deadline)
@@ -98,7 +100,8 @@ final class TableConnection {
         return Failure(.refused, "table '\(name)' was \(cause) while this command was running")
     }
 
-    /// Returns the message that explains why the name does not refer to a table.
+    /// Returns the error message for a missing table. It says whether the name belongs to a string or an inline hash
+    /// instead.
     private func missing(_ router: RouterConnection) -> String {
         let name = String(decoding: table, as: UTF8.self)
         let kind = try? router.call([Bytes("TYPE".utf8), table], deadline: cluster.deadline)

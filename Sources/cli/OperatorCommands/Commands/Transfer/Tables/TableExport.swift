@@ -237,7 +237,8 @@ struct TableExport {
         _ = checkpointFile.write(checkpoint)
     }
 
-    /// Adds the progress and how to resume to `failure`. A file that cannot be resumed is deleted.
+    /// Handles a failed export, and returns `failure` with the progress and how to resume added. Saves a checkpoint if
+    /// the export can be resumed, and otherwise deletes the partial file.
     private mutating func explained(_ failure: Failure) -> Failure {
         guard let checkpointFile else {
             return Failure(

@@ -63,7 +63,7 @@ private struct RecordSource {
 }
 
 extension FileRecord {
-    /// Whether the TTL has passed. Writing such a record would only delete the live one.
+    /// Whether the record's expiry time has passed. Importing such a record would only delete the key's current value.
     fileprivate var hasExpired: Bool {
         deadline.map { Double($0) <= Date().timeIntervalSince1970 * 1_000 } ?? false
     }
@@ -186,7 +186,8 @@ struct TableImport {
 
     // MARK: Validation
 
-    /// Returns the position that an earlier import of this file into this table has reached.
+    /// Returns the position that an earlier import of this file into this table reached, and tells the user about it.
+    /// Returns the start of the file with `--restart`, or if no checkpoint matches.
     private mutating func earlierCheckpoint() -> ReadCheckpoint {
         guard !invocation.has("restart"), let found = checkpointFile?.read(),
             found.cluster == cluster,
@@ -199,7 +200,8 @@ struct TableImport {
         return found.mark
     }
 
-    /// Reads the whole file first, so that nothing is written if it has an error.
+    /// Reads the whole file before any write, and throws if it has an error or no longer matches the checkpoint
+    /// `earlier`. In a dry run, also prints what would be written.
     private mutating func validate(isDryRun: Bool, _ earlier: ReadCheckpoint) throws(Failure) {
         var progress = TransferProgress("reads")
         var bytes = 0
@@ -241,7 +243,8 @@ struct TableImport {
         }
     }
 
-    /// Returns the next record. Throws if the table cannot store it.
+    /// Returns the next record, or nil at the end of the input. Throws if the record has a TTL and the table is a
+    /// quorum table.
     private mutating func nextRecord() throws(Failure) -> FileRecord? {
         guard let record = try source.next() else { return nil }
         guard record.deadline == nil || connection.hasLeader else {
@@ -361,7 +364,8 @@ struct TableImport {
         checkpointFile = nil
     }
 
-    /// Adds the progress and how to resume to `failure`.
+    /// Handles a failed import, and returns `failure` with the progress and how to resume added. Saves a checkpoint, or
+    /// removes it if the table was dropped or replaced.
     private mutating func explained(_ failure: Failure) -> Failure {
         let count = Quantity.grouped(written.records - expiredBefore - expired.count)
         guard !connection.isTableGone else {
