@@ -8,7 +8,8 @@ public enum GoalName: CaseIterable, Sendable {
 protocol Goal: Sendable {
     var name: GoalName { get }
 
-    /// Offers steps that would advance the goal, best first, until the response is `.stop`.
+    /// Offers steps that would advance the goal, best first, until the response is `.stop`. Returns the problems for
+    /// which it found no step.
     func search(in layout: Layout, _ source: any GoalSource, offer: (GoalStep) -> StepResponse)
         -> [Impasse]
 
@@ -35,8 +36,8 @@ public struct Planner: Sendable {
     }
 
     /// Passes the steps for goal `name` to `offer`, unless a higher-priority goal objects, and returns the problems
-    /// that have no step. `hold` can decline a step first, since a dead node or an operator's pin explains a wait
-    /// better.
+    /// that have no step. `hold` sees each step first and declines it by returning a response, since a dead node or an
+    /// operator's decision explains a wait better than a goal's objection.
     @discardableResult
     public func search(
         _ name: GoalName, in source: any GoalSource,
@@ -50,7 +51,8 @@ public struct Planner: Sendable {
         } ?? []
     }
 
-    /// Why a change that serves no goal, such as a merge, must wait; nil if it need not.
+    /// Returns why some goal objects to a change that itself serves no goal, such as a merge, or nil if no goal
+    /// objects.
     public func objection(to change: LayoutChange) -> String? {
         objection(to: change, of: goals[...])
     }

@@ -21,16 +21,16 @@ public enum Thresholds {
     static let requestedCost = 10_000
     /// No data is copied to bring a node below this many thousandths of the load at which it counts as busy.
     static let thin = 150
-    /// From this many thousandths of `BalancePolicy.busyCPU`, data is copied once an imbalance has lasted
-    /// `rebalanceSustain`.
+    /// Once a node's CPU utilization reaches this many thousandths of `BalancePolicy.busyCPU`, data is copied to
+    /// relieve it if the imbalance lasts for `rebalanceSustain`.
     static let moderateCPU = 700
-    /// From this many thousandths of `BalancePolicy.busyRate`, data is copied once an imbalance has lasted
-    /// `rebalanceSustain`.
+    /// Once a node's request rate reaches this many thousandths of `BalancePolicy.busyRate`, data is copied to relieve
+    /// it if the imbalance lasts for `rebalanceSustain`.
     static let moderateRate = 500
     /// A node that has exceeded a utilization threshold counts as above it until it falls below this many thousandths
     /// of that threshold.
     static let release = 900
-    /// A node that uses this many thousandths of its CPU is saturated. It can then be overloaded even if all others are
-    /// too.
+    /// A node that uses this many thousandths of its CPU is saturated. It can then be reported as overloaded even if it
+    /// has no more load than the other nodes.
     public static let saturatedCPU = 850
 }

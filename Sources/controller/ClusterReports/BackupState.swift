@@ -20,7 +20,7 @@ public struct SnapshotProgress: Sendable {
     public enum Stage: Int, Sendable { case encoding, storing, readingBack }
 
     let stage: Stage
-    /// The progress, in records while encoding and then in bytes.
+    /// The progress within `stage`: records while encoding, and bytes in the later stages.
     let done: Int
     let total: Int
 
@@ -30,14 +30,14 @@ public struct SnapshotProgress: Sendable {
 }
 
 public struct DataBackupState {
-    /// The time between inspections while some table has no current recovery point.
+    /// The time between inspections of the data backup while some table has no current recovery point.
     public static let holesInterval = Nanoseconds.seconds(60)
 
     let destination: String
     let isEncrypted: Bool
-    /// The result of the last successful inspection.
+    /// The result of the last successful inspection of the backup's contents.
     public var summary: DataBackupSummary?
-    /// Why the last inspection failed.
+    /// Why the last inspection of the backup failed, or nil if it did not.
     public var problem: String?
     /// If the backup destination was found emptied, the time of the last inspection before that, in Unix milliseconds.
     public var emptiedAfter: UInt64?
@@ -68,7 +68,8 @@ public struct DataBackupSummary: Sendable {
     /// Describes objects that are in an archive storage class and so cannot be read, or nil.
     public var storageClassProblem: String?
     public var destinationProblem: String? { sharingProblem ?? storageClassProblem }
-    /// Whether more compaction is due than one round performs.
+    /// Whether more of the backup's objects are due to be merged than one maintenance round handles, so that the next
+    /// round should start at once.
     public var hasMore = false
     public var hadCatalogue = true
 

@@ -8,7 +8,7 @@ struct Activation: Sendable {
     /// The initial state of the cluster to create, or nil if the metadata store already holds a cluster.
     private let newCluster: NewCluster?
     private let activeBefore: (holder: String, revision: Revision)?
-    /// Why stored settings were not adopted. They are logged once this controller is active.
+    /// Messages that explain why stored settings were ignored. They are logged once this controller is active.
     private let ignoredSettings: [String]
     /// Whether this controller has tried to store its term. It stays false on a standby.
     private(set) var hasStarted = false
@@ -23,7 +23,8 @@ struct Activation: Sendable {
 
     mutating func resign() { hasResigned = true }
 
-    /// Tries to store the next term, unless another controller holds the lease.
+    /// Starts the transaction that stores the next term and makes this controller the active one; in an empty store, it
+    /// also creates the cluster. If another controller holds the lease, it emits `.standBy` instead.
     mutating func takeOver(
         _ authority: inout SecurityAuthority, _ cluster: inout ClusterRecords,
         _ outbox: inout Outbox
@@ -67,8 +68,8 @@ struct Activation: Sendable {
         outbox.storeTakeOver(transaction)
     }
 
-    /// Makes the controller active once its term is stored. All timeouts restart, since it heard from no node as a
-    /// standby.
+    /// Makes the controller active once its term is stored. The timeouts of nodes, groups and operations restart,
+    /// because the controller heard from no node while it was a standby.
     func tookOver(_ cluster: inout ClusterRecords, _ outbox: inout Outbox) {
         let now = cluster.now
         cluster.activeSince = now

@@ -101,7 +101,8 @@ extension Controller {
         }
     }
 
-    /// Passes a transaction that has become durable to the part that stored it.
+    /// Runs the continuation of a metadata transaction that has become durable, in the component that stored the
+    /// transaction.
     mutating func resume(_ continuation: Outbox.Continuation) {
         switch continuation {
         case .takenOver: activation.tookOver(&records, &outbox)
@@ -143,7 +144,8 @@ extension Controller {
         }
     }
 
-    /// Passes the outcome of each command to the part that sent it.
+    /// Passes the outcomes of commands that a node reports to the components that sent the commands. Outcomes of
+    /// another controller term are ignored.
     mutating func route(_ outcomes: [CommandOutcome], on connection: ConnectionID) {
         guard outbox.isActive, let node = records.nodes.id(on: connection) else { return }
         for outcome in outcomes where outcome.controllerTerm == outbox.term {

@@ -18,7 +18,8 @@ extension Controller {
     /// When the upgrade finalizes automatically, in Unix milliseconds. Nil unless it is waiting.
     public var finalizesAt: UInt64? { upgrader.finalizesAt(records) }
 
-    /// Returns the request whose plan shows what applying a proposal would do now.
+    /// Returns the request equivalent to the proposed operation `id`, so that a dry run of it shows what applying the
+    /// proposal would do now.
     public func proposed(_ id: OperationID) throws(DatabaseError) -> OperationRequest {
         try ProposalReview.request(id, records)
     }
@@ -37,7 +38,8 @@ extension Controller {
 
     // MARK: Logs
 
-    /// The durable entries of the decision log. Only these may be shown, since the numbers of the others can be reused.
+    /// The durable entries of the decision log. Only these may be shown, because the number of an entry that is not
+    /// durable yet can be reused.
     public var storedDecisions: ArraySlice<Decision> { outbox.log.stored }
     public var auditHead: AuditHead { outbox.log.auditHead }
 
@@ -72,13 +74,13 @@ extension Controller {
     /// An update may exceed one frame; see `MapUpdate.pieces`.
     public func mapSteps(since known: Revision) -> [MapUpdate]? { outbox.map.updates(since: known) }
 
-    /// Passes the whole map to `take`, in pieces that fit into frames.
+    /// Passes the whole cluster map to `take`, as a series of updates that each fit into one network frame.
     public func wholeMap(_ scope: MapScope = .whole, _ take: (MapUpdate) -> Void) {
         records.wholeMap(scope, at: mapRevision, take)
     }
 
-    /// Returns what a subscriber at `known` needs to catch up: nothing, the updates it missed, or
-    /// the whole map in pieces.
+    /// Returns the updates that bring a subscriber of the cluster map from revision `known` up to date: none, the
+    /// updates that it missed, or the whole map split into frame-sized updates.
     public func mapUpdates(since known: Revision) -> [MapUpdate] {
         if let steps = mapSteps(since: known) { return steps }
         var pieces: [MapUpdate] = []

@@ -1,13 +1,13 @@
 import KVBase
 import ShardCore
 
-/// The active controller as a deterministic state machine. It only connects parts: `step` routes each event to
-/// the part that handles it, and the part reads and changes `ClusterRecords` and writes to the `Outbox`.
+/// The active controller as a deterministic state machine. It only connects its components: `step` routes each event to
+/// the component that handles it, which reads and changes `ClusterRecords` and writes to the `Outbox`.
 ///
-/// Nothing is acted on before it is stored: a decision becomes a `store` effect with a continuation, which
-/// runs when the store responds. The store responds in the order of the effects, so a decision may build on
-/// an earlier one that is not durable yet. After a refused or failed transaction the controller resigns,
-/// because another one is active or the store is unavailable.
+/// Nothing is acted on before it is stored: a decision becomes a `store` effect with a continuation, which runs when
+/// the store responds. The store responds in the order of the effects, so a decision may build on an earlier one that
+/// is not durable yet. After a refused or failed transaction the controller resigns, because another one is active or
+/// the store is unavailable.
 ///
 /// The properties of `records` can be read directly, as in `controller.nodes`.
 @dynamicMemberLookup
@@ -32,9 +32,9 @@ public struct Controller: Sendable {
     /// When the work that is done once a second is next due.
     private var upkeepAt = Instant.origin
 
-    /// Loads the durable state from `snapshot`. If `standby` is given, it supplies the shards instead, and must be of
-    /// the same revision. `lease` is a fresh lease of this process. `clusterCandidate` (a nonzero cluster ID) and
-    /// `newCluster` define the cluster if the store is empty.
+    /// Loads the durable state from `snapshot`. If `standby` is given, it supplies the shards that this controller
+    /// followed as a standby, and must be at the snapshot's revision. `lease` is a fresh lease of this process.
+    /// `clusterCandidate` (a nonzero cluster ID) and `newCluster` define the cluster if the store is empty.
     public init(
         settings: ControllerSettings, snapshot: MetadataSnapshot, standby: StandbyShards? = nil,
         lease: LeaseID, clusterCandidate: UInt64, newCluster: NewCluster = NewCluster(),
@@ -189,7 +189,8 @@ public struct Controller: Sendable {
         DeletionSweeper.releaseFormerShards(&records, &outbox)
     }
 
-    /// Advances the table creations, table drops and operations that the event has woken, and flushes the outbox.
+    /// Finishes handling an event: advances the table creations, table drops and operations that the event has marked
+    /// as ready to continue, and flushes the outbox.
     private mutating func endStep() {
         for table in records.tables.takeWoken() {
             TableProcedureRunner.advance(table, &records, &outbox)

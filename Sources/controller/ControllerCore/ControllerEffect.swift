@@ -9,21 +9,23 @@ public enum ControllerEffect: Hashable, Sendable {
     case store(MetadataTransaction, StoreTicket)
     /// This controller is active from now on, in this term.
     case active(Term)
-    /// Another controller holds the lease: try again with a new snapshot once it is gone.
+    /// Another controller, `holder`, holds the lease. The runtime must try again with a new metadata snapshot once the
+    /// lease is gone.
     case standBy(holder: String)
     /// This controller must stop being active and start over.
     case resign(DatabaseError)
     /// Accepts the registration of the node on this connection.
     case admit(ConnectionID, NodeAdmission)
-    /// Send this error and close the connection.
+    /// Sends this error on the connection and closes it.
     case reject(ConnectionID, DatabaseError)
     /// Sends commands to the node on this connection. The list may be empty in the response to a heartbeat.
     case send(ConnectionID, NodeCommands)
-    /// Send the update to every subscriber of the cluster map.
+    /// Sends the update to every subscriber of the cluster map.
     case publish(MapUpdate)
     /// Responds to a table request, with nil for success.
     case response(RequestID, DatabaseError?)
-    /// Responds to `TableRequest.number` with the unique ID that a router puts into the sequencers that it issues.
+    /// Responds to `TableRequest.number` with a cluster-unique ID, which the router puts into the sequencers of its
+    /// quorum writes.
     case number(RequestID, NodeID)
     /// Responds to an operation request, with the ID of the stored operation or the refusal.
     case operationResponse(RequestID, Result<OperationID, DatabaseError>)
@@ -31,19 +33,20 @@ public enum ControllerEffect: Hashable, Sendable {
     case backUp(OperationID)
     /// Reads every object of the metadata backup. The runtime responds with `.backupEnded`.
     case verifyBackup(OperationID)
-    /// Stores a catalogue in the data backup, which now has all earlier writes. The runtime
-    /// responds with `.backupEnded`.
+    /// Stores a catalogue (an index of the backup's contents) in the data backup, once all writes from before the
+    /// operation are uploaded. The runtime responds with `.backupEnded`.
     case storeCatalogue(OperationID)
     /// Reads every object of the data backup. The runtime responds with `.backupEnded`.
     case verifyData(OperationID)
     case verifyNoMore(OperationID)
-    /// Sends daemons the cluster's format version again, along with the settings of nodes and whether an upgrade is finalizing.
+    /// Announces the cluster's format version to the daemons again, along with the runtime settings that nodes use and
+    /// whether an upgrade is being finalized.
     case formatVersions
-    /// Send the cluster's new security state to every daemon.
+    /// Sends the cluster's new security state to every daemon.
     case security(SecurityState)
     /// Responds to a security request, with the certificate to sign or nil if none was requested.
     case securityResponse(RequestID, Result<CertificateGrant?, DatabaseError>)
-    /// The load of the current minute so far, for the load history. Emitted four times a minute.
+    /// Passes the load counted so far in the current minute to the load history. It is emitted four times a minute.
     case heat(HeatCount)
     /// Writes a decision and its reason to the process's log.
     case decided(String)

@@ -32,7 +32,7 @@ public struct StoreTicket: Hashable, Comparable, Sendable {
 public enum ControllerEvent: Sendable {
     /// Starts a new controller term. This must be the first event, and is sent once.
     case start
-    /// Time passed: call at least every 25 ms.
+    /// Drives timeouts and periodic work. The runtime must send it at least every 25 ms.
     case tick
     /// The transaction is durable at this revision. Transactions complete in the order they were
     /// issued.
@@ -48,10 +48,11 @@ public enum ControllerEvent: Sendable {
     case unreachable(ConnectionID, node: NodeID)
     /// A router reports the load that its clients caused in the last few seconds.
     case clientHeat([ClientHeat])
-    /// The node shuts down cleanly. `connectionClosed` follows.
+    /// The node on this connection announces a clean shutdown. `connectionClosed` follows.
     case nodeStops(ConnectionID)
     case connectionClosed(ConnectionID)
-    /// `user` is that of the client for which a router asks.
+    /// A request about tables, such as creating or dropping one. If a router sends it for a client, `user` is that
+    /// client's user name.
     case tableRequest(RequestID, TableRequest, user: String? = nil)
     case operationRequest(RequestID, OperationRequest)
     /// A router reports tables that transactions have used together.
@@ -64,9 +65,11 @@ public enum ControllerEvent: Sendable {
     case restoreSource(RestoreSources.Event)
     /// The gaps that the latest check of the data backup found. The runtime sends this every few minutes.
     case backupHoles([BackupHole])
-    /// Stores an entry in the audit log, before subsequent events take effect. It must follow the current `auditHead`.
+    /// Stores an entry in the audit log, before subsequent events take effect. The entry's number and hash chain must
+    /// continue from the current `auditHead`.
     case audit(AuditEntry)
-    /// Attributes subsequent decisions to this audit log entry, or to none if it is 0.
+    /// Attributes subsequent decisions to the operator command with this audit log entry number, or to no command if it
+    /// is 0.
     case commanded(UInt64)
     /// All current findings. Sent every few seconds.
     case findings([ObservedFinding])
@@ -82,9 +85,9 @@ public enum ControllerEvent: Sendable {
     case securityRequest(RequestID, SecurityRequest)
     /// The security status of all daemons. Sent twice a second.
     case securityMembers([SecurityMember])
-    /// Daemons already use this security state, but the metadata lacks it, so the controller must store it. Its
-    /// `number` is 1 in a cluster that was created with it.
+    /// Offers this controller's own security state for storing, because daemons already use it but the metadata has
+    /// none. The state's `number` is 1 in a cluster that was created with it.
     case foundSecurity(SecurityState)
-    /// The connections whose wall clock is too far ahead of this controller's. Sent twice a second.
+    /// The connections of the daemons whose wall clock is too far ahead of this controller's. Sent twice a second.
     case clocksAhead([ConnectionID])
 }

@@ -3,7 +3,7 @@
 import KVBase
 
 struct LoadEstimates: Sendable {
-    /// How long reports take to reflect a change.
+    /// How long the nodes' load reports take to reflect a change, such as a new leader.
     static let lag = Nanoseconds.seconds(12)
     /// How long load reports take to show a moved shard's full rate in its new group.
     private static let handoverLag = Nanoseconds.seconds(3)
@@ -67,7 +67,8 @@ struct LoadEstimates: Sendable {
         entries[target] = receiver
     }
 
-    /// Restarts the averages, so that the next measurement is independent of predictions.
+    /// Restarts the load averages of these groups and the CPU averages of all nodes, so that the next measurement is
+    /// independent of predictions.
     mutating func restart(_ groups: [LoadSnapshot.Group]) {
         window = 0
         for group in groups { entries[group.id]?.average.restart() }

@@ -3,12 +3,13 @@
 import KVBase
 
 struct ShardWatch: Sendable {
-    /// A shard counts as appended to once its greatest sampled key has risen this many times in a
-    /// row, which hardly ever happens otherwise.
+    /// A shard counts as receiving ascending keys once its greatest sampled key has risen this many times in a row,
+    /// which hardly ever happens otherwise.
     private static let risesMin = 3
-    /// The longest time between two updates of a shard's key samples.
+    /// The longest expected time between two updates of a shard's key samples. If the greatest key stays the same for
+    /// longer, its count of rises is reset.
     private static let pauseMax = Nanoseconds.seconds(12)
-    /// The longest period that key samples cover.
+    /// The longest period that key samples cover. A shard that has been watched for less time counts as young.
     private static let samplingTime = Nanoseconds.seconds(20)
 
     private struct Entry: Sendable {
@@ -23,7 +24,8 @@ struct ShardWatch: Sendable {
 
     private var entries: [ShardID: Entry] = [:]
 
-    /// Watches the shards with a large part of the load of these groups, and forgets all others.
+    /// Updates the history of each shard that has more than an eighth of its group's leader cost, and forgets all other
+    /// shards.
     mutating func observe(_ groups: [GroupID], in source: any ShardSource, now: Instant) {
         var watched: [ShardID: Entry] = [:]
         for group in groups {
@@ -59,8 +61,8 @@ struct ShardWatch: Sendable {
             ?? false
     }
 
-    /// Returns the thousandths of the shard's load that will stay at its end, above any split key, because keys are
-    /// accessed in ascending order. Returns nil if they are not.
+    /// Returns the share of the shard's load, in thousandths, that will stay above any split key because keys are
+    /// accessed in ascending order. Returns nil if the accesses are not sequential.
     func tailShare(of shard: LoadedShard, _ keys: KeyProfile) -> Int? {
         let writes = shard.load.writeShare
         // Writes beyond the last record that was counted are a further sign.

@@ -3,8 +3,8 @@
 import KVBase
 
 struct CostGoal: Goal {
-    /// Lower-priority goals may load a node up to this many thousandths of the target load level. It is well below that
-    /// of a balanced node, or noise would sooner or later admit a change that unbalances the load.
+    /// Lower-priority goals may load a node up to this many thousandths of the target load level. The limit is well
+    /// below the load of a balanced node, or noise would sooner or later admit a change that unbalances the load.
     private static let limit = 900
 
     let name = GoalName.cost
@@ -16,8 +16,9 @@ struct CostGoal: Goal {
     var reserved: [GroupID] = []
     var overloaded: [NodeID] = []
 
-    /// Offers, in order, all steps that would even out CPU load, for an operator's rebalance. It ignores modes, waiting
-    /// times, backoff and budget. Equal `newGroup` destinations mean the same group.
+    /// Offers, in order, all steps that would even out CPU load, for an operator's rebalance. It ignores the policy's
+    /// modes, waiting times, backoff and the copy budget, and reports no impasses. Equal `newGroup` destinations mean
+    /// the same group.
     func search(in layout: Layout, _ source: any GoalSource, offer: (GoalStep) -> StepResponse)
         -> [Impasse]
     {

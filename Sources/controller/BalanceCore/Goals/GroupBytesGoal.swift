@@ -8,8 +8,8 @@ struct GroupBytesGoal: Goal {
 
     let name = GoalName.groupBytes
 
-    /// Offers shard moves from the largest group to the smallest of its kind, the most equalizing one first. A move
-    /// must reduce the larger of the two sizes by at least an eighth of `split.bytes`.
+    /// Offers shard moves from the largest group to the smallest group with the same engine and replica count, the most
+    /// equalizing move first. A move must reduce the larger of the two sizes by at least an eighth of `split.bytes`.
     func search(in layout: Layout, _ source: any GoalSource, offer: (GoalStep) -> StepResponse)
         -> [Impasse]
     {
@@ -43,7 +43,8 @@ struct GroupBytesGoal: Goal {
         return []
     }
 
-    /// The fullest group and the emptiest of its kind, if they are too far apart.
+    /// Returns the largest allowed group and the smallest one that can take its shards, if their sizes differ by more
+    /// than half of `split.bytes`. Outside an operator's rebalance, the largest must also be well above the mean size.
     private func gap(in layout: Layout, _ isAllowed: (GroupID) -> Bool) -> (Sized, Sized)? {
         let all = layout.groups.filter { $0.facts.shardBytes != nil && isAllowed($0.id) }
         func bytes(_ group: Layout.Group) -> Int { group.facts.shardBytes ?? 0 }

@@ -5,7 +5,7 @@ import KVBase
 /// A group that has been above `split.rate` for `split.sustain`.
 public struct HotGroup: Hashable, Sendable {
     public var group: GroupID
-    /// Requests per second, and the limit that they exceed.
+    /// The group's requests per second, which exceed `limit`.
     public var rate: UInt64
     public var limit: UInt64
     public var since: Instant
@@ -23,7 +23,7 @@ struct GroupRateGoal: Goal {
     private struct Excess: Sendable {
         let since: Instant
         var lastAbove: Instant
-        /// The requests above the limit that quieter seconds have not offset yet.
+        /// The accumulated number of requests in excess of the rate limit. Each second below the limit reduces it.
         var surplus = 0
         var hasPaused = false
         var sampledAt = Instant.origin
@@ -34,7 +34,8 @@ struct GroupRateGoal: Goal {
     private var excesses: [GroupID: Excess] = [:]
     private var now = Instant.origin
 
-    /// The groups above the limit in order of id, even if not for `split.sustain` yet.
+    /// The groups whose request rate is above `split.rate`, in order of ID, including those that have been above it for
+    /// less than `split.sustain`.
     var groupsAboveLimit: [GroupID] { excesses.keys.sorted() }
 
     func hotGroups(in layout: Layout) -> [HotGroup] {

@@ -35,7 +35,8 @@ struct GroupRelief {
             + "above its limit of \(source.describe(.count(limit)))"
     }
 
-    /// Offers a split or a move. Returns nil if one was accepted, and otherwise why none was.
+    /// Offers steps that split or move a shard of the group. Returns nil if a step was accepted, and otherwise the
+    /// reasons why none was.
     mutating func search(_ offer: (GoalStep) -> StepResponse) -> Impasse? {
         if let busiest = shards.first {
             problem +=
@@ -122,7 +123,7 @@ struct GroupRelief {
     }
 
     /// Returns the destinations for `moved` requests per second, best first: an existing group that stays within the
-    /// rate limit, a new group, and an existing group that ends less busy than the source is now.
+    /// rate limit, a new group, and an existing group that would be less busy after the move than the hot group is now.
     private mutating func targets(for moved: Int) -> [BalanceStep.Destination] {
         let new = [newLeader(for: moved), NodeID.none].compactMap { leader in
             leader.map { BalanceStep.Destination.newGroup(members: [], leader: $0) }
@@ -139,8 +140,8 @@ struct GroupRelief {
             ? [.group(least.id)] + new : new + [.group(least.id)]
     }
 
-    /// Whether a group with `present` requests per second can take `moved` more. One that is nearly
-    /// idle always can, because it is as good as a new one.
+    /// Whether a group with `present` requests per second can take `moved` more within the rate limit. A nearly idle
+    /// group always can, because it is as good as a new group.
     private func hasSpace(_ present: Int, for moved: Int) -> Bool {
         present + moved <= limit || present <= limit / 10
     }
@@ -151,8 +152,8 @@ struct GroupRelief {
         }
     }
 
-    /// Chooses the leader of a new group that gets `moved` requests per second: the least busy node, or a spare if that
-    /// node would become about as busy as the source's leader is now.
+    /// Chooses the leader of a new group that gets `moved` requests per second: the least busy node, or a spare node if
+    /// the least busy one would become about as busy as the hot group's leader is now.
     private func newLeader(for moved: Int) -> NodeID? {
         func level(_ node: Int, adding more: Int) -> Int {
             let facts = layout.nodes[node].facts

@@ -3,8 +3,8 @@
 import KVBase
 
 struct SpaceGoal: Goal {
-    /// A search ends after this many volumes whose steps are temporarily blocked, since most wait for the same
-    /// operation.
+    /// A search ends after this many crowded volumes whose steps are temporarily blocked, since most wait for the same
+    /// operation. Volumes that are about to fill do not count.
     private static let waitingMax = 8
 
     let name = GoalName.space
@@ -51,7 +51,8 @@ struct SpaceGoal: Goal {
 
     func restrict(_ layout: inout Layout) { layout.withholdCrowdedDisks() }
 
-    /// Whether a node of weight 0 can be emptied only onto crowded disks, which is then allowed.
+    /// Whether `from` has weight 0, so that it must be emptied, and no eligible node has room for its replica of the
+    /// group. The replica may then move to a crowded disk.
     private func isLastResort(for id: GroupID, from: NodeID, in layout: Layout) -> Bool {
         guard let giver = layout.index(of: from), layout.nodes[giver].facts.replicaWeight == 0,
             let group = layout[id]

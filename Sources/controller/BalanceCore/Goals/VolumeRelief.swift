@@ -15,10 +15,11 @@ struct VolumeRelief {
     /// The bytes by which the volume would exceed the `Volume.comfortable` fill level after some hours of growth; at
     /// least 1.
     private let excess: Int
-    /// The volumes that could take at least an empty group.
+    /// The other volumes that are acceptable targets for at least an empty group.
     private let receivers: [Volume]
     private var obstacle: String?
-    /// Whether a step must wait for a temporary obstacle, so that costlier means are not tried.
+    /// Whether a step must wait for a temporary obstacle, in which case the search does not go on to shard moves or
+    /// spare nodes.
     private(set) var isWaiting = false
 
     init(_ volume: Volume, _ layout: Layout, _ source: any GoalSource) {
@@ -92,7 +93,8 @@ struct VolumeRelief {
         }.sorted { $0.merit > $1.merit }
     }
 
-    /// The volumes that can take the data, with the most space in the long run first.
+    /// Returns the volumes that can take `data`, starting with the volume that would be least full after hours of
+    /// growth.
     private func receivers(of data: Footprint) -> [Volume] {
         receivers.filter { $0.relieves(volume, of: data, isUrgent: isUrgent) }
             .map { ($0, $0.share($0.used + $0.inflow.outlook + data.bytes + data.outlook)) }
@@ -144,8 +146,8 @@ struct VolumeRelief {
 
     // MARK: Shards
 
-    /// Offers to move a shard out of a group that fits on no other disk. This costs more than a
-    /// replica move, because a shard is copied to every member.
+    /// Offers to move a shard, or half of one, out of a group that fits on no other disk, and returns whether a step
+    /// was accepted. This costs more than a replica move, because a shard is copied to every member.
     private mutating func moveShard(of group: Layout.Group, _ offer: (GoalStep) -> StepResponse)
         -> Bool
     {
@@ -177,8 +179,8 @@ struct VolumeRelief {
         return false
     }
 
-    /// Returns the smallest group whose disks can all take the data, or else a new one. Either is
-    /// spread over zones and hosts as well as `group`.
+    /// Returns the smallest group whose disks can all take `data`, or else a new group, or nil if neither is possible.
+    /// The destination is spread over zones and hosts at least as widely as `group`.
     private func destination(for data: Footprint, from group: Layout.Group)
         -> BalanceStep.Destination?
     {

@@ -15,17 +15,20 @@ public struct BalancePolicy: Hashable, Sendable {
     public var relief = Mode.auto
     /// The mode for leader transfers and replica moves, and for splits and shard moves while no node is busy.
     public var rebalance = Mode.auto
-    /// How long a node must be busy before data is copied; nil leaves it to the balancer.
+    /// How long a node must be busy before data is copied to relieve it. If nil, the balancer chooses 6 to 21 s,
+    /// depending on the amount of data.
     public var reliefSustain: Nanoseconds?
     /// How long the load must be uneven before data is copied to relieve a node that is loaded but not busy.
     public var rebalanceSustain = Nanoseconds.seconds(300)
-    /// Requests per second above which no step may push a group.
+    /// The requests per second above which no step may push a group (`split.rate`), or nil if the operator has set no
+    /// limit.
     public var groupRateMax: Int?
-    /// The size above which shards are split. Groups may differ by half of it.
+    /// The size in bytes above which shards are split. The sizes of groups may differ by half of this value.
     public var splitBytes = Int.max
     /// Whether a rebalance that an operator started is running. It runs even if `relief` and `rebalance` are off.
     public var isRebalancing = false
-    /// Whether an operator has paused a step. It may stay paused for days, so nothing waits for it.
+    /// Whether an operator has paused an operation that a rule started. It may stay paused for days, so nothing waits
+    /// for it.
     public var hasPausedStep = false
     /// How many more splits and shard moves may start now.
     public var shardSlots = Int.max

@@ -5,8 +5,8 @@ import KVBase
 public struct BalanceStep: Hashable, Sendable {
     public enum Destination: Hashable, Sendable {
         case group(GroupID)
-        /// A group to be formed. The controller chooses the members that are not named, and the
-        /// leader if that is `.none`.
+        /// A new group. The controller chooses any members that `members` does not name, and chooses the leader if
+        /// `leader` is `.none`.
         case newGroup(members: [NodeID], leader: NodeID)
     }
 
@@ -31,7 +31,8 @@ public struct BalanceStep: Hashable, Sendable {
     public var load: Load
     /// Whether the mode `BalancePolicy.relief` governs the step, rather than `BalancePolicy.rebalance`.
     public var isRelief: Bool
-    /// The imbalance that the step's balancing round started from and expects to reach.
+    /// The prediction of the step's balancing round: the imbalance that the round started from and the imbalance that
+    /// it expects to reach.
     public var check: DecisionCheck
 }
 
@@ -40,7 +41,7 @@ public struct NodeLoad: Hashable, Sendable {
     public var id: NodeID
     /// Estimated CPU microseconds per second, as leader and as follower.
     public var cost: Int
-    /// The node's cost per weight, in thousandths of the cluster's mean.
+    /// The node's CPU cost divided by its weight, in thousandths of the cluster's mean.
     public var imbalance: Int
 
     public init(id: NodeID, cost: Int, imbalance: Int) {

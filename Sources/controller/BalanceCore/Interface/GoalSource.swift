@@ -3,7 +3,7 @@
 import KVBase
 
 public protocol GoalSource: ShardSource {
-    /// Why the goal must leave the group alone for now, or nil.
+    /// Returns why `goal` must not change the group for now, or nil if it may.
     func obstacle(in group: GroupID, to goal: GoalName) -> String?
     func mayMove(_ shard: ShardID, for goal: GoalName) -> Bool
     /// All shards of the group whose size is known, idle ones included.
@@ -12,7 +12,7 @@ public protocol GoalSource: ShardSource {
     /// Whether the group may receive shards from a group above `split.rate`. Such moves are urgent, so the receiver's
     /// nodes need not have been stable for long.
     func takesRelief(_ group: GroupID) -> Bool
-    /// A spare that may lead a new group.
+    /// Returns a spare node that may lead a new group, or nil if none is available.
     func spare() -> NodeID?
     func describe(_ subject: TextSubject) -> String
 }
@@ -24,7 +24,7 @@ public enum TextSubject: Sendable {
     case count(Int)
 }
 
-/// How one split would divide the requests to a shard.
+/// Where a shard could be split to divide its requests, or why it cannot be.
 public struct ShardDivision: Sendable {
     public enum Cut: Sendable {
         case median

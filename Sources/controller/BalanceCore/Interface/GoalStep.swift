@@ -41,8 +41,8 @@ public enum StepResponse: Hashable, Sendable {
     case stop
     /// The step is ruled out, for a reason that is not reported to the operator.
     case skip
-    /// The step was declined before any planning, so unlike `skip` it does not count towards a goal's limit of
-    /// attempts.
+    /// The step was declined for now, before the controller tried to plan it. Unlike `skip`, this does not count
+    /// towards a goal's limit of attempts.
     case held
     case blocked(String)
 }
@@ -59,7 +59,7 @@ public enum LayoutChange: Sendable {
     case leader(GroupID, to: NodeID)
     case replica(GroupID, from: NodeID, to: NodeID)
     case shard(Load, from: GroupID, to: GroupID)
-    /// A merge of two cold shards, which moves the upper one with this load. `from` equals `to` if both are in one
-    /// group.
+    /// A merge of two cold shards. The upper shard, which has the given load, moves between the two groups. `from`
+    /// equals `to` if both shards are in one group.
     case merge(Load, from: GroupID, to: GroupID)
 }

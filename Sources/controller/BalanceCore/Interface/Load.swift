@@ -14,8 +14,8 @@ public struct Load: Hashable, Sendable {
         self.requests = requests
     }
 
-    /// The thousandths of the leader cost that writes cause. A follower does three fifths of a leader's work for a
-    /// write, and none for a read.
+    /// The share of the leader's cost that is due to writes, in thousandths. It is derived from `follower`: a follower
+    /// does three fifths of a leader's work for a write, and none for a read.
     public var writeShare: Int { min(1_000, follower.scaled(5_000, of: 3 * leader)) }
 
     static func + (a: Load, b: Load) -> Load {
@@ -24,7 +24,7 @@ public struct Load: Hashable, Sendable {
             requests: a.requests + b.requests)
     }
 
-    /// Subtracts a load, stopping at zero.
+    /// Subtracts `b` from `a` field by field, clamping each result at zero.
     static func - (a: Load, b: Load) -> Load {
         Load(
             leader: max(0, a.leader - b.leader), follower: max(0, a.follower - b.follower),

@@ -10,28 +10,28 @@ public struct LoadSnapshot: Sendable {
         /// The node's zone and host. Equal numbers mean the same failure domain.
         public var zone: Int
         public var host: Int
-        /// Whether the node may lead groups. It may not while down, unstable, on probation or in
-        /// maintenance, and then does not count towards the mean.
+        /// Whether the node may lead groups. It is false while the node is down, unstable, on probation or in
+        /// maintenance; such a node does not count towards the mean load.
         public var mayLead = true
-        /// Whether it may get new replicas.
+        /// Whether load balancing may place new replicas on the node.
         public var mayReceive = true
-        /// The size of the largest new replica that fits.
+        /// The size in bytes of the largest new replica that fits on the node.
         public var freeSpace = Int.max
-        /// Its measured utilization, in thousandths of `cpuLimit`.
+        /// The node's measured CPU utilization, in thousandths of `cpuLimit`, or nil if it reports none.
         public var cpu: Int?
-        /// The CPU that it may use for requests, in thousandths of one core.
+        /// The CPU that the node may use for requests, in thousandths of one core.
         public var cpuLimit = 1_000
-        /// The node's weight for balancing replica counts, where 0 asks for it to be emptied. It is
-        /// nil while the node is left out of that.
+        /// The node's weight for balancing replica counts, where 0 asks for the node to be emptied. It is nil while the
+        /// node is excluded from that balancing.
         public var replicaWeight: Int?
         /// Whether the node can take new replicas. Unlike `mayReceive`, it ignores the waiting times and limits of load
         /// balancing.
         public var takesReplicas = true
         /// Whether the node's clock is ahead. It then takes replicas, but cannot lead a new group.
         public var isClockAhead = false
-        /// The number of groups that the node leads once the running transfers are done.
+        /// The number of groups that the node will lead once the running leader transfers are done.
         public var leaders = 0
-        /// The number of shards that are moving to groups that it leads.
+        /// The number of shards that are moving to groups that the node leads.
         public var incomingMoves = 0
         /// Whether the node's load report lists the maximum number of shards, so that further busy ones may be missing.
         public var isReportFull = false
@@ -62,7 +62,7 @@ public struct LoadSnapshot: Sendable {
         /// Followers that cannot become the leader now.
         public var unready: [NodeID] = []
         public var mayMoveReplica = true
-        /// Bytes of shards that it can take; nil if it may take none.
+        /// The bytes of shards that the group can receive, or nil if it may receive no shards.
         public var freeSpace: Int? = .max
         /// Identifies the group's disks. Shards move without copying between groups with the same
         /// number. It is nil if every move of this group copies.
@@ -73,7 +73,7 @@ public struct LoadSnapshot: Sendable {
         public var shardBytes: Int?
         /// Whether the group has all its replicas.
         public var isComplete = true
-        /// Why the group's shards must not be split or moved, if a higher-priority goal has reserved them.
+        /// Why the group's shards must not be split or moved, or nil unless a higher-priority goal has reserved them.
         var shardObstacle: Obstacle?
 
         public init(

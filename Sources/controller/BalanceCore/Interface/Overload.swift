@@ -7,19 +7,19 @@ public enum Obstacle: Hashable, Sendable {
     case hotKey(ShardID, share: Int)
     /// Keys are accessed in order, as by an appending writer.
     case sequentialKeys(ShardID)
-    /// The keyspace table `_keys` must stay in one group.
+    /// The shard belongs to a Redis database's keyspace table, such as `_keys`, which must stay in one group.
     case keyspace(ShardID)
     /// The shard's table is kept together because it serves transactions over several records.
     case transactions(ShardID)
-    /// The shard changed recently, or an operator stopped work on it.
+    /// The shard must not be split or moved for now, because it changed recently or an operator stopped work on it.
     case held(ShardID)
     /// No known split key divides the shard's load.
     case indivisible(ShardID)
-    /// A `split.rate` that the operator has set decides what happens to the shard.
+    /// The operator has set `split.rate`, so that limit, rather than CPU load, decides when shards are split or moved.
     case splitRate
     /// All nodes run on one host, where more groups would only make writes slower.
     case sharedHost
-    /// A round is relieving the node, or measuring the result.
+    /// A load balancing round is still moving load or measuring the result.
     case inProgress
     case budget
     /// Balancing pauses, because an earlier round did not achieve what it predicted.

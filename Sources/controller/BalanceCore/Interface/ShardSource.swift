@@ -18,9 +18,9 @@ public struct LoadedShard: Sendable {
     public var bytes: Int
     /// Whether `load` was measured after the shard's last split or move.
     public var isMeasured = true
-    /// Why it may not move; nil if it may.
+    /// Why the shard may not move, or nil if it may.
     public var moveObstacle: Obstacle?
-    /// Why it may not be split; nil if it may.
+    /// Why the shard may not be split, or nil if it may.
     public var splitObstacle: Obstacle?
 
     public init(id: ShardID, epoch: Epoch, load: Load, bytes: Int) {

@@ -18,7 +18,7 @@ public struct SpaceReport: Sendable {
         /// The size of the file system.
         public var totalBytes: Int
         public var freeBytes: Int
-        /// The size of the node's own files.
+        /// The size of the database's own files on the disk, as opposed to other programs' files.
         public var dataBytes: Int
         /// The bytes that running copies have yet to write to the disk.
         public var awaitedBytes = 0
@@ -28,7 +28,7 @@ public struct SpaceReport: Sendable {
         public var isSpare = false
         /// Whether a copy to the disk is running, or a repair waits for it.
         public var isReceiving = false
-        /// The groups whose replica or shard a running or proposed operation takes off it.
+        /// The groups that have a replica or shard being moved off this disk by a running or proposed operation.
         public var leaving: [GroupID] = []
 
         public init(id: DiskID, totalBytes: Int, freeBytes: Int, dataBytes: Int) {

@@ -9,7 +9,7 @@ struct Permits: Sendable {
         case next
         /// Plans all moves to predict the outcome, including splits whose keys are not known yet.
         case forecast
-        /// All moves that can be listed now, for the plan of an operator's rebalance.
+        /// Plans all moves whose shards and split keys are known now, to list the steps of an operator's rebalance.
         case script
     }
 
@@ -136,16 +136,16 @@ struct CostSearch {
         return Array(groups.prefix(Self.sourcesMax))
     }
 
-    /// Whether a group that the node leads awaits fresh load reports, which may reveal a better move than a last-resort
-    /// one.
+    /// Whether a group that the node leads is waiting for fresh load reports. Last-resort moves are then postponed,
+    /// because the reports may reveal a better move.
     private func awaitsMeasurement(_ node: Int) -> Bool {
         layout.nodes[node].groups.contains {
             layout.groups[$0].leader == node && catalog.isPending(layout.groups[$0].id)
         }
     }
 
-    /// Whether the group is expected to lose load anyway, which also relieves its followers: it alone puts its leader
-    /// above the target, and most of its load can be split off.
+    /// Whether the group is expected to lose load anyway, which also relieves its followers. That holds if this group
+    /// alone puts its leader above the target load, and most of the group's load can be split off.
     private mutating func isShrinking(_ group: Layout.Group) -> Bool {
         guard let leader = group.leader,
             group.load.leader > layout.cost(atLevel: layout.target, on: leader)
@@ -192,8 +192,8 @@ struct CostSearch {
         return nil
     }
 
-    /// Returns a lower bound on the imbalance, in thousandths of the mean: the load that this node would have with only
-    /// its largest indivisible piece, such as a hot key.
+    /// Returns a lower bound on the imbalance, in thousandths of the mean load: the load that `node` would have if it
+    /// kept only its largest indivisible key range, such as a hot key.
     mutating func leastImbalance(on node: Int) -> Int {
         let led = sources(on: node).filter { $0.leader == node }
         let segments = led.flatMap { catalog.shards(of: $0) }.flatMap(\.segments)

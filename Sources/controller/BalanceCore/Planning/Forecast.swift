@@ -14,7 +14,7 @@ struct Forecast: Sendable {
 
     var bytes: Int { moves.flatMap(\.steps).reduce(0) { $0 + $1.bytes } }
 
-    /// The nodes whose load the round changes.
+    /// The layout indices of the nodes whose load the planned moves change by more than `Thresholds.roundGain`.
     var affected: [Int] {
         before.eligible.filter {
             abs(after.level($0) - before.level($0)) > before.level($0).scaled(Thresholds.roundGain)

@@ -13,7 +13,7 @@ struct Layout: Sendable {
         var cpu: CPUAverage?
         /// The node's CPU use, in thousandths of what it may use. Planned steps do not change it.
         var utilization = 0
-        /// Whether copying data to relieve this node is ruled out.
+        /// Whether the round must not copy data to relieve this node, because it has ample CPU or is in backoff.
         var isSpared = false
         /// The standard error of the node's estimated load level, in CPU microseconds per second.
         var error = 0
@@ -41,7 +41,7 @@ struct Layout: Sendable {
     private(set) var policy = BalancePolicy(busyCPU: 0, budget: 0)
     private(set) var nodes: [Node] = []
     private(set) var groups: [Group] = []
-    /// The nodes that take part in balancing.
+    /// The indices of the nodes that take part in load balancing: those that may lead groups and have a weight above 0.
     private(set) var eligible: [Int] = []
     private(set) var mean = 0
     /// The load level, in CPU microseconds per second, up to which nodes are filled. It is the mean, or higher if that
@@ -51,7 +51,8 @@ struct Layout: Sendable {
     private(set) var leaderTarget = 1
     /// The requests per second of all groups.
     private(set) var requests = 0
-    /// The disk space. It is set for each planner, because it is updated less often than the rest.
+    /// The use and growth of disk space. The balancer sets it each time it creates a `Planner`, because it is updated
+    /// less often than the loads.
     var space = SpaceMap()
     private var lightLevel = Thresholds.lightCost
     private var nodeIndices: [NodeID: Int] = [:]
@@ -130,13 +131,14 @@ struct Layout: Sendable {
         NodeLoad(id: id(node), cost: nodes[node].cost, imbalance: imbalance(of: [node]))
     }
 
-    /// The load of the busiest of these nodes, in thousandths of the mean.
+    /// Returns the load per weight of the busiest of `nodes`, in thousandths of the mean; 1,000 if the cluster is idle.
     func imbalance(of nodes: [Int]) -> Int {
         mean == 0 ? 1_000 : (nodes.map { level($0) }.max() ?? mean).scaled(1_000, of: mean)
     }
 
     /// Returns the busiest eligible node's CPU time per weight in thousandths of the mean, and that mean in
-    /// microseconds per second. A node that does not measure its CPU time counts with its estimated cost.
+    /// microseconds per second. `average` selects which of a node's CPU averages is used. A node that does not measure
+    /// its CPU time counts with its estimated cost.
     func cpuImbalance(_ average: (CPUAverage) -> Int) -> (imbalance: Int, mean: Int) {
         let times = eligible.map { node in
             nodes[node].cpu.map { average($0) * nodes[node].facts.cpuLimit } ?? nodes[node].cost
@@ -160,13 +162,13 @@ struct Layout: Sendable {
             .filter { groups[$0].load.leader > target / 4 }.map { groups[$0].id }
     }
 
-    /// A CPU cost too small to matter. Lower-priority goals may shift this much between nodes freely, so load balancing
-    /// transfers leadership only for clearly more.
+    /// A CPU cost too small to matter, in microseconds per second. Lower-priority goals may shift this much between
+    /// nodes freely, so load balancing transfers leadership only for clearly more.
     var negligible: Int { target / 600 }
 
     var isBursty: Bool { eligible.contains { nodes[$0].isBursty && level($0) > target / 2 } }
 
-    /// Whether the group carries too little to matter.
+    /// Whether the leader cost of the group at this index is below 2% of a node's target load.
     func isIdle(_ group: Int) -> Bool { groups[group].load.leader < max(1, target / 50) }
 
     /// Returns the node's CPU cost as a follower, plus `cost`, in thousandths of its fair share of follower cost.
@@ -176,8 +178,8 @@ struct Layout: Sendable {
             1_000, of: max(target - leaderTarget, target / 20))
     }
 
-    /// Whether the latest reports show at least 70% of the node's smoothed cost, which can outlast a load that has
-    /// ended.
+    /// Whether the latest load reports add up to at least 70% of the node's smoothed CPU cost. The smoothed cost alone
+    /// can outlast a load that has ended.
     func isConfirmed(_ node: Int) -> Bool {
         let reported = nodes[node].groups.reduce(0) { sum, index in
             let load = groups[index].facts.load ?? .zero
@@ -191,7 +193,8 @@ struct Layout: Sendable {
         return facts.mayLead && facts.mayReceive && facts.freeSpace >= bytes
     }
 
-    /// Scores the zones and hosts that a replica on `node` would share with `others`. One zone outweighs all hosts.
+    /// Returns a penalty for the zones and hosts that `node` shares with the nodes `others`: 16 for each shared zone
+    /// and 1 for each shared host, so that one zone outweighs all hosts.
     func overlap(of node: Int, with others: [Int]) -> Int {
         others.reduce(0) { sum, other in
             sum + (nodes[node].facts.zone == nodes[other].facts.zone ? 16 : 0)
@@ -206,8 +209,8 @@ struct Layout: Sendable {
             && overlap(of: to, with: others) <= overlap(of: from, with: others)
     }
 
-    /// Returns the bytes that `target` can take from `source` without crowding a disk; unlimited if they share their
-    /// disks.
+    /// Returns the bytes of shards that group `target` can take from group `source` without making a disk too full;
+    /// `Int.max` if the groups use the same disks.
     func headroom(in target: GroupID, forShardsOf source: GroupID) -> Int {
         let disks = self[target]?.facts.diskSet
         return disks != nil && disks == self[source]?.facts.diskSet
@@ -237,7 +240,8 @@ struct Layout: Sendable {
         if let index = index(of: group) { change(&groups[index].facts) }
     }
 
-    /// Applies the balancer's running steps as if they were done, and marks groups busy with other operations as taken.
+    /// Applies the balancer's running steps as if they were done, and sets `isTaken` on the groups that are busy with
+    /// other operations.
     mutating func anticipate(_ steps: [PlannedStep]) {
         let own = Set(steps.flatMap(\.groups))
         for index in groups.indices
@@ -247,7 +251,8 @@ struct Layout: Sendable {
         for step in steps { apply(step, occupies: true) }
     }
 
-    /// Sets the target load level to the mean, but at least to `floor` and to the level below which load is not spread.
+    /// Sets the target load level to the greatest of the mean, `floor`, and the level below which load is not worth
+    /// spreading.
     mutating func aim(atLeast floor: Int) {
         target = max(1, mean, lightLevel, floor)
         let total = eligible.reduce(0) { $0 + nodes[$1].cost }
@@ -263,7 +268,8 @@ struct Layout: Sendable {
         if let index = index(of: node) { nodes[index].facts.mayReceive = false }
     }
 
-    /// Changes the model as the step would. With `occupies`, the groups involved are busy afterwards.
+    /// Changes the model as the step would change the cluster. If `occupies` is true, the groups involved are also
+    /// marked busy.
     mutating func apply(_ step: PlannedStep, occupies: Bool) {
         guard let source = index(of: step.group) else { return }
         if occupies { groups[source].facts.isBusy = true }
@@ -280,7 +286,7 @@ struct Layout: Sendable {
         case .moveReplica(_, let from, let to):
             guard let from = index(of: from), let to = index(of: to) else { return }
             nodes[to].facts.freeSpace -= step.bytes
-            // It keeps its load until the copy ends, so it has no room yet.
+            // The old node keeps its load until the copy ends, so it must not receive more yet.
             if occupies { nodes[from].facts.mayLead = false }
             change(source) {
                 $0.members = $0.members.filter { $0 != from && $0 != to } + [to]

@@ -3,7 +3,7 @@
 struct LeaderSearch {
     private typealias Transfer = (group: Int, from: Int, to: Int)
 
-    /// The most transfers from each node that are considered when searching for a pair of transfers.
+    /// The most leader transfers from each node that are considered when searching for a pair or chain of transfers.
     private static let pairedMax = 24
     private static let chainedMax = 128
 
@@ -11,7 +11,7 @@ struct LeaderSearch {
     let node: Int
 
     /// Returns the best leader transfer off the node. Failing that, it returns the best pair of transfers in which the
-    /// receiver passes on another group, or else a longer chain.
+    /// new leader gives up another group, then a longer chain, or nil if none helps.
     func best() -> Move? {
         let firsts = transfers(from: node)
         return best(of: firsts.map { [$0] })
@@ -21,8 +21,9 @@ struct LeaderSearch {
                 }) ?? chain()
     }
 
-    /// Searches breadth first for a chain of transfers to a node with spare capacity, in which each node passes on
-    /// about as much as it gets. The last transfer runs first, so that no node has both groups in between.
+    /// Searches breadth first for a chain of leader transfers that ends at a node with spare capacity, in which each
+    /// node passes on about as much load as it gets. The last transfer runs first, so that no node leads both groups in
+    /// between.
     private func chain() -> Move? {
         guard layout.level(node) > layout.target.scaled(Thresholds.start) else { return nil }
         let limit = (layout.level(node) + layout.target) / 2

@@ -12,7 +12,7 @@ struct PlannedStep: Sendable {
     var copiedBytes: Int { isHandover ? 0 : bytes }
     var destination: BalanceStep.Destination? { action.destination }
 
-    /// The existing groups that it involves.
+    /// The existing groups that the step involves: its source and, for a shard move, its target.
     var groups: [GroupID] {
         if case .group(let target) = destination { [group, target] } else { [group] }
     }
@@ -23,12 +23,14 @@ struct Move: Sendable {
     /// The node that the move relieves.
     var node: NodeLoad
     var steps: [PlannedStep]
-    /// The useful relief per copied byte. It is comparable between moves that relieve the same node.
+    /// A score that ranks the move by CPU cost removed from the node per byte copied; higher is better. It is
+    /// comparable only between moves that relieve the same node.
     var merit = 0
     var piece: Piece?
     var cutsTail = false
-    /// A split within the group that runs instead of `steps` if no known split key yields a small enough piece. Each
-    /// half then gets its own key samples, and `steps` only predict the move that those will allow.
+    /// A split within the group that runs instead of `steps` if no known split key cuts off a small enough part of the
+    /// shard. Each half then gets its own key samples, and `steps` only predict the move that the new samples will
+    /// allow.
     var refinement: PlannedStep?
 
     /// The leader's CPU cost of the shard or group that the move relocates, in microseconds per second.
@@ -61,10 +63,10 @@ extension BalanceStep.Action {
     }
 }
 
-/// Ranks copies by relief per byte.
+/// Scores moves that copy data by how much load they take off a node per byte copied.
 struct CopyPrice {
-    /// The fixed cost of an operation, expressed as bytes copied. Without it, the smallest hot piece would always rank
-    /// first.
+    /// The fixed cost of an operation, expressed as bytes copied. Without it, the smallest hot key range would always
+    /// rank first.
     private let overhead: Int
 
     init(relieving node: Int, in layout: Layout) {

@@ -61,12 +61,13 @@ struct PieceSearch {
         return max(1, min(limit(node), limit(receiver.leader)))
     }
 
-    /// Returns the highest acceptable cost of a piece to move. It is slightly above `wanted`, which can save a second
-    /// move.
+    /// Returns the highest acceptable leader cost for the part of a shard that is to move. It is slightly above the
+    /// ideal cost `wanted`, which can save a second move.
     private func costMax(_ wanted: Int) -> Int { wanted + min(wanted / 2, layout.target / 30) }
 
-    /// Returns the size by which a piece of a shard is ranked: the shard's bytes in proportion to the piece's load,
-    /// within a factor of 1.5 of its estimated size. Small differences in load per byte are probably sampling noise.
+    /// Returns the size in bytes by which `piece`, a key range of a shard, is ranked: the shard's bytes in proportion
+    /// to the range's load, kept within a factor of 1.5 of the range's estimated size. Small differences in load per
+    /// byte are probably sampling noise.
     private static func rankedBytes(of piece: Piece, in whole: (cost: Int, bytes: Int)) -> Int {
         let even = whole.bytes.scaled(piece.cost, of: whole.cost)
         return min(max(even, piece.bytes.scaled(2, of: 3)), piece.bytes.scaled(3, of: 2))
@@ -89,12 +90,12 @@ struct PieceSearch {
                 let mayOvershoot =
                     filling == .lastResort || atom > layout.leaderTarget
                     || shard.isTail(lower..<upper + 1)
-                // A script has no second pass, so it makes do with the segments that it has.
+                // An operator's rebalance plan has no second pass, so it must use the segments that are known now.
                 let isCoarse = permits.horizon == .script && filling == .lastResort
                 let fits = cost <= costMax(wanted) || mayOvershoot && cost <= atom.scaled(1_020)
                 guard isCoarse ? cost <= shard.segments[lower].cost * 3 / 2 : fits else { break }
                 if lower == 0, upper == count - 1, shard.moveObstacle != nil { continue }
-                // A script can go on only with the lower part, which keeps the id.
+                // Later steps of an operator's rebalance plan can name only the lower part, which keeps the shard's ID.
                 if permits.horizon == .script, upper < count - 1 { continue }
                 pieces.append(
                     Piece(
@@ -105,7 +106,8 @@ struct PieceSearch {
         return pieces
     }
 
-    /// Returns a piece of cost `wanted` from each divisible segment of the shard that has too much load to move whole.
+    /// Returns one candidate key range with leader cost `wanted` from each divisible segment of the shard that has too
+    /// much load to move whole. The split keys of these ranges are not known yet.
     private func partials(of shard: ShardModel, _ index: Int, _ wanted: Int) -> [Piece] {
         guard
             permits.horizon == .forecast || permits.horizon == .next && refinement(of: shard) != nil
@@ -199,7 +201,8 @@ struct PieceSearch {
         }
     }
 
-    /// Returns a split near the median of the shard's load. It moves nothing, but gives each half its own key samples.
+    /// Returns a step that splits the shard near the median of its load, or nil if no known key divides the load. The
+    /// split moves nothing, but gives each half its own key samples.
     private func refinement(of shard: ShardModel) -> PlannedStep? {
         let total = shard.cost
         var below = 0

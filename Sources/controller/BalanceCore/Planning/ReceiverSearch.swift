@@ -2,12 +2,13 @@
 
 /// The strategies for deciding how much load a node receives, in the order in which they are tried.
 enum Filling: CaseIterable {
-    /// Gives each node its share of the leader cost. That leaves room for the follower cost that later steps add, so
-    /// that no data has to move twice.
+    /// Gives each node its share of the cluster's leader cost. That leaves room for the follower cost that later steps
+    /// add, so that no data has to move twice.
     case share
     /// Fills each node up to the target total load, by moving shards into groups that it leads.
     case level
-    /// Also allows forming a second group led by a node, and exceeding the target load with an indivisible piece.
+    /// Also allows forming a second group led by a node, and exceeding the target load with a key range that cannot be
+    /// divided.
     case lastResort
 }
 
@@ -20,7 +21,7 @@ struct Receiver {
     var wanted = 0
     var bytesMax: Int
     var requestsMax: Int
-    /// Whether the group shares the source's disks, so that a move to it copies nothing.
+    /// Whether the receiving group uses the same disks as the source group, so that a shard move to it copies nothing.
     var isHandover = false
 }
 
@@ -35,8 +36,9 @@ struct ReceiverSearch {
     let filling: Filling
     let permits: Permits
 
-    /// Returns the possible receivers, best first. Busy groups come last, because they would have
-    /// to be waited for. Of the others, those that need no copy come first.
+    /// Returns the existing or new groups that could take load from `source`, best first. Groups that are busy with an
+    /// operation come last, because a move would have to wait for them. Among the rest, groups that need no copy come
+    /// first.
     func receivers() -> [Receiver] {
         let spareCosts = layout.eligible.map { (node: $0, spareCost: spareCost(on: $0)) }
             .filter { $0.node != node && $0.spareCost > 0 && layout.nodes[$0.node].facts.mayLead }
@@ -62,8 +64,9 @@ struct ReceiverSearch {
         return ranked.sorted { $0.rank > $1.rank }.map(\.receiver)
     }
 
-    /// Returns new groups on the source's disks, led by its followers, which can take shards without a copy; best
-    /// first. They do not reduce follower cost, so they are the last resort. A node leads at most one.
+    /// Returns groups that could be formed on the source group's disks and led by one of its followers, best first.
+    /// They take shards without a copy, but do not reduce follower cost, so they are the last resort. A node leads at
+    /// most one group on those disks.
     func newGroupsOnSourceDisks() -> [Receiver] {
         guard permits.splits, source.leader == node, source.facts.diskSet != nil,
             source.members.allSatisfy({ layout.accepts($0, bytes: 0) })
@@ -112,7 +115,8 @@ struct ReceiverSearch {
         return spareCost > share / 8 && excessWithoutSource(on: other) == 0 ? spareCost : 0
     }
 
-    /// Returns by how much node `other` would exceed 125% of the target load even without the source group.
+    /// Returns the CPU cost by which node `other` would exceed 125% of the target load even without the source group,
+    /// or 0.
     private func excessWithoutSource(on other: Int) -> Int {
         let own = source.members.contains(other) ? source.cost(on: other) : 0
         return max(
@@ -153,7 +157,8 @@ struct ReceiverSearch {
 
     // MARK: Candidates
 
-    /// Returns the usable groups that the node leads, or else idle ones that it could lead, or else a new one.
+    /// Returns the groups that could receive shards with `leader` as their leader: groups that it leads already, or
+    /// else idle groups that it could take over, or else a new group. As a last resort, all of these are candidates.
     private func candidates(ledBy leader: Int, _ followers: inout Followers?) -> [Receiver] {
         let usable = layout.nodes[leader].groups.compactMap { existing($0, ledBy: leader) }
         let led = usable.filter { $0.group.map { layout.groups[$0].leader } == leader }
@@ -191,8 +196,8 @@ struct ReceiverSearch {
             requestsMax: requests, isHandover: sharesDisks(group))
     }
 
-    /// Chooses the members of a new group, by failure domain first and then by load. `followers`
-    /// caches the candidates, which are the same for all leaders.
+    /// Returns a new group led by `leader`, with members chosen by failure domain first and then by load, or nil if
+    /// none can be formed. `followers` caches the candidate nodes, which are the same for all leaders.
     private func newGroup(ledBy leader: Int, _ followers: inout Followers?) -> Receiver? {
         let bytes = source.facts.bytes.scaled(
             layout.target / 2, of: max(layout.target, source.load.leader))
@@ -223,8 +228,8 @@ struct ReceiverSearch {
             .map { (node: $0, burden: burden(on: $0) + (full.contains($0) ? layout.target : 0)) }
     }
 
-    /// Returns the nodes that will have their share of the replicas once every node leads a group.
-    /// If they got more, `ReplicaCountGoal` would copy a whole replica away again.
+    /// Returns the nodes that will have their share of the replicas once every node leads a group. New groups avoid
+    /// them as followers, because `ReplicaCountGoal` would copy a surplus replica away again.
     private func nodesWithEnoughReplicas() -> Set<Int> {
         let toLead = Set(layout.eligible).subtracting(layout.groups.lazy.compactMap(\.leader))
         let replicas =

@@ -4,7 +4,7 @@ struct ReplicaSearch {
     let layout: Layout
     let node: Int
     let bytesMax: Int
-    /// Whether the receiver may end above the target.
+    /// Whether the node that receives the replica may end up above the target load level.
     let mayOvershoot: Bool
 
     func best(of groups: [Layout.Group]) -> Move? {
@@ -49,7 +49,8 @@ struct ReplicaSearch {
                 relief: min(cost, excess), bytes: bytes / group.members.count, operations: 1))
     }
 
-    /// The least loaded node that keeps the group as well spread over failure domains as it is.
+    /// Returns the least loaded node that can take the group's replica without worsening its spread over zones and
+    /// hosts, or nil if there is none.
     private func receiver(of group: Layout.Group) -> Int? {
         let others = group.members.filter { $0 != node }
         let (overlap, cost) = (layout.overlap(of: node, with: others), group.cost(on: node))

@@ -5,8 +5,8 @@ import KVBase
 struct ShardCatalog {
     /// Only this many of a group's busiest shards are considered for splits.
     private static let dividedMax = 8
-    /// If a report lists this many shards of a group, the rest of its load is taken to be in shards
-    /// that the report left out.
+    /// If a load report lists at least this many shards of a group, the group's load that they do not account for is
+    /// attributed to unlisted shards.
     private static let crowd = 16
 
     private let source: any ShardSource
@@ -17,7 +17,8 @@ struct ShardCatalog {
     var barred: [ShardID: Obstacle] = [:]
     /// The groups from which no shard is taken until their load has been measured again.
     var resting: Set<GroupID> = []
-    /// Groups that were passed over because their reports are behind.
+    /// The groups whose shards could not be modelled or divided, because their load reports or key samples are not
+    /// current yet.
     private var unreported: Set<GroupID> = []
 
     var awaitsReports: Bool { !unreported.isEmpty }

@@ -6,10 +6,10 @@ struct ShardModel: Sendable {
     struct Segment: Sendable {
         /// The segment's first key, or empty for the first segment of a shard.
         var start = Bytes()
-        /// The segment's cost on the leader.
+        /// The CPU cost of the segment's requests on the leader, in microseconds per second.
         var cost: Int
         var bytes: Int
-        /// Why the segment cannot be divided, or nil if finer samples might divide it.
+        /// Why the segment cannot be divided, or nil if more key samples might reveal a split key in it.
         var obstacle: Obstacle?
     }
 
@@ -24,7 +24,7 @@ struct ShardModel: Sendable {
 
     var cost: Int { segments.reduce(0) { $0 + $1.cost } }
 
-    /// Models a shard as one segment. Its load must be scaled to the estimate of its group.
+    /// Models a shard as one segment. The caller must have scaled the shard's load to the smoothed load of its group.
     init(_ shard: LoadedShard) {
         id = shard.id
         mix = shard.load
@@ -34,7 +34,8 @@ struct ShardModel: Sendable {
         ]
     }
 
-    /// Divides the shard into segments at the known split keys. `isYoung` means that more samples may yet reveal some.
+    /// Divides the shard into segments at the known split keys. If there are none, the shard is marked indivisible,
+    /// unless `isYoung` says that more key samples may yet reveal some.
     mutating func divide(by keys: KeyProfile, isYoung: Bool) {
         let whole = segments[0]
         var lower = KeyProfile.Cut(key: [], loadBelow: 0, bytesBelow: 0)
@@ -57,8 +58,9 @@ struct ShardModel: Sendable {
         }
     }
 
-    /// Splits the model of a shard with ascending writes at `cut`, into a tail with `tailShare` thousandths of the load
-    /// and the rest. Only the last sampled key is useful, because such samples are outdated when they arrive.
+    /// Divides the model of a shard with ascending writes at `cut`, into a last segment (the tail) with `tailShare`
+    /// thousandths of the load, and the rest. `cut` is the last sampled key; the others are useless, because samples of
+    /// ascending keys are outdated when they arrive.
     mutating func divide(tailShare: Int, at cut: KeyProfile.Cut?) {
         segments[0].obstacle = .sequentialKeys(id)
         // A tail that has just moved is not cut off again.
@@ -70,8 +72,8 @@ struct ShardModel: Sendable {
         hasTail = true
     }
 
-    /// Whether the piece consists of just a hot key. Its real size is then far below the estimate from the shard's
-    /// quantiles.
+    /// Whether `piece` is a single segment that consists of just a hot key. Its real size is then far below the
+    /// estimate from the shard's quantiles.
     func isHotKey(_ piece: Piece) -> Bool {
         guard case .hotKey = segments[piece.range.lowerBound].obstacle else { return false }
         return piece.range.count == 1 && segments.count > 1
@@ -89,7 +91,8 @@ struct ShardModel: Sendable {
         return load
     }
 
-    /// Returns the parts of the shard that remain without `piece`. The lower part keeps the ID, as in a real split.
+    /// Returns the parts of the shard that remain once the key range `piece` has moved away. The lower part keeps the
+    /// shard's ID, as in a real split.
     func removing(_ piece: Piece) -> [ShardModel] {
         var rest = self
         if piece.isPartial {
@@ -106,10 +109,10 @@ struct ShardModel: Sendable {
     }
 }
 
-/// Adjacent segments of a shard, or a part of one segment.
+/// A key range of a shard that is a candidate for a move: adjacent `ShardModel` segments, or a part of one segment.
 struct Piece: Sendable {
     var group: GroupID
-    /// The shard's index among the models of its group.
+    /// The index of the shard in the list of `ShardModel`s that `ShardCatalog` keeps for `group`.
     var shard: Int
     var range: Range<Int>
     var cost: Int

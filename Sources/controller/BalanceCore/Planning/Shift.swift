@@ -1,14 +1,15 @@
 // How a step changes the cost of each node, and whether that is an improvement.
 
 struct Shift {
-    /// Caps each term of `gain`, so that the sum cannot overflow where a level dwarfs the target.
+    /// Caps each node's term in `gain`, so that the sum cannot overflow if a node's load is far above the target.
     private static let termMax = 1 << 54
 
     private(set) var changes: [(node: Int, cost: Int)] = []
 
     init() {}
 
-    /// Describes the move of `load` from a group to one with these members.
+    /// Computes how each node's CPU cost changes if `load` moves from group `source` to a group with the given members
+    /// and leader.
     init(_ load: Load, from source: Layout.Group, to members: [Int], leader: Int?) {
         changes.reserveCapacity(2 * members.count)
         for node in source.members {
@@ -49,7 +50,7 @@ struct Shift {
         return max(0, slope.scaled(1_000, of: curvature))
     }
 
-    /// Returns the highest resulting level among the nodes whose cost rises.
+    /// Returns the highest load level, after the shift, among the nodes whose CPU cost rises; 0 if none rises.
     func peak(in layout: Layout) -> Int {
         changes.reduce(0) { $1.cost > 0 ? max($0, layout.level($1.node, adding: $1.cost)) : $0 }
     }

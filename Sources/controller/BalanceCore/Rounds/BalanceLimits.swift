@@ -2,11 +2,12 @@
 
 import KVBase
 
-/// The bytes copied in the last hour.
+/// Tracks the bytes that load balancing has copied in the last hour.
 struct CopyBudget: Sendable {
     private static let period = Nanoseconds.seconds(3_600)
 
-    /// The bytes of recent copies. Those that end within a minute share an entry.
+    /// The bytes of recent copies, and when they stop counting. Copies that end within a minute of each other share an
+    /// entry.
     private var entries: [(expiry: Instant, bytes: Int)] = []
 
     var used: Int { entries.reduce(0) { $0 + $1.bytes } }
@@ -31,8 +32,8 @@ struct Backoff: Sendable {
     private static let longest = Nanoseconds.seconds(3_600)
     /// After this many rounds that gained too little, a change of load ends the backoff only if it lasts for a while.
     private static let futileMax = 3
-    /// If a round ends without a verdict after at least this time, the load counts as stable and the backoff is reset.
-    /// A shorter time proves nothing, because some changes go unnoticed.
+    /// If a balancing round ends without a verdict after at least this time, the load counts as stable and the backoff
+    /// is reset. A shorter time proves nothing, because some load changes go unnoticed.
     private static let calmTime = Nanoseconds.seconds(60)
 
     private struct Entry: Sendable {
@@ -44,13 +45,14 @@ struct Backoff: Sendable {
         var futileRounds = 0
         /// How long a changed load must last before it ends the node's backoff.
         var wait = Nanoseconds.zero
-        /// The node imbalance above the mean, in thousandths, with which the worst of the unsuccessful rounds began.
+        /// The largest imbalance with which one of the unsuccessful rounds began: how far the busiest node was above
+        /// the mean load, in thousandths of the mean.
         var excess = 0
     }
 
     private var entries: [NodeID: Entry] = [:]
 
-    /// When rounds of this urgency may relieve the node again; nil if they may now.
+    /// Returns when the node's backoff ends for balancing rounds of this urgency, or nil if such a round may start now.
     func end(for node: NodeLoad, _ urgency: Urgency, _ changes: ChangeHistory, now: Instant)
         -> Instant?
     {
@@ -87,7 +89,7 @@ struct Backoff: Sendable {
             }
             var entry = known ?? Entry(urgency: round.urgency)
             let wasOutrun = prediction.wasOutrun && round.urgency != .light
-            // The first load to outrun a round may be one that stays.
+            // The first time that the load changes before a round has paid off, the new load may be lasting.
             entry.knownChange =
                 wasOutrun && entry.wait == .zero ? nil : changes.lastLoadChange(of: node)
             entry.notedAt = now
@@ -124,8 +126,9 @@ struct RefusedSteps: Sendable {
         entries.last { $0.step.node.id == node }.map { .refused($0.reason) }
     }
 
-    /// Keeps a plan from repeating the steps. A failed move is blamed on its destination first, and
-    /// on its shard the second time.
+    /// Marks the targets of refused or failed steps as unavailable in `layout` and `catalog`, so that a plan does not
+    /// repeat the steps. A failed shard move excludes its destination the first time, and also its shard the second
+    /// time.
     func restrict(_ layout: inout Layout, _ catalog: inout ShardCatalog) {
         var suspects: Set<ShardID> = []
         for (step, reason, _) in entries {

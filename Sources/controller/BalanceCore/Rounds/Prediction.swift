@@ -3,10 +3,11 @@
 import KVBase
 
 struct Prediction: Sendable {
-    /// The time in which copies pay off if they relieve the busiest node of one mean node's load. Smaller gains take
-    /// proportionally longer.
+    /// The shortest `payoffTime`: how long the load must stay put to justify copies that lower the busiest node's load
+    /// by the mean node load. Smaller gains take proportionally longer.
     private static let payoffMin = Nanoseconds.seconds(20)
-    /// The smallest gain assumed when computing `payoffTime`, in thousandths of the mean node load. It caps that time.
+    /// The smallest gain assumed when computing `payoffTime`, in thousandths of the mean node load, so that
+    /// `payoffTime` is bounded.
     private static let gainMin = 125
     /// How much the CPU times of idle nodes differ, in microseconds per second.
     private static let idleScatter = 3_000
@@ -15,15 +16,16 @@ struct Prediction: Sendable {
     let madeAt: Instant
     /// The nodes whose load the round changes.
     let affected: [NodeID]
-    /// The load of the busiest node that the round affects, in thousandths of the mean, before it and as predicted. It
-    /// is judged separately, because a node that the round cannot help would mask a failure on the others.
+    /// The load of the busiest node that the round affects, in thousandths of the mean, before the round and as
+    /// predicted after it. It is judged separately from the cluster's imbalance, because a node that the round cannot
+    /// help would mask a failure on the others.
     private let affectedImbalance: (before: Int, expected: Int)
     /// Whether the load is expected to grow, because clients of a saturated node send more once it is relieved.
     private let expectsGrowth: Bool
     private let initialCost: Int
-    /// The total load that the prediction assumes.
+    /// The total leader cost and request rate of all groups that the prediction assumes.
     private var assumed = (cost: 0, requests: 0)
-    /// How long the load must stay where it is for the round's copies to pay off.
+    /// How long the distribution of load must stay unchanged for the round's copies to be worth their cost.
     let payoffTime: Nanoseconds
     /// Whether the load on an affected node changed before the round's copies paid off (`payoffTime`). It is recorded
     /// immediately, because the change history keeps only each node's last change.
@@ -43,8 +45,8 @@ struct Prediction: Sendable {
         observe(before, now: now)
     }
 
-    /// Raises the assumed load while the reports of a new load are still rising, so that this does
-    /// not count as a change.
+    /// Raises the assumed total load to the load in `layout`, but only for `LoadEstimates.lag` after the prediction was
+    /// made. Reports of a new load are still rising then, which must not count as a change of workload.
     mutating func observe(_ layout: Layout, now: Instant) {
         guard now - madeAt <= LoadEstimates.lag else { return }
         assumed = (max(assumed.cost, Self.cost(layout)), max(assumed.requests, layout.requests))
@@ -66,13 +68,14 @@ struct Prediction: Sendable {
         Self.cost(layout) < assumed.cost / (layout.isBursty ? 10 : 2)
     }
 
-    /// Whether the capacity, or the load of an affected node, has changed.
+    /// Whether the cluster's capacity, or the load of a node that the round affects, has changed since the prediction
+    /// was made.
     func isOutdated(by changes: ChangeHistory) -> Bool {
         changes.hasCapacityChanged(since: madeAt)
             || affected.contains { changes.loadChange(of: $0, since: madeAt) != nil }
     }
 
-    /// Returns the result of a round that ends before it is measured.
+    /// Returns an inconclusive result, for a balancing round that ends before its effect is measured.
     func abandoned(in layout: Layout) -> RoundResult {
         result(
             .inconclusive, measured: layout.cpuImbalance(\.recent).imbalance, wasFutile: wasOutrun)
@@ -86,8 +89,8 @@ struct Prediction: Sendable {
             && (!isBursty || cpu.mean * 2 >= layout.mean)
     }
 
-    /// Compares the measured imbalance with the prediction. `best` is the lowest imbalance that the
-    /// indivisible load allows in any layout.
+    /// Compares the measured imbalance with the prediction, and returns whether it was met, missed or is inconclusive
+    /// because the load changed. `best` is the lowest imbalance that the indivisible load allows in any layout.
     func verdict(in layout: Layout, _ changes: ChangeHistory, best: Int) -> RoundResult {
         let cpu = layout.cpuImbalance(\.long)
         let nodes = affected.compactMap { layout.index(of: $0) }

@@ -6,11 +6,12 @@ struct Round: Sendable {
     enum Phase: Sendable { case acting, settling, measuring }
 
     private static let passesMax = 8
-    /// How long a pass plans with the load estimates from its start (`ledger`) instead of current ones. Reports of a
-    /// new load are still rising then, and not at the same rate for all groups.
+    /// How long a pass plans with the load estimates saved at its start (`ledger`) instead of current ones. During this
+    /// time, reports of a new load are still rising, and not at the same rate for all groups.
     private static let ledgerTime = Nanoseconds.seconds(15)
     private static let restTime = Nanoseconds.seconds(20)
-    /// How long low request rates must be measured to be precise enough for a correction.
+    /// How long the load must be measured at low request rates before the result is precise enough to plan another
+    /// pass.
     private static let slowMeasurement = Nanoseconds.seconds(60)
     /// How long the CPU time of nodes is measured before it can confirm a prediction.
     private static let confirmationTime = Nanoseconds.seconds(15)
@@ -24,25 +25,27 @@ struct Round: Sendable {
     private var phaseStart: Instant
     private var lastActivity: Instant
     private var passes = 0
-    /// Whether the last pass followed a measurement of `slowMeasurement` or longer.
+    /// Whether the latest pass was planned from a measurement that lasted `slowMeasurement` or longer, with a load that
+    /// was not bursty.
     private var wasPassSlow = false
-    /// Whether the verdict is published. The round then stays open only to correct what a longer measurement shows.
+    /// Whether the round's prediction has been reported as met. The round then stays open only to correct any imbalance
+    /// that a longer measurement shows.
     private(set) var isConfirmed = false
-    /// The total load of nodes above the target level when the pass began, in thousandths of that level.
+    /// By how much the nodes exceeded the target load level in total when the pass began, in thousandths of that level.
     private var excess = 0
     /// The forecast for the current pass: by how much it lowers `excess`, and how much CPU cost it moves to do so.
     private var promised = (relief: 0, cost: 0)
     private var shifted = 0
-    /// Whether the load was bursty at any time of the round. A measurement that starts between
-    /// bursts sees no load at all.
+    /// Whether the load was bursty at any time during the round. Measurements then take longer, because one that starts
+    /// between bursts sees no load at all.
     private var isBursty = false
     /// The number of moves that the pass may still start. A pass that needs far more moves or bytes than forecast is
     /// following a load that keeps moving.
     private var movesLeft = 0
     private var bytesLeft = 0
     private var ledger: LoadEstimates
-    /// Whether the load was bursty when the pass began. Its saved estimates (`ledger`) are then used for longer,
-    /// because a few minutes of reports cannot improve them.
+    /// Whether the load was bursty when the pass began. The pass then plans with its saved load estimates (`ledger`)
+    /// for longer, because a few minutes of reports cannot improve them.
     private var isLedgerSlow = false
     private var changes: [(group: GroupID, isLeader: Bool, at: Instant)] = []
 
@@ -90,8 +93,9 @@ struct Round: Sendable {
         phase == .acting && movesLeft > 0 && bytesLeft > 0 && !prediction.hasLoadFallen(in: layout)
     }
 
-    /// Whether a new round of urgency `other` for `node` may replace this one. It may if the node's overload is new, or
-    /// if this round only transfers leaders and `other` is more urgent, or if this one can only wait for a slow step.
+    /// Whether a new round of urgency `other` for `node` may replace this round. It may if the node's overload is new,
+    /// or if this round only transfers leaders and `other` is more urgent, or if this round can do nothing but wait for
+    /// a slow step.
     func yields(
         to other: Urgency, for node: NodeID, _ layout: Layout, _ history: ChangeHistory,
         now: Instant
@@ -115,7 +119,8 @@ struct Round: Sendable {
         return Layout(snapshot, ledger, floor: passes == 1 ? initialFloor : floor)
     }
 
-    /// Keeps the planner from reacting to reports that the round itself has just disturbed.
+    /// Excludes the groups that the round changed within `restTime` from leader transfers and replica moves, and after
+    /// a shard move also from giving shards away. Their load reports are still disturbed by the round's own steps.
     func restrict(_ layout: inout Layout, _ catalog: inout ShardCatalog, now: Instant) {
         for change in changes where now - change.at < Self.restTime {
             layout.update(change.group) {
@@ -126,7 +131,7 @@ struct Round: Sendable {
     }
 
     mutating func record(_ move: Move, now: Instant) {
-        // The meter credits past appends to the part that stays.
+        // The load reports attribute past appends to the part of the shard that stays.
         if move.cutsTail, let piece = move.piece { rest(piece.group, now: now) }
         // Whole shards are limited by their bytes: the forecast cannot count those that no report names.
         switch move.executable[0].action {
@@ -155,7 +160,7 @@ struct Round: Sendable {
         rest(handover.receiver, now: now)
     }
 
-    /// Whether the round only waits for steps that take long, hang or are paused.
+    /// Whether the round is moving load, but no step has ended for 60 s, because its steps are slow, hung or paused.
     func isStalled(now: Instant) -> Bool { phase == .acting && now - lastActivity >= .seconds(60) }
 
     /// Ends the phase of moving load; call it when no step is running. If `isWaiting`, more moves may become possible,
@@ -173,8 +178,8 @@ struct Round: Sendable {
         (self.phase, phaseStart, lastActivity) = (phase, now, now)
     }
 
-    /// Whether the load has been measured for long enough. Low rates and bursts take longer, unless
-    /// the result is obvious.
+    /// Whether the measuring phase has lasted long enough: normally 4 s, but about a minute if the load is bursty, or
+    /// if low request rates leave the result uncertain.
     func isMeasured(_ layout: Layout, now: Instant) -> Bool {
         let isPrecise = layout.eligible.allSatisfy {
             layout.nodes[$0].error <= max(layout.level($0), layout.target) / 50
@@ -185,7 +190,8 @@ struct Round: Sendable {
             >= (isBursty ? .seconds(64) : isQuick ? .seconds(4) : Self.slowMeasurement)
     }
 
-    /// Returns an early verdict if the measured CPU time already confirms the prediction. It does so at most once.
+    /// Returns an early `.met` result if the measured CPU time already confirms the prediction, and otherwise nil. It
+    /// returns a result at most once per round.
     mutating func confirm(in layout: Layout, _ history: ChangeHistory, now: Instant) -> RoundResult?
     {
         guard phase == .measuring, !isConfirmed,
@@ -197,10 +203,11 @@ struct Round: Sendable {
         return isConfirmed ? result : nil
     }
 
-    /// Whether the verdict can wait for reports that allow another pass, such as those of the next burst.
+    /// Whether the round may still postpone its verdict to wait for load reports that allow another pass, such as the
+    /// reports of the next burst.
     func mayAwaitReports(now: Instant) -> Bool { now - phaseStart < .seconds(isBursty ? 110 : 20) }
 
-    /// Whether the last pass brought enough to justify another.
+    /// Whether the last pass reduced the imbalance enough to justify another, and the limit of passes is not reached.
     func deservesAnotherPass(_ layout: Layout) -> Bool {
         guard passes < Self.passesMax, shifted > 0, !prediction.hasLoadFallen(in: layout) else {
             return false

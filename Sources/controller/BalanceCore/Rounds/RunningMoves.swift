@@ -3,7 +3,8 @@
 import KVBase
 
 struct RunningMoves: Sendable {
-    /// A step that is neither running nor done for this long has failed.
+    /// A step counts as failed once its group has not been busy for this long and the step's effect is still not
+    /// visible.
     private static let patience = Nanoseconds.seconds(3)
 
     struct Outcome {
@@ -20,7 +21,7 @@ struct RunningMoves: Sendable {
 
     private struct Entry: Sendable {
         var node: NodeLoad
-        /// The remaining steps. The first is running if `started` is set.
+        /// The move's remaining steps. The first is running if `started` is set.
         var steps: [PlannedStep]
         var started: BalanceStep?
         var startedAt = Instant.origin
@@ -39,8 +40,8 @@ struct RunningMoves: Sendable {
 
     var steps: [PlannedStep] { entries.flatMap(\.steps) }
 
-    /// Returns the groups between which a shard is moving, whose load reports are therefore ambiguous. Steps that have
-    /// waited long are left out, or the estimates of their groups would go stale.
+    /// Returns the groups between which a shard is moving, whose load reports are therefore ambiguous. Steps that
+    /// started more than `LoadEstimates.lag` ago are left out, or the estimates of their groups would go stale.
     func exchanging(in snapshot: LoadSnapshot, now: Instant) -> Set<GroupID> {
         Set(
             entries.flatMap { entry -> [GroupID] in
@@ -55,19 +56,20 @@ struct RunningMoves: Sendable {
         entries.contains { $0.started?.check.id == check.id }
     }
 
-    /// Drops the moves that are between two steps.
+    /// Drops the moves that have no running step, so that their remaining steps never start.
     mutating func dropWaiting() { entries.removeAll { $0.started == nil } }
 
     mutating func add(_ move: Move) {
         entries.append(Entry(node: move.node, steps: move.executable))
     }
 
-    /// Drops a step, and the rest of its move.
+    /// Forgets the move whose running step is `step`, including its remaining steps.
     mutating func cancel(_ step: BalanceStep) {
         entries.removeAll { $0.started?.action == step.action }
     }
 
-    /// Starts and returns the next step of each move with none running. A move is dropped if `describe` returns nil.
+    /// Marks as started, and returns, the next step of each move that has no running step. `describe` converts the
+    /// planned step; if it returns nil, the move is dropped.
     mutating func start(
         _ snapshot: LoadSnapshot, _ shards: any ShardSource, now: Instant,
         describe: (PlannedStep, NodeLoad) -> BalanceStep?
@@ -92,8 +94,8 @@ struct RunningMoves: Sendable {
         return started
     }
 
-    /// Returns the shard moves whose target group has begun to serve the shard since the last call. It does so while
-    /// still copying, so the load moves long before the step ends.
+    /// Returns the shard moves whose target group has begun to serve the shard since the last call. The target serves
+    /// it while still copying, so the load moves long before the step ends.
     mutating func collectHandovers(_ snapshot: LoadSnapshot, _ shards: any ShardSource)
         -> [Handover]
     {
@@ -114,7 +116,7 @@ struct RunningMoves: Sendable {
         return handovers
     }
 
-    /// Removes the steps that have ended.
+    /// Removes the steps that have ended and returns their outcomes. A failed step also drops the rest of its move.
     mutating func collect(_ snapshot: LoadSnapshot, _ shards: any ShardSource, now: Instant)
         -> [Outcome]
     {

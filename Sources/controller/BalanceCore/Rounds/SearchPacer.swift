@@ -17,8 +17,9 @@ struct SearchPacer: Sendable {
     private var since = Instant.origin
     private var next = Instant.origin
 
-    /// Returns whether a search is due, at growing intervals of up to 15 s. `cases` counts the problems to search for.
-    /// The interval is reset when that number, the nodes, the load or the settings change.
+    /// Returns whether a search is due and, if so, schedules the next one, at growing intervals of up to 15 s. `cases`
+    /// counts the problems to search for. The interval is reset when that number, the nodes, the load or the settings
+    /// change.
     mutating func isDue(
         cases: Int, _ layout: Layout, _ policy: BalancePolicy, _ changes: ChangeHistory,
         now: Instant

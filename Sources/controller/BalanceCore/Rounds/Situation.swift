@@ -38,8 +38,9 @@ struct Situation {
         } ?? 1_000
     }
 
-    /// Returns what prevents relief of each node: the first limit whose removal would allow it, or
-    /// else a property of its shards. It is nil for a node that only has to wait.
+    /// Returns, for each of `nodes`, why its load cannot be reduced: the first limit (backoff, copy budget, approval,
+    /// mode) whose removal would allow it, or else a property of its shards. The entry is nil for a node that only has
+    /// to wait.
     func obstacles(on nodes: [Int], backoff: (NodeLoad) -> Instant?) -> [Obstacle?] {
         guard !nodes.isEmpty else { return [] }
         let unlimited = forecast(.busy, modes: [.auto, .propose, .off], bytes: .max)

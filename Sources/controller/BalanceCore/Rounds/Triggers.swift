@@ -5,7 +5,8 @@ import KVBase
 enum Urgency: Comparable, Sendable {
     /// The imbalance justifies only leader transfers.
     case light
-    /// The node is moderately loaded, which justifies copying data. The mode `BalancePolicy.rebalance` governs that.
+    /// The node is moderately loaded, which justifies copying data. The mode `BalancePolicy.rebalance` governs these
+    /// copies.
     case moderate
     /// The node is busy, which justifies copying data quickly. The mode `BalancePolicy.relief` governs its shard moves.
     case busy
@@ -110,8 +111,8 @@ struct Triggers: Sendable {
         nodes[node].map { $0.moderate != nil || $0.busy != nil } ?? false
     }
 
-    /// Returns the load level below which no data is copied to relieve the node: a small fraction of what makes it
-    /// busy.
+    /// Returns the load level below which no data is copied to relieve the node: `Thresholds.thin` thousandths of the
+    /// level at which the node would count as busy.
     static func floor(for node: Int, in layout: Layout, _ policy: BalancePolicy) -> Int {
         let (level, facts) = (layout.level(node), layout.nodes[node])
         let byRate = policy.busyRate.map { level.scaled($0, of: max(1, facts.leaderRequests)) }

@@ -49,7 +49,8 @@ public struct SpaceMap: Sendable {
         for index in volumes.indices { change(&volumes[index]) }
     }
 
-    /// Changes the map as if a replica had arrived on the node.
+    /// Changes the map as if the group's replica on `from` had been copied to the emptiest volume of `to`. It frees no
+    /// space on `from`.
     mutating func assume(_ group: GroupID, from: NodeID, to: NodeID) {
         guard let index = emptiestVolume(on: to) else { return }
         volumes[index] = volumes[index].adding(footprint(of: group, on: from))
@@ -80,7 +81,7 @@ public struct SpaceMap: Sendable {
 
     // MARK: Room for optional moves
 
-    /// Returns the bytes that a volume can take without having to give data away again. Where all
+    /// Returns the bytes that a volume can take without becoming so full that data must be moved off it again. If all
     /// volumes are about equally full, none could relieve another, so each has some headroom.
     private func headroom(of volume: Volume) -> Int {
         let even = volume.total.scaled(emptiest + Volume.crowded - Volume.comfortable)
@@ -92,12 +93,14 @@ public struct SpaceMap: Sendable {
         emptiestVolume(on: node).map { headroom(of: volumes[$0]) } ?? .max
     }
 
-    /// The bytes of shards that the group can take without crowding one of its disks.
+    /// Returns the bytes of shards that the group can take without making one of its disks too full; `Int.max` if its
+    /// disks are unknown.
     public func headroom(in group: GroupID) -> Int {
         groups[group]?.volumes.lazy.map { headroom(of: volumes[$0]) }.min() ?? .max
     }
 
-    /// Whether the replica could move without making the receiving disk so full that it would have to move back.
+    /// Whether the group's replica could move from node `from` to node `to` without making the receiving disk so full
+    /// that it would have to move back. It is true if the disks of `to` are unknown.
     public func allowsMove(of group: GroupID, from: NodeID, to: NodeID) -> Bool {
         byNode[to] == nil || !disks(on: to, for: group, from: from).isEmpty
     }
@@ -116,8 +119,8 @@ public struct SpaceMap: Sendable {
 
     // MARK: Disks that need relief
 
-    /// Whether further moves off the volume wait for the running ones, after which they may be
-    /// needless. They do not wait if it would still be filling without the groups that are leaving.
+    /// Whether further moves off the volume should wait for the running moves, which may make them needless. It is
+    /// false if no move is running, or if the volume would still be about to fill without the groups that are leaving.
     func awaitsDepartures(from volume: Volume) -> Bool {
         guard !volume.leaving.isEmpty else { return false }
         let leaving = volume.groups.filter { volume.leaving.contains($0) }
@@ -131,7 +134,8 @@ public struct SpaceMap: Sendable {
         volume(of: disk)?.needsRelief ?? false
     }
 
-    /// How long a filling disk will accept writes at its present growth; nil for any other.
+    /// Returns for how many seconds the disk will accept writes at its present growth, or nil if it is already full or
+    /// not about to fill.
     public func secondsLeft(on disk: SpaceReport.DiskID) -> Int? {
         guard let volume = volume(of: disk), !volume.isFull, volume.isFilling else { return nil }
         return volume.freeSpace.scaled(3_600, of: volume.inflow.bytesPerHour)

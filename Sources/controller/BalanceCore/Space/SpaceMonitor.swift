@@ -8,9 +8,10 @@ struct SpaceMonitor: Sendable {
     private static let diskBytesMin = 4 << 30
     /// The copy rate in bytes per second that is assumed until a copy has been timed.
     private static let usualCopyRate = 64 << 20
-    /// How long an urgent decision waits for the space of departed records to become free.
+    /// For this long after records were moved away or deleted, their space counts as free when judging whether a volume
+    /// is about to fill.
     private static let releaseTime = Nanoseconds.seconds(60)
-    /// Moves are ranked by what they achieve within this time.
+    /// The period over which growth is forecast (10 hours) to rank moves by the space that they free.
     private static let outlook = Nanoseconds.seconds(36_000)
 
     private struct GroupHistory: Sendable {
@@ -23,8 +24,8 @@ struct SpaceMonitor: Sendable {
         var foreign = Trend()
         /// The measured size of the records on the volume, in bytes.
         var records: Int
-        /// The bytes by which the node's files exceed the size of its records. `usualOverhead` is that before records
-        /// left.
+        /// The bytes by which the node's files on the volume exceed the size of its records. `usualOverhead` is this
+        /// value from before records were moved away or deleted.
         var overhead: Int
         var usualOverhead: Int
         /// The bytes of records that were moved away or deleted, and whose space has been neither freed nor reused.
@@ -69,9 +70,9 @@ struct SpaceMonitor: Sendable {
         self.map = map
     }
 
-    /// Returns how long before a disk fills its data must start to move. The replicas of a group
-    /// fill their disks together and move one after another, so this allows for four copies of the
-    /// largest group, and ten minutes of waiting.
+    /// Returns the lead time: how long before a disk is full its data must start to move. The replicas of a group fill
+    /// their disks together and move one after another, so this allows for four copies of the largest group, and ten
+    /// minutes of waiting.
     private static func leadTime(_ report: SpaceReport) -> Nanoseconds {
         let largest = report.groups.lazy.map(\.bytes).max() ?? 0
         let copy = largest / max(1, report.copyRate ?? usualCopyRate)

@@ -10,7 +10,8 @@ struct Trend: Sendable {
 
         var span: Int { samples[samples.count - 1].time - samples[0].time }
 
-        /// Adds a sample. The rate is the lowest of the window's thirds, so a single jump or burst does not count.
+        /// Adds a sample of the running total, unless the last is less than `spacing` ms old, and updates
+        /// `bytesPerHour`. The rate is the lowest among the window's thirds, so a single jump or burst does not count.
         mutating func add(_ total: Int, at time: Int, spacing: Int, countMax: Int) {
             guard time - samples[samples.count - 1].time >= spacing else { return }
             if samples.count == countMax { samples.removeFirst() }
@@ -35,7 +36,7 @@ struct Trend: Sendable {
     private var medium = Window()
     private var long = Window()
 
-    /// The same trend without bursts: its short window spans three minutes.
+    /// A copy of this trend that ignores short bursts, because its short-term rate is measured over three minutes.
     var steady: Trend {
         var trend = self
         trend.short = medium

@@ -5,12 +5,13 @@ import KVBase
 /// The disk space that some data takes now, and is expected to take.
 struct Footprint: Sendable {
     var bytes = 0
-    /// The growth expected within the *lead time*, which is the time needed to move data away.
+    /// The growth in bytes expected within the *lead time*, which is the time needed to move data away.
     var growth = 0
-    /// The growth expected within hours. It is too uncertain to start moves, and only ranks them.
+    /// The growth in bytes expected within the next ten hours. It is too uncertain to start moves, and only ranks them.
     var outlook = 0
     var bytesPerHour = 0
-    /// Like `growth`, but only at a rate that has lasted for minutes.
+    /// The growth in bytes expected within the lead time, like `growth`, but counting only a rate that has lasted for
+    /// minutes.
     var steadyGrowth = 0
 
     static func + (left: Footprint, right: Footprint) -> Footprint {
@@ -34,7 +35,7 @@ struct Volume: Sendable {
     /// Data is moved off a volume that is more than this many thousandths full, just below where the health check
     /// reports it.
     static let crowded = 780
-    /// Optional moves fill a volume up to this many thousandths. The gap to `crowded` is the hysteresis.
+    /// Optional moves fill a volume up to this many thousandths of its size. The gap to `crowded` is the hysteresis.
     static let comfortable = 740
 
     /// The volume's first disk, which identifies it.
@@ -48,10 +49,11 @@ struct Volume: Sendable {
     private(set) var takesReplicas = true
     private(set) var isReceiving = false
     private(set) var leaving: [GroupID] = []
-    /// The free space once the running copies have arrived.
+    /// The free bytes that will remain once the running copies to the volume have finished.
     var free: Int
     var groups: [GroupID] = []
-    /// The records of the volume's groups. `countedBytes` is the part of their size that was measured.
+    /// The size and growth of the records in the volume's groups. `countedBytes` is the part of that size that was
+    /// measured rather than estimated.
     var records = Footprint()
     var countedBytes = 0
     /// The growth of other programs' files on the volume.
@@ -59,7 +61,8 @@ struct Volume: Sendable {
     /// The bytes still occupied by records that were moved away or deleted. A compaction will free them, or new records
     /// will reuse them.
     var departed = 0
-    /// Whether records left so recently that their space may yet be freed in time.
+    /// Whether records were moved away or deleted so recently that their space (`departed`) is still expected to be
+    /// freed in time.
     var isReleasing = false
     var staysCrowded = false
 
@@ -92,11 +95,11 @@ struct Volume: Sendable {
             min(2_000, max(1_000, (dataBytes - departed).scaled(1_000, of: records.bytes))))
     }
 
-    /// The growth of all data on the volume.
+    /// The combined growth of the database's files and other programs' files on the volume.
     var inflow: Footprint { stored(records) + foreign }
 
-    /// The space left until a node refuses writes, at 1 GiB or a sixteenth of the disk. It is never
-    /// zero, so that it can be a divisor.
+    /// The bytes that can be written before the node refuses writes, which it does when 1 GiB or a sixteenth of the
+    /// disk is left, whichever is less. It is never zero, so that it can be a divisor.
     var freeSpace: Int { max(1, free + (isReleasing ? departed : 0) - min(1 << 30, total / 16)) }
 
     /// The thousandths of the free space that growth will use up within the lead time, which is the time needed to move
@@ -107,7 +110,8 @@ struct Volume: Sendable {
     /// away.
     var projected: Int { share(used + inflow.growth) }
 
-    /// The same volume with more data, whose size already includes the overhead.
+    /// Returns the volume as it would be with `data` added. The size of `data` must already include the engine's
+    /// overhead.
     func adding(_ data: Footprint) -> Volume {
         var after = self
         after.free -= data.bytes
@@ -132,13 +136,15 @@ struct Volume: Sendable {
 
     var needsRelief: Bool { !isFull && !groups.isEmpty && (staysCrowded || isFilling) }
 
-    /// Whether this volume has more free space than `other`, by at least 5% of the smaller one's size. Forecasts are
-    /// noisy, so only a present difference justifies an urgent move. Nodes on one file system have none.
+    /// Whether this volume has more free space than `other`, by at least 5% of the smaller volume's size. Forecasts are
+    /// noisy, so only a present difference justifies an urgent move. Nodes that share a file system show no such
+    /// difference.
     func hasClearlyMoreFree(than other: Volume) -> Bool {
         free >= other.free + min(total, other.total) / 20
     }
 
-    /// Whether moving `data` here from `source` is a clear gain, so that it has no reason to move back.
+    /// Whether moving `data` from `source` to this volume is a clear gain, so that the data would not have to move
+    /// back. `isUrgent` means that `source` is about to fill.
     func relieves(_ source: Volume, of data: Footprint, isUrgent: Bool) -> Bool {
         let after = adding(data)
         // A copy needs half as much again while it arrives.

@@ -36,7 +36,8 @@ extension ClusterViews {
         }
     }
 
-    /// Explains why a shard's table is kept in one group, and how to allow spreading it.
+    /// Explains why the shard's table is kept in one group, and how to allow spreading it. Returns nil if the table is
+    /// not colocated.
     func explanation(ofColocated id: ShardID) -> (cause: String, advice: String)? {
         guard let table = controller.shards[id].flatMap({ controller.tables[$0.table] }),
             let colocation = table.colocation

@@ -80,7 +80,8 @@ public struct StrayController {
     private let address: String
     private let isNewer: Bool
 
-    /// `isNewer` says whether its metadata group was created after that of this controller.
+    /// Describes a controller of another metadata group. `isNewer` says whether that group was created after the group
+    /// of the controller that observed it.
     public init(name: String, address: String, isNewer: Bool) {
         (self.name, self.address, self.isNewer) = (name, address, isNewer)
     }

@@ -58,8 +58,8 @@ extension ClusterViews {
         return findings
     }
 
-    /// Reports when the cluster's disks will be full. `bytesPerDay` is summed over nodes, so a
-    /// shared file system counts for each of them.
+    /// Returns a finding if the cluster's disks will be full soon at a growth of `bytesPerDay`. That growth is summed
+    /// over nodes, so a shared file system counts once for each node.
     func capacityFinding(bytesPerDay: UInt64?) -> Finding? {
         guard bytesPerDay != nil else { return nil }
         var (space, dataBytes) = (ResourceUsage(used: 0, limit: 0), UInt64(0))

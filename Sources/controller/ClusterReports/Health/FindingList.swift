@@ -3,7 +3,7 @@
 import HealthCore
 
 extension [Finding] {
-    /// Appends a new finding. The arguments are those of `Finding.init`.
+    /// Creates a `Finding` from these arguments and appends it.
     mutating func add(
         _ code: FindingCode, _ severity: FindingSeverity, about: [Subject] = [],
         related: [Subject] = [], text: String, advice: String, since: UInt64? = nil,

@@ -220,8 +220,8 @@ extension ClusterViews {
             + "it counts as lagging (RK012) if that continues for lag.after"
     }
 
-    /// Returns advice that names the operation repairing the replicas `lost`, if one is running or proposed. The search
-    /// is slow, so it is done only for the groups in `busy`, which have an open operation.
+    /// Returns advice that names the running or proposed operation that replaces the replicas `lost`, or nil if there
+    /// is none. The search is slow, so it is done only for the groups in `busy`, which have an open operation.
     private func repairAdvice(for lost: [ReplicaID], of id: GroupID, busy: Set<GroupID>) -> String?
     {
         guard busy.contains(id) else { return nil }

@@ -23,14 +23,15 @@ public struct HealthInputs {
     public var canSignCertificates = false
     public var acceptsOtherClusters = false
     public var usesEtcd = false
-    /// What to change in settings that still name the previous metadata backend.
+    /// Describes what to change in the controller's settings if they still name the previous metadata backend;
+    /// otherwise nil.
     public var staleSettings: String?
     /// The disk usage in percent at which a notice is raised. Nil uses the setting `health.limit.percent`.
     public var diskNoticePercent: UInt64?
-    /// The state of each backup, or nil if it is not configured.
+    /// The state of the metadata backup, or nil if it is not configured. The same holds for `dataBackup`.
     public var metadataBackup: MetadataBackupState?
     public var dataBackup: DataBackupState?
-    /// The number of heartbeats from Alertmanager, or nil to skip their check.
+    /// The number of heartbeats received from Alertmanager, or nil to skip the check that alerting works.
     public var alertingHeartbeats: UInt64?
 
     public init(address: String) { self.address = address }

@@ -90,8 +90,8 @@ public struct HealthMonitor {
         return findings + inputs.refusedHosts.map { .refused(.host($0.host), $0.reason) }
     }
 
-    /// Checks the next batch of groups for replicas that no other node could take. Returns their total when a pass over
-    /// all groups ends, and otherwise nil.
+    /// Checks the next batch of groups for replicas that no other node could take. Returns the total number of such
+    /// replicas when a pass over all groups ends, and otherwise nil.
     public mutating func scanSpareCapacity(_ controller: Controller, now: Instant) -> Int? {
         spareCapacity.advance(controller, now: now)
     }

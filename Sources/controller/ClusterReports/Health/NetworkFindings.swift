@@ -11,8 +11,8 @@ extension ClusterViews {
         controller.network.faults.elements.map { finding(for: $0) } + unattributedLinkFindings()
     }
 
-    /// Reports a node's faulty network. Its peers are not subjects of the finding, which would
-    /// otherwise be taken for the cause of their findings too.
+    /// Returns the finding for a node with a faulty network. The node's peers are not listed as subjects, because this
+    /// finding would then be taken for the cause of the peers' own findings.
     private func finding(for fault: NetworkFault) -> Finding {
         let name = nodeName(fault.node)
         let kind = fault.interruptions > 0 ? "flaps" : "loses packets"

@@ -12,8 +12,8 @@ extension ClusterViews {
             + maintenanceFindings()
     }
 
-    /// The cluster's nodes, except old records without replicas of nodes that were wiped and rejoined under the same
-    /// name.
+    /// The cluster's nodes, except the old record that remains when a node is wiped and rejoins under the same name,
+    /// once that record has no replicas.
     var currentNodes: [NodeStatus] {
         controller.nodes.elements.filter { $0.replicas > 0 || !$0.record.name.contains("~") }
     }
@@ -127,7 +127,7 @@ extension ClusterViews {
         return minutes < 120 ? "\(minutes) min left" : "\(minutes / 60) h left"
     }
 
-    /// Whether the group currently lacks its replica on this node.
+    /// Whether the group has a replica on `node` that is not active and up to date.
     private func misses(_ node: NodeStatus, in id: GroupID) -> Bool {
         guard let group = controller.groups[id],
             let index = group.record.placements.firstIndex(where: { $0.node == node.record.id })
@@ -135,7 +135,8 @@ extension ClusterViews {
         return state(group.reports[index], group.record.placements[index]) != "active"
     }
 
-    /// The zones of at least two nodes in which no node sends heartbeats, with those nodes' names.
+    /// The zones in which no node sends heartbeats, each with the names of its nodes. Zones with a single node are left
+    /// out, as is a cluster's only zone.
     var silentZones: [(zone: String, names: [String])] {
         let nodes = controller.nodes.elements.filter { !$0.record.name.contains("~") }
         let zones = Dictionary(grouping: nodes, by: \.record.zone)
@@ -148,7 +149,7 @@ extension ClusterViews {
         }
     }
 
-    /// What to do about a node that sends no heartbeats.
+    /// Returns the advice for a node that sends no heartbeats.
     private func remedy(for node: NodeStatus) -> String {
         let name = node.record.name
         let isClean = controller.cleanlyStoppedNodes.contains(node.record.id)
@@ -176,7 +177,8 @@ extension ClusterViews {
                 + Shell.kvctl("cluster why node", name)
     }
 
-    /// The advice for removing a node that holds no replica.
+    /// Returns the kvctl commands that remove a node without replicas, starting with a drain if it stores hinted
+    /// writes.
     private func removal(of node: NodeStatus) -> String {
         let name = node.record.name
         let drain =
@@ -214,7 +216,8 @@ extension Finding {
                 + Shell.kvctl("node probation", name, flags: ["--end"]))
     }
 
-    /// Reports a daemon that keeps being refused. `reason` is its error, which includes any remedy.
+    /// Returns the finding for a daemon or host that the controller keeps refusing. `reason` is the refusal's error
+    /// message, which includes any remedy.
     static func refused(_ daemon: Subject, _ reason: String) -> Finding {
         Finding(
             .daemonRefused, .notice, about: [daemon],

@@ -29,7 +29,8 @@ extension ClusterViews {
             }
     }
 
-    /// Whether other replicas show that a node without heartbeats is running: their leader hears it, or they still follow it.
+    /// Whether other replicas show that a node without heartbeats is still running: the leaders of its groups hear from
+    /// it, or a majority of some group still follows it as leader.
     func isHeardByPeers(_ node: NodeStatus) -> Bool {
         controller.records.isHeardByLeaders(node.record.id)
             || node.health == .down

@@ -6,8 +6,8 @@ import KVBase
 import ShardCore
 
 extension ClusterViews {
-    /// Reports obstacles to repair. `unplaceable` is a node with a replica that no other node could take, and the
-    /// reason.
+    /// Returns the findings about obstacles to automatic repair. `unplaceable`, if set, names a node with a replica
+    /// that no other node could take, and gives the reason.
     func repairFindings(unplaceable: (node: NodeID, reason: String)?) -> [Finding] {
         var findings: [Finding] = []
         if let (node, reason) = unplaceable {

@@ -2,13 +2,13 @@ import ControllerCore
 import HealthCore
 import KVBase
 
-/// Counts replicas that no other node could take over. Each group costs a scan of all nodes, so it
-/// works in batches.
+/// Counts the replicas that no other node could take over if their node failed. Checking a group takes a scan of all
+/// nodes, so the groups are checked in batches.
 struct SpareCapacityScan {
     private static let batchSize = 64
 
-    /// The ID of the group after which the next batch starts. `affectedBatch` likewise marks the first batch with a
-    /// problem.
+    /// The ID of the group after which the next batch starts. `affectedBatch` likewise marks the first batch in which a
+    /// replica could not be placed elsewhere.
     private var nextBatch = GroupID.none
     private var affectedBatch = GroupID.none
     private var replicasSoFar = 0
@@ -24,8 +24,8 @@ struct SpareCapacityScan {
         return nextBatch == .none ? exchange(&replicasSoFar, with: 0) : nil
     }
 
-    /// Returns a node with a replica that no other node could take, and the reason. It rescans the batch that had one,
-    /// so that a new spare ends the finding before the next pass.
+    /// Returns a node with a replica that no other node could take, and the reason, or nil. It rescans only the batch
+    /// in which such a replica was first found, so that a new spare ends the finding before the next full pass.
     mutating func example(_ controller: Controller, now: Instant) -> (node: NodeID, reason: String)?
     {
         let batch = affectedBatch

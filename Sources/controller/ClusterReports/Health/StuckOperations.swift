@@ -10,7 +10,7 @@ extension ClusterViews {
     var runningOperations: [StuckOperationCheck.Operation] {
         let open = openOperations
         let paused = open.map(\.record).filter(\.isPaused)
-        // A pause holds the parts of an operation at any depth, and the operations that wait for a part.
+        // A pause also stops an operation's child operations at any depth, and the parents that wait for it.
         let pausedIDs = Set(paused.map(\.id))
         let waiting = Set(paused.flatMap { lineage(of: $0.id) })
         let fullestDisk = controller.nodes.elements.lazy.flatMap(\.disks).map(\.dataBytes).max()
@@ -34,7 +34,7 @@ extension ClusterViews {
         }
     }
 
-    /// Returns the operation and those that it is part of, with the top-level one last.
+    /// Returns `id` followed by the IDs of its parent operations, with the top-level operation last.
     func lineage(of id: OperationID) -> [OperationID] {
         let parent = controller.records.storedOperation(id)?.record.parent ?? .none
         return parent == .none ? [id] : [id] + lineage(of: parent)

@@ -1,7 +1,8 @@
 import ControllerCore
 
-/// Extracts object names from the text of event log entries below format version 6, and from the
-/// `runbook` call's `words`. It must not change, since stored texts do not.
+/// Finds the names of nodes, tables, groups, shards and operations in free text: in event log entries written below
+/// format version 6, and in the `words` argument of the `runbook` API call. The parsing must not change, because the
+/// stored texts do not.
 struct LegacyLinks {
     let nodes: Set<String>
     let tables: Set<String>

@@ -7,7 +7,7 @@ public struct AuditTrail: Sendable {
     /// The audit entries, in the order of their numbers.
     public let entries: [AuditEntry]
     public let head: AuditHead
-    /// Describes the first stored record that cannot be decoded as an entry.
+    /// Describes the first stored record that cannot be decoded as an audit entry, or nil if all can.
     private let unreadable: String?
 
     /// Decodes the audit log from `records`, which must be all records under `AuditEntry.storePrefix`, in order.
@@ -26,8 +26,8 @@ public struct AuditTrail: Sendable {
         self.unreadable = unreadable
     }
 
-    /// Describes what is wrong with the log, or returns nil if it is complete and unmodified.
-    /// `anchor` is a head that an operator recorded earlier, and `hash` is SHA-256.
+    /// Verifies the audit log's hash chain. Returns a description of the first fault, or nil if the log is complete and
+    /// unmodified. `anchor` is an entry's hash that an operator recorded earlier, and `hash` computes SHA-256.
     public func fault(since anchor: AuditAnchor?, hash: (Bytes) -> Bytes) -> String? {
         if let unreadable { return unreadable }
         var next = head.first
@@ -64,7 +64,8 @@ public struct AuditTrail: Sendable {
     }
 }
 
-/// An entry's hash that an operator recorded, as `kvctl audit verify` prints it: `NUMBER:SEAL`.
+/// The number and hash of an audit entry, which an operator records to detect later tampering. `kvctl audit verify`
+/// prints it as `NUMBER:SEAL`.
 public struct AuditAnchor: Hashable, Sendable {
     public let number: UInt64
     public let chainHash: Bytes

@@ -11,8 +11,8 @@ public struct AuditedCommands {
 
     public init() {}
 
-    /// Decodes new entries and drops expired ones. `records` is the whole stored log in order,
-    /// which may lack the newest entries of `head`.
+    /// Adds the commands of new audit entries, and drops commands that are no longer retained. `records` is the whole
+    /// stored log in order; it may lack the newest entries that `head` counts.
     public mutating func follow(_ records: [MetadataRecord], head: AuditHead) {
         let new = records.suffix(Int(clamping: head.next - min(next, head.next)))
         append(AuditTrail(Array(new), head: head).entries.filter { $0.number >= next })

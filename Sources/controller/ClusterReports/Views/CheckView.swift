@@ -13,8 +13,8 @@ extension CheckView {
 }
 
 extension [Decision] {
-    /// Copies each later verdict into the decision that made the prediction, so that a filter or
-    /// limit cannot separate them.
+    /// Returns the decisions with each balancing verdict copied into the earlier decisions that made its prediction, so
+    /// that a filter or limit cannot separate prediction and verdict.
     func withVerdicts() -> [Decision] {
         var results: [UInt64: DecisionCheck] = [:]
         var decisions = self

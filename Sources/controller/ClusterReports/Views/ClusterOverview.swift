@@ -179,7 +179,7 @@ public struct ClusterOverview {
 }
 
 extension NodeStatus {
-    /// The file system usage from heartbeats, which older nodes send too.
+    /// The usage of each disk's file system. It comes from heartbeats, so it is also known for nodes of older versions.
     var fileSystems: [FileSystemUsage] {
         disks.map {
             FileSystemUsage(
@@ -189,7 +189,7 @@ extension NodeStatus {
     }
 }
 
-/// Adds without overflow, because some virtual file systems claim to hold exabytes.
+/// Returns `left + right`, or `UInt64.max` on overflow. Some virtual file systems claim to hold exabytes.
 func saturatingSum(_ left: UInt64, _ right: UInt64) -> UInt64 {
     left + min(right, .max - left)
 }

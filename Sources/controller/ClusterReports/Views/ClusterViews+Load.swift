@@ -6,7 +6,7 @@ import KVBase
 import ShardCore
 
 extension ClusterViews {
-    /// The costliest tables, groups and shards, at most `limit` of each.
+    /// Returns the tables, groups and shards with the highest CPU cost, at most `limit` of each.
     public func top(limit: Int) -> TopView {
         // One walk over the shards, however many groups there are.
         var totals = SortedRecords<GroupID, (bytes: UInt64, records: UInt64)>()
@@ -54,13 +54,15 @@ extension ClusterViews {
             })
     }
 
-    /// Returns the cost summed over all replicas of the group.
+    /// Returns the CPU cost summed over all replicas of the group: the leader cost plus the follower cost for each
+    /// follower.
     private func totalCost(_ cost: LoadCost, in group: GroupID) -> UInt64 {
         let followers = max(0, (controller.records.groups[group]?.record.placements.count ?? 0) - 1)
         return UInt64(cost.leader) + UInt64(followers) * UInt64(cost.follower)
     }
 
-    /// Returns the load of each table, summed over the shards in the load reports. A report lists only the 64 busiest.
+    /// Returns the reads and writes per second of each table, summed over the shards in the load reports. A report
+    /// lists only the 64 busiest shards, so the sums can be too low.
     func loadsOfTables() -> SortedRecords<TableID, TopView.TableLine> {
         var loads = SortedRecords<TableID, TopView.TableLine>()
         for load in busyShards {
@@ -82,8 +84,7 @@ extension ClusterViews {
         hasCurrentLoad(group) ? controller.records.loads.groups[group] : nil
     }
 
-    /// Returns whether a group's last load report is current. An unavailable group sends no new
-    /// one.
+    /// Returns whether the group is serving requests. Otherwise it sends no load reports, and its last report is stale.
     func hasCurrentLoad(_ group: GroupID) -> Bool {
         controller.records.groups[group].map { controller.records.serves($0) } ?? false
     }

@@ -6,9 +6,9 @@ import KVBase
 import ShardCore
 
 extension ClusterViews {
-    /// Returns the plan of a request, or throws why it would be refused. It changes nothing.
+    /// Returns the dry-run plan of a request, or throws the error with which it would be refused. It changes nothing.
     ///
-    /// - Precondition: The request is of a kind that has plans.
+    /// - Precondition: The request is of a kind that supports dry runs.
     public func plan(_ request: OperationRequest) throws(DatabaseError) -> PlanDocument {
         switch request {
         case .replace(let node, let group?, let with, let isNamed):

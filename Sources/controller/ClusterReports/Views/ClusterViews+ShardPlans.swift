@@ -47,7 +47,8 @@ extension ClusterViews {
         return warnings.isEmpty ? nil : warnings.joined(separator: "; ")
     }
 
-    /// Returns the request with all of the plan's choices filled in.
+    /// Returns the API request that carries out `plan`, with the planner's choices, such as the split key and target
+    /// group, filled in.
     private func call(for plan: ShardPlan, to target: MoveTarget?) -> any PlannableRequest {
         let shard = plan.work.shard.rawValue
         let copy: Bool? = plan.forcesCopy ? true : nil
@@ -109,7 +110,8 @@ extension ClusterViews {
         return steps
     }
 
-    /// Returns the figures after the plan. They are unknown if the moved load or size is unknown.
+    /// Returns the forecast request rate, size and shard count of a node or group after `plan`. The rate or size is
+    /// null if the plan does not know how much load or data moves.
     private func figures(
         after plan: ShardPlan, operations: UInt64, bytes: UInt64, shards: Int? = nil
     ) -> ForecastView.Figures {

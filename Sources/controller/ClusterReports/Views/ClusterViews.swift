@@ -11,7 +11,7 @@ public struct ClusterViews {
     public let now: Instant
     /// The wall clock at `now`, in Unix nanoseconds.
     public let wallClockNanoseconds: UInt64
-    /// The progress of the metadata snapshot that is being backed up.
+    /// The progress of the metadata snapshot that is being backed up, or nil if none is.
     public var snapshotProgress: SnapshotProgress?
     /// The progress of each running backup verification, in objects read.
     public var verifying: [(operation: OperationID, done: Int, total: Int)] = []
@@ -91,7 +91,8 @@ public struct ClusterViews {
         }
     }
 
-    /// Returns the new replica that an operation is adding to the group, if there is one.
+    /// Returns the view of the replica that an operation in `arriving` is adding to the group, or an empty array if
+    /// there is none. `head` is the leader's last log index, from which the replica's lag is computed.
     private func incoming(_ group: GroupStatus, head: UInt64, _ arriving: [OperationRecord])
         -> [ReplicaView]
     {
@@ -203,7 +204,8 @@ public struct ClusterViews {
             writes: load?.writes)
     }
 
-    /// Returns a shard's load, or nil if it is unknown. Leaders omit idle shards, which get zero.
+    /// Returns a shard's load, or nil if it is unknown. Load reports omit idle shards, so a shard that is missing from
+    /// its group's current report has zero load.
     func load(of shard: Shard) -> ShardLoad? {
         guard hasCurrentLoad(shard.group) else { return nil }
         if let load = controller.records.loads.shards[shard.id] { return load }
@@ -229,7 +231,7 @@ public struct ClusterViews {
 }
 
 extension ControllerView {
-    /// The view with a wildcard admin address replaced by the host of `rpc`.
+    /// A copy of the view in which a wildcard host in the admin address is replaced by the host of the `rpc` address.
     public var placed: ControllerView {
         var view = self
         if let host = try? SocketAddress.parse(rpc).host {

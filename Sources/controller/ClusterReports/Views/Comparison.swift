@@ -31,7 +31,7 @@ extension ClusterViews {
         let tables = differences(
             of: TableChanges(
                 commands, decisions, since: since, isWhole: reach == nil))
-        // A table that was created or dropped needs no further changes listed.
+        // Other changes to a table that was created or dropped are not listed.
         let others = Set(tables.filter { $0.then != Self.perhaps }.map(\.table))
         let rest = differences(of: EventChanges(decisions, since: since))
             .filter { !others.contains($0.table) }

@@ -63,7 +63,8 @@ extension RestorePlanView {
 }
 
 extension DataVerificationView {
-    /// The outcome to record for the verification's operation.
+    /// The outcome to record for the verification's operation: a summary if all objects are intact, and otherwise an
+    /// error with the first problem.
     public var outcome: Result<String, DatabaseError> {
         guard let first = findings.first else {
             return .success("\(objects) objects were read, all intact")
@@ -126,7 +127,8 @@ extension ClusterViews {
             gapStarts: holes.map { $0.known.time / 1_000_000 }, hasLostChanges: isTorn)
     }
 
-    /// Describes the tables without a current recovery point, given the last inspection's `holes`.
+    /// Describes the tables that have no current recovery point, or returns nil if there are none. `holes` are the key
+    /// ranges that the last inspection of the backup found not to be restorable.
     func dataBackupGap(_ holes: [BackupHole]) -> DataBackupStatusView.GapLine? {
         // Holes in streams do not count, because other replicas have what one lacks.
         let holes = holes.filter { !$0.table.isStream }

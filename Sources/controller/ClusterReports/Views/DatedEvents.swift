@@ -7,21 +7,24 @@ import ControllerCore
 public struct DatedEvents {
     /// The most by which synchronized clocks are assumed to differ, in milliseconds.
     private static let tolerance: UInt64 = 60_000
-    /// If a log's times step back by at most this many milliseconds, the earlier clock is assumed to have been fast.
+    /// If a log's timestamps jump back by at most this many milliseconds, the clock that dated the preceding entries is
+    /// assumed to have been fast.
     private static let smallStep: UInt64 = 3_600_000
-    /// The most milliseconds by which a clock is assumed to have been fast since the beginning of a log.
+    /// If a log's timestamps jump back to before its first entry, the clock that dated the preceding entries is assumed
+    /// to have been fast only if the jump is at most this many milliseconds.
     private static let leadMax: UInt64 = 30 * 86_400_000
 
     /// The decisions and commands, each in the order of their log, with corrected times.
     public let decisions: [Decision]
     public let commands: [AuditedCommandView]
 
-    /// Corrects the times of both logs. `now` is the wall clock, in Unix milliseconds.
+    /// Corrects the timestamps of the decisions `dated` and the audited `commands` where a controller's clock was
+    /// wrong. `now` is the wall clock, in Unix milliseconds.
     init(_ dated: some Collection<Decision>, _ commands: [AuditedCommandView], now: UInt64) {
         decisions = Self.inOrder(Array(dated), by: \.at, now: now) {
             if case .leadersChanged = $0.event { true } else { false }
         }
-        // No other command need follow one of a wrong clock, but decisions do.
+        // A command dated by a wrong clock may be the last command, so its time is corrected from the decisions.
         var ofCommand: [UInt64: UInt64] = [:]
         var ended: UInt64?
         for (old, new) in zip(dated, decisions) where new.at != old.at {

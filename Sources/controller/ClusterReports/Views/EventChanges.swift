@@ -10,7 +10,7 @@ struct EventChanges {
         case node(NodeID)
         case weight(NodeID)
         case maintenance(NodeID)
-        /// The split point at which a shard begins.
+        /// Whether a shard boundary exists at the key where this shard begins.
         case cut(ShardID)
         /// The group that serves a shard.
         case owner(ShardID)
@@ -18,7 +18,7 @@ struct EventChanges {
         case quorumRecovery(GroupID)
     }
 
-    /// A value before and after. An empty value means that the object does not exist.
+    /// An item's value at `since` (`then`) and now. An empty value means that the object does not exist.
     struct Change {
         var then: String
         var now: String
@@ -27,7 +27,7 @@ struct EventChanges {
     }
 
     struct Cut: Hashable {
-        /// The table's name. Empty below format version 3.
+        /// The name of the split shard's table. It is empty for events recorded below format version 3.
         var table: String
         var key: String
     }
@@ -49,7 +49,7 @@ struct EventChanges {
         }
     }
 
-    /// The changes whose current value differs from the original one, in no order.
+    /// The items whose current value differs from their value at `since`.
     var net: [Item: Change] { changes.filter { $0.value.then != $0.value.now } }
 
     /// Records that `item` changed to `after` at time `at`. `before` is used only for the item's first event, because
@@ -104,7 +104,7 @@ struct EventChanges {
         case .shardSplit(_, let shard, let key):
             let cut = Cut(table: decision.table, key: key)
             cuts[shard] = cut
-            // The same keys under another id.
+            // A split at the key of an earlier merge recreates the same shard under a new ID.
             if let former = merged.removeValue(forKey: cut) {
                 changes[.cut(shard)] = changes.removeValue(forKey: .cut(former))
                 changes[.owner(shard)] = changes.removeValue(forKey: .owner(former))
@@ -116,10 +116,12 @@ struct EventChanges {
     }
 }
 
-/// The tables created and dropped since some time. Only the audit log records these.
+/// The tables created and dropped since some time, derived from the commands in the audit log and from restores in the
+/// event log.
 struct TableChanges {
     struct Change {
-        /// Whether the table existed before. Nil if only a create-if-missing request is known.
+        /// Whether the table existed at the start of the period. It is nil if that is unknown, as after a
+        /// create-if-missing request.
         var wasThere: Bool?
         var isDropped = false
         var at: UInt64
@@ -167,8 +169,9 @@ struct TableChanges {
         }
     }
 
-    /// Extracts the argument `name` without a JSON decoder, because long arguments are stored
-    /// truncated. Names are printable ASCII, so a backslash only ever escapes the next character.
+    /// Extracts the argument `name` from a command's JSON arguments, or returns nil if it is missing or cut off. It
+    /// uses no JSON decoder, because long arguments are stored truncated. Names are printable ASCII, so a backslash
+    /// only ever escapes the next character.
     private static func name(in arguments: ArraySlice<UInt8>) -> String? {
         let field = Bytes("\"name\":\"".utf8)
         guard let index = arguments.firstIndex(ofBytes: field) else { return nil }

@@ -15,7 +15,7 @@ public struct HeatQuery: Sendable {
     public var client: String?
     /// Caveats that are needed to read the map correctly.
     public var notes: [String] = []
-    /// A caveat that names the routers that did not respond.
+    /// A caveat that names the routers that did not respond, or nil if all did.
     public var silence: String?
 
     public init(by: String, frame: HeatMap.Frame, node: String? = nil, client: String? = nil) {
@@ -87,7 +87,8 @@ extension ClusterViews {
         return (marks, events.count - marks.count)
     }
 
-    /// Returns the command that shows more about the entry, or nil if it concerns no keys.
+    /// Returns the kvctl command that shows more about the event, or nil if the event concerns no shard or leader
+    /// change and so is not marked on the heat map.
     private func detailCommand(of entry: EventEntry) -> String? {
         guard entry.operation == .none else {
             let isAboutKeys =

@@ -10,7 +10,8 @@ extension ClusterViews {
     /// The most nodes in a link matrix. A larger one is unreadable, and grows quadratically.
     private static let matrixNodesMax = 16
 
-    /// Returns the links from and to the named node or, without a name, those among several nodes.
+    /// Returns the network links from and to the named node or, without a name, the links among at most
+    /// `matrixNodesMax` nodes, faulty nodes first.
     public func links(of name: String?) throws(DatabaseError) -> LinksView {
         let all = currentNodes.map(\.record.id)
         var shown = all

@@ -45,7 +45,7 @@ extension ClusterViews {
         return ShardsView(shards: views(of: page.slice(rows)), total: rows.count)
     }
 
-    /// The groups that have a replica on `node` and a shard of `table`. Nil matches all.
+    /// Returns the groups that have a replica on `node` and a shard of `table`. A nil argument does not filter.
     public func groups(on node: String?, of table: Table?) throws(DatabaseError) -> [GroupView] {
         var rows = groups()
         if let node {

@@ -230,7 +230,7 @@ extension ClusterViews {
         view.show(TimeEstimate(parallel: estimates, bytesLeft: total - min(total, done)))
     }
 
-    /// Adds a decommission's progress, in which each node has an equal share.
+    /// Adds a decommission's progress to `view`. Each leaving node counts for an equal share of the percentage.
     private func addDrains(_ record: OperationRecord, to view: inout OperationView) {
         view.nodes = record.leaving.map { nodeName($0.id) }
         guard !record.isFinished else { return }
@@ -242,7 +242,7 @@ extension ClusterViews {
         if let drain, !drain.note.isEmpty, !view.note.isEmpty { view.note += ": " + drain.note }
     }
 
-    /// Adds a rebalance's progress: its finished steps, out of all that were last planned.
+    /// Adds a rebalance's progress to `view`: its finished steps as a share of the steps in its latest plan.
     private func addSteps(_ status: OperationStatus, to view: inout OperationView) {
         guard !status.record.isFinished else { return }
         let parts = controller.storedOperations.filter {
@@ -261,8 +261,8 @@ extension ClusterViews {
         view.percent = min(99, percents / total)
     }
 
-    /// Returns at most `limit` decisions, newest last. Findings are left to `kvctl doctor` and the
-    /// event log.
+    /// Returns the newest `limit` decisions about `subject` whose time satisfies `isAsked`, oldest first. Findings and
+    /// alerts are omitted; `kvctl doctor` and the event log show them.
     public func decisions(
         about subject: EventSubject?, limit: Int, where isAsked: (UInt64) -> Bool
     ) -> DecisionsView {
@@ -286,7 +286,7 @@ extension ClusterViews {
             check: decision.check.map { CheckView($0) }, event: EventView(decision.event))
     }
 
-    /// Returns the decision's text, with the number of times that a refusal has recurred.
+    /// Returns the decision's text, followed by the number of repetitions if it is a refusal that has recurred.
     public func text(of decision: Decision) -> String {
         let repeats = controller.records.repeats(of: decision.number)
         return decision.fullText + (repeats == 0 ? "" : " (\(repeats) times more since)")

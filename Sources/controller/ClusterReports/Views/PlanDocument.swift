@@ -19,7 +19,8 @@ extension PlanDocument {
 }
 
 extension PlanBasis {
-    /// Describes what has changed since the plan was made. Empty if nothing has.
+    /// Describes how the plan's shards and groups differ in `now`, their current state. The result is empty if nothing
+    /// has changed.
     public func changes(until now: PlanBasis) -> [String] {
         guard cluster == now.cluster else {
             return ["it was made for cluster \(cluster), and this is \(now.cluster)"]
@@ -67,7 +68,8 @@ extension PlanBasis {
         return changes
     }
 
-    /// Describes how the placements chosen now differ from the plan's. Empty if they are equal.
+    /// Describes how the placements of new replicas in `now`, a plan made just now, differ from the placements in this
+    /// plan. The result is empty if they are equal.
     public func choices(otherThanIn now: PlanBasis) -> [String] {
         guard places != now.places else { return [] }
         func words(_ places: [Place]) -> String {

@@ -11,8 +11,9 @@ public struct Runbook: Sendable {
     /// The severity that the runbook index lists for this code, such as `warning and critical`. Empty if it lists none.
     public let severity: String
     private(set) var blocks: [Block] = []
-    /// The kvctl commands in the runbook's Mitigation section that change the cluster, in order. `place` is the index
-    /// in `blocks`, and `words` are the arguments, in which an uppercase placeholder has the same meaning throughout.
+    /// The kvctl commands in the runbook's Mitigation section that change the cluster, in order. `place` is the
+    /// command's index in `blocks`, and `words` are its arguments. An uppercase placeholder such as `NODE` means the
+    /// same object in all of these commands.
     public private(set) var changes: [(place: Int, words: [String])] = []
 
     public init(_ code: String, page: String, index: String) {
@@ -22,7 +23,7 @@ public struct Runbook: Sendable {
         let rest = list.firstIndex(ofBytes: link).map { list[($0 + link.count)...] } ?? []
         severity = String(decoding: rest.prefix { $0 != UInt8(ascii: ")") }, as: UTF8.self)
         var section: Substring = ""
-        // What follows the backticks that began the lines of code.
+        // The info string of the open code fence, such as `console`, or nil outside a code block.
         var fence: Substring?
         var isNew = true
         for line in page.split(separator: "\n", omittingEmptySubsequences: false) {

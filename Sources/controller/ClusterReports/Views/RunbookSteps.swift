@@ -24,11 +24,12 @@ public enum RunbookStep: Equatable {
         case due
         /// An operation is carrying out the step.
         case running(OperationID)
-        /// The step is not done, and should not be done now for this reason.
+        /// The step is not done, and should not be done now. The string gives the reason.
         case needless(String)
     }
 
-    /// Parses the arguments of a kvctl command whose placeholders are filled in.
+    /// Parses the arguments of a kvctl command whose placeholders are filled in. Fails if the command is not one of
+    /// this type's cases.
     init?(_ words: [String]) {
         var words = words
         if ["--wait", "--yes"].contains(words.last ?? "") { words.removeLast() }
@@ -79,8 +80,8 @@ public enum RunbookStep: Equatable {
 }
 
 extension StepView {
-    /// Describes a step whose predecessors are all done. `isFound` says that a finding or alert of
-    /// this runbook is active, and `isCalledFor` that it concerns the objects of this step.
+    /// Creates the view of a runbook step whose predecessors are all done. `isFound` means that a finding or alert of
+    /// this runbook is active, and `isCalledFor` that such a finding or alert concerns the objects that the step names.
     init(_ step: RunbookStep, _ standing: RunbookStep.Progress, isCalledFor: Bool, isFound: Bool) {
         var (standing, isCalledFor) = (standing, isCalledFor)
         switch step {
@@ -163,7 +164,8 @@ extension ClusterViews {
         return record.step == .done ? .done : .needless("operation \(id) \(record.step.predicate)")
     }
 
-    /// Returns the state of an operation that is moving the node's replicas away, if there is one.
+    /// Returns the progress of the open replace or drain operation that moves replicas off the node, or nil if there is
+    /// none.
     private func emptying(_ node: NodeStatus) -> RunbookStep.Progress? {
         let moving = openOperations.map(\.record).filter {
             $0.old.node == node.record.id && $0.step != .proposed

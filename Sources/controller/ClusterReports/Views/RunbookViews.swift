@@ -16,14 +16,14 @@ public struct AlertState: Sendable {
 
     /// The names to substitute for the runbook's placeholders, by kind of object.
     var names: [String: String]
-    /// The current findings and alerts that concern these names.
+    /// The active findings and alerts of this code that concern the objects in `names`.
     var cases: [Case]
     /// For each active finding or alert, the entries of `names` that it concerns. An alert that the event log has not
-    /// recorded is taken to concern all of them.
+    /// recorded is taken to concern all entries.
     public var present: [[String: String]]
     /// For an alert, whether the event log has recorded its resolution.
     var isOver: Bool
-    /// The first critical finding, with any code.
+    /// The cluster's first critical finding, whatever its code, or nil if there is none.
     var worst: Case?
 }
 
@@ -49,8 +49,8 @@ extension RunbookView {
         setProgress(runbook.changes, alertState, standing)
     }
 
-    /// Sets the progress of the mitigation steps. They are evaluated in order, so that a step which
-    /// undoes an earlier one does not count as done before it.
+    /// Sets the progress of the mitigation steps. They are evaluated in order, and all steps after the first unfinished
+    /// one are marked `later`, so that a step that undoes an earlier step does not count as done too soon.
     private mutating func setProgress(
         _ changes: [(place: Int, words: [String])], _ alertState: AlertState,
         _ standing: (RunbookStep) -> RunbookStep.Progress
@@ -106,8 +106,8 @@ extension RunbookView {
         }
     }
 
-    /// Substitutes `names` for the placeholders in a diagnostic command, and returns other blocks unchanged. In those,
-    /// `NODE` may mean the node that takes over, and a wrong name would do harm.
+    /// Substitutes `names` for the placeholders in a diagnostic command. Other blocks are returned unchanged, because
+    /// in them `NODE` may mean the node that takes over, and a wrong name would do harm.
     private static func filled(_ block: Block, _ names: [String: String]) -> Block {
         guard let template = block.words else { return block }
         var block = block
@@ -129,8 +129,8 @@ extension RunbookView {
         return words
     }
 
-    /// Formats a command line. The flags are located in `template`, which has the placeholders,
-    /// because a substituted name may look like a flag.
+    /// Formats `words` as a kvctl command line. `template` is the same command with placeholders; it determines where
+    /// the flags begin, because a substituted name may look like a flag.
     private static func line(_ words: [String], template: [String]) -> String {
         let count = template.prefix { !$0.hasPrefix("-") }.count
         return Shell.kvctl(words: Array(words[..<count]), flags: Array(words[count...]))

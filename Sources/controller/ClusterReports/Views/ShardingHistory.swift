@@ -2,9 +2,11 @@ import AdminAPI
 import KVBase
 import ShardCore
 
-/// Sums the routers' reports of the last day, to tell whether the traffic of a database would survive sharding.
+/// Sums the routers' reports of the last day, to tell whether an unsharded database receives commands that would be
+/// refused if it were sharded.
 public struct ShardingHistory: Sendable {
-    /// The reports of one hour. Counts expire in such steps, so that a corrected application gets a new verdict.
+    /// The summed reports of one hour. Counts expire an hour at a time, so that a corrected application gets a new
+    /// verdict.
     private struct Period {
         let start: Instant
         var requests: UInt64 = 0
@@ -13,13 +15,14 @@ public struct ShardingHistory: Sendable {
 
     private struct Database {
         let table: TableID
-        /// From oldest to newest.
+        /// The database's hourly counts, from oldest to newest.
         var periods: [Period] = []
     }
 
     private static let periodLength = Nanoseconds.seconds(3_600)
     private static let retention = Nanoseconds.seconds(24 * 3_600)
-    /// Bounds the memory of a period. Routers have fewer names than this.
+    /// Limits the command names for which a period counts refusals, to bound its memory. Routers report fewer names
+    /// than this.
     private static let namesMax = 256
     private static let shownNamesMax = 10
 
@@ -44,7 +47,8 @@ public struct ShardingHistory: Sendable {
         databases[report.database] = Database(table: report.table, periods: periods + [period])
     }
 
-    /// Returns the verdict on the unsharded database that `table` holds.
+    /// Returns whether the recent traffic of the unsharded `database`, which is stored in `table`, would work after
+    /// sharding, with the commands that would be refused most often.
     public func view(of database: DatabaseID, _ table: TableID, now: Instant) -> ShardingView {
         let periods = periods(of: database, table, now: now)
         let refusals = periods.reduce(into: [:]) {
@@ -70,7 +74,7 @@ public struct ShardingHistory: Sendable {
         return known.periods.filter { now - $0.start < Self.retention }
     }
 
-    /// Saturates at the largest count that clients can read as a signed integer.
+    /// Returns `a + b`, capped at the largest count that clients can read as a signed integer.
     private static func sum(_ a: UInt64, _ b: UInt64) -> UInt64 {
         let limit = UInt64(Int64.max)
         return min(min(a, limit) + min(b, limit), limit)

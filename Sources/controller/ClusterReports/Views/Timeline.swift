@@ -66,7 +66,7 @@ public struct EventEntry {
     var command: AuditedCommandView?
     /// The entry's decisions, oldest first.
     public var decisions: [Decision]
-    /// The top-level operation that all of these decisions belong to.
+    /// The top-level operation that all of the entry's decisions belong to, or `.none`.
     public var operation = OperationID.none
 
     public var at: UInt64 { command?.at ?? decisions.first?.at ?? 0 }
@@ -77,8 +77,9 @@ public struct EventEntry {
             ? "operation" : command != nil ? "command" : "\(decisions.first?.kind ?? .decision)"
     }
 
-    /// Whether a person changed something. Logins, refusals, and tables that clients create or drop
-    /// through a router do not count. kvctl identifies itself as `user@host`.
+    /// Whether the entry is a command by which a person changed something, without starting an operation. Logins,
+    /// refused commands, and tables that clients create or drop through a router do not count. People are recognized by
+    /// the caller: `console`, or `user@host` for kvctl.
     public var isChange: Bool {
         guard operation == .none, let command else { return false }
         return (command.caller == "console" || command.caller.contains("@"))
@@ -87,10 +88,10 @@ public struct EventEntry {
     }
 }
 
-/// A case-insensitive filter: an entry must contain all of these words.
+/// A case-insensitive filter for the event log. An entry matches if it contains every word of the search text.
 public struct EventSearch {
-    /// The most words in a search, since each is searched for in thousands of texts on the event
-    /// loop.
+    /// The most words in a search. The limit exists because each word is searched for in thousands of texts on the
+    /// event loop.
     private static let countMax = 8
     private static let bytesMax = 256
 
@@ -169,8 +170,8 @@ extension ClusterViews {
         return EventChanges(mentions, since: 0).names
     }
 
-    /// Returns `name` unless it is too long: it is searched for in thousands of texts on the event
-    /// loop.
+    /// Returns `name`, or throws if it is longer than `bytesMax`. The limit exists because the name is searched for in
+    /// thousands of texts on the event loop. `item` is the kind of object, for the error message.
     private func checked(
         _ name: String, of item: String, bytesMax: Int
     ) throws(DatabaseError) -> String {
@@ -181,7 +182,7 @@ extension ClusterViews {
         return name
     }
 
-    /// Refuses a subject that does not exist, unless past decisions or commands mention it.
+    /// Throws if `subject` does not exist and no past decision or command mentions it.
     public func checkKnown(
         _ subject: EventSubject?, _ commands: [AuditedCommandView]
     ) throws(DatabaseError) {
@@ -243,8 +244,8 @@ extension ClusterViews {
 
     // MARK: Entries
 
-    /// Returns the matching entries of the event log. With `steps`, each decision is a separate
-    /// entry.
+    /// Returns the event log entries about `subject` (all if it is nil) that have a time for which `isAsked` is true.
+    /// If `steps` is true, each decision is a separate entry instead of being grouped with its operation or command.
     public func entries(
         _ commands: [AuditedCommandView], about subject: EventSubject?, steps: Bool,
         where isAsked: (UInt64) -> Bool
@@ -265,7 +266,8 @@ extension ClusterViews {
         }
     }
 
-    /// Returns a table's groups, because their leader changes matter to its clients.
+    /// Returns the groups that hold shards of `subject`, or nil unless it is an existing table. The leader changes of
+    /// these groups are shown among the table's events, because they affect its clients.
     private func groupsOfTable(_ subject: EventSubject) -> Set<GroupID>? {
         guard case .table(let name) = subject,
             let table = controller.tables.elements.first(where: { $0.name == name })
@@ -303,7 +305,8 @@ extension ClusterViews {
 }
 
 extension EventEntry {
-    /// Returns the entries in time order. `root` maps an operation to its top-level parent.
+    /// Combines commands and decisions into event log entries, in time order. Unless `steps` is true, the decisions of
+    /// one operation or command share an entry. `root` maps an operation to its top-level parent.
     public static func list(
         _ datedEvents: DatedEvents, steps: Bool, root: (OperationID) -> OperationID
     ) -> [EventEntry] {

@@ -27,7 +27,7 @@ extension ClusterViews {
             })
     }
 
-    /// A line for `status` about a running upgrade, or nil if there is none.
+    /// The line that `kvctl status` shows about a format upgrade in progress; nil if none is running or it is on hold.
     public var upgradeStatusLine: String? {
         switch controller.formatUpgrade.phase(isHeld: controller.isUpgradeHeld) {
         case .done, .held: nil

@@ -14,7 +14,8 @@ extension TableVerificationView {
 }
 
 extension DataFindingsView {
-    /// Returns nil if the operation has found no defects.
+    /// Creates the view of the damaged keys and divergent shards that a verification or restore has found, or returns
+    /// nil if it has found none. Without `withLists`, it holds only their counts.
     init?(of record: OperationRecord, withLists: Bool) {
         guard let findings = record.verification?.findings ?? record.restore?.damage.findings,
             !findings.isEmpty

@@ -87,7 +87,8 @@ public struct APITokens: Sendable {
         accepted.insert(token, at: accepted.count { $0.name < token.name })
     }
 
-    /// Removes the token. Repeating this succeeds until the revocation is durable.
+    /// Removes the named token from `accepted`, or throws if there is no such token. Repeating the call succeeds until
+    /// the revocation is durable.
     mutating func revoke(_ name: String) throws(DatabaseError) {
         guard (accepted + stored).contains(where: { $0.name == name }) else {
             throw DatabaseError(

@@ -33,7 +33,7 @@ public struct IdempotencyKeys: Sendable {
     public static let countMax = 4_096
     public static let responseBytesMax = 8 << 10
     static let retentionMilliseconds: UInt64 = 24 * 3_600_000
-    /// The most expired keys that are deleted with each new one, so that the changes fit one etcd transaction.
+    /// The most expired keys that are deleted when a new key is reserved, so that the changes fit one etcd transaction.
     private static let purgeMax = 16
 
     /// The keys' records, oldest first, including changes that are not durable yet.
@@ -45,7 +45,8 @@ public struct IdempotencyKeys: Sendable {
 
     public subscript(key: String) -> IdempotencyRecord? { records.first { $0.key == key } }
 
-    /// Records a new key. Throws if the limit is reached, because evicting a key early would let its request run twice.
+    /// Records a new key, deletes some expired keys, and adds these changes to `transaction`. Throws if the key is in
+    /// use or `countMax` is reached, because evicting a key early would let its request run twice.
     mutating func reserve(
         _ key: String, fingerprint: Bytes, at wallClock: UInt64,
         in transaction: inout MetadataTransaction

@@ -4,14 +4,16 @@ import KVBase
 import QuorumCore
 import ShardCore
 
-/// A log that the data backup follows: that of a Raft group, or that of one replica of a quorum table.
+/// A log whose changes are uploaded to the data backup: a Raft group's log, or the log of one replica of a quorum
+/// table.
 struct BackedUpLog {
     /// The log's ID in the backup: `group` for a Raft group, or the replica's stream ID for a quorum table.
     var id: GroupID
     var group: GroupID
-    /// The node that appends log entries, if any.
+    /// The node that appends to the log: the group's serving leader, or the quorum replica's node. It is nil if there
+    /// is none.
     var writer: NodeID?
-    /// How far the log is committed, and when that was reported.
+    /// The log's last reported commit position, and when the report arrived; nil without a usable report.
     var reported: (commit: GroupBackup.Entry, at: Instant)?
 }
 
@@ -31,7 +33,8 @@ extension ClusterRecords: BackupCluster {
             DataBackup.lagMax.count + dataBackupInterval.count - UploadSchedule.intervalMin.count)
     }
 
-    /// Why nothing at all is backed up; nil while some node sends changes.
+    /// The error that explains why no data backup is being written: the format version is too low, or no node has a
+    /// backup destination. Otherwise nil.
     public var dataBackupObstacle: DatabaseError? {
         guard formatVersion >= .dataBackup else {
             return DatabaseError(
@@ -66,14 +69,15 @@ extension ClusterRecords: BackupCluster {
             + (secondsToCopy(shardBytes: most) ?? most / DataBackup.copyBytesPerSecondMin)
     }
 
-    /// Refuses operations on the data backup below its format version, because older controllers could not read
-    /// them.
+    /// Throws if the cluster's format version is too low for data backups, because older controllers could not read the
+    /// records of such operations.
     func expectDataBackups() throws(DatabaseError) {
         if formatVersion < .dataBackup, let obstacle = dataBackupObstacle { throw obstacle }
     }
 
-    /// Returns each Raft group's commit position from a leader's report received after `start`, and the groups without
-    /// one. Commands and reports share a connection, so a report includes the commands that ended before it.
+    /// Returns each Raft group's commit position from a leader's report received after `start`, and as `silent` the
+    /// groups without such a report. Commands and reports share a connection, so a report reflects the commands that
+    /// ended before it.
     public func commitPositions(reportedAfter start: Instant) -> (
         positions: [GroupID: (term: Term, index: LogIndex)], silent: Set<GroupID>
     ) {

@@ -4,7 +4,7 @@
 import KVBase
 import ShardCore
 
-/// Which node uploads a group's changes to the data backup, and its latest report.
+/// The upload state of one log in the data backup: which node uploads its changes, and that node's latest report.
 public struct GroupBackup: Sendable {
     /// The ID of the log in the backup. Each replica of a quorum group has its own log, called a *stream*.
     public let group: GroupID
@@ -13,18 +13,18 @@ public struct GroupBackup: Sendable {
     /// Whether this is the log of a quorum table's replica (a stream), and that replica is down or otherwise not
     /// uploading.
     public internal(set) var isAway = false
-    /// Whether this quorum replica is not uploading, but enough others of its group are that the backup misses no
-    /// writes.
+    /// Whether this is the log of a quorum table's replica that is not uploading, while enough other replicas of its
+    /// group are, so that the backup misses no writes.
     public internal(set) var isCoveredByOtherOwners = false
     /// For the log of a quorum table's replica: that replica's latest reported commit index and state, and when they
     /// arrived.
     var replica: (commit: LogIndex, isActive: Bool, at: Instant)?
     /// The uploading node, or `.none` if no node can upload at present.
     public internal(set) var node = NodeID.none
-    /// The sequence number of the current assignment of an uploading node, or 0 before the first. A higher one
-    /// supersedes it.
+    /// The sequence number of the current assignment of an uploading node, or 0 before the first. An assignment with a
+    /// higher number supersedes the current one.
     var number: UInt64 = 0
-    /// When the node received the upload assignment.
+    /// When the log was assigned to its current uploading node.
     var since = Instant.origin
     /// The uploading node's latest report, or nil until it has reported on this assignment.
     public internal(set) var report: UploadReport?
@@ -41,11 +41,12 @@ public struct GroupBackup: Sendable {
     /// The log index of the last reported gap in the uploaded changes. It is kept even if the group has nothing left to
     /// copy, since the affected keys may have moved to another group.
     public internal(set) var gap = LogIndex.none
-    /// A committed entry that had not been uploaded, and when that was observed.
+    /// A committed log entry whose upload is awaited, and since when; nil if no upload is outstanding. It is used to
+    /// detect lag that the uploading node does not report.
     var awaited: (entry: Entry, since: Instant)?
 
-    /// A position in the log. The term matters because a quorum recovery reuses uploaded indexes.
-    /// It is nil for a stream.
+    /// A position in the log. The term matters because a quorum recovery reuses uploaded indexes. The term is nil in
+    /// the log of a quorum table's replica.
     typealias Entry = (term: Term?, index: LogIndex)
 
     func hasStored(_ entry: Entry) -> Bool {
@@ -76,7 +77,7 @@ public struct BackupHole: Sendable {
     public var table: TableID
     /// The affected keys: routed keys of a table, or keys of a quorum replica's stream if `table` is a stream ID.
     public var range: KeyRange
-    /// The latest restorable time, or zero if there is none.
+    /// The latest time to which the key range can be restored, or zero if there is none.
     public var known: Sequencer
     /// Whether the missing changes are lost for good. Otherwise they may still arrive.
     public var isCut: Bool
@@ -99,34 +100,36 @@ public struct DataBackup: RecordOwner, Sendable {
     public static let lagMax = Nanoseconds.seconds(2)
     /// The longest time between the upload reports of a healthy node.
     static let silenceMax = Nanoseconds.milliseconds(600)
-    /// Normally the controller learns of an entry's upload within this time of its commit.
+    /// The time within which the controller normally learns that a committed entry was uploaded. A longer wait counts
+    /// as backup lag.
     static let waitMax = Nanoseconds.seconds(5)
     /// A group whose upload has been late for this long is reassigned to a node that keeps up.
     static let latePatience = Nanoseconds.seconds(10)
     /// How long to wait for changes missing from the backup before copying their key range again, in nanoseconds. It is
     /// long because groups catch up one by one after an outage.
     static let arrivalMax: UInt64 = 600_000_000_000
-    /// The copy rate assumed for estimates until one has been measured. Copies reach it under any client load.
+    /// The copy rate assumed for estimates until a rate has been measured. Copies are at least this fast under any
+    /// client load.
     static let copyBytesPerSecondMin: UInt64 = 8 << 20
-    /// How long a node that has become its group's leader keeps uploading, from its assignment, before a follower takes
-    /// over.
+    /// An uploading node that has become its group's leader is replaced by a follower once its assignment is this old.
     static let leaderPatience = Nanoseconds.seconds(5)
 
     public private(set) var records = SortedRecords<GroupID, GroupBackup>()
-    /// When uploads are next assigned.
+    /// When the controller next reviews which node uploads each log.
     var assignAt = Instant.origin
     var uploads = UploadSchedule()
     /// The number of assignments issued since this controller became active.
     private var issued: UInt64 = 0
 
-    /// Returns the next assignment number. It is above those of all earlier controllers, whose terms are lower.
+    /// Allocates the sequence number of a new upload assignment. The term is in its high bits, so it exceeds all
+    /// numbers that earlier controllers issued.
     mutating func takeNumber(in term: Term) -> UInt64 {
         issued += 1
         return term.rawValue << 32 | issued
     }
 
-    /// Starts to track the log with backup ID `group`, if it is new. `source` is its replication group, by default the
-    /// same.
+    /// Starts to track the log whose ID in the backup is `group`, unless it is tracked already. `source` is the log's
+    /// replication group; it defaults to `group`.
     mutating func add(_ group: GroupID, of source: GroupID? = nil, now: Instant) {
         guard records[group] == nil else { return }
         var backup = GroupBackup(group: group, source: source ?? group)
@@ -140,7 +143,8 @@ public struct DataBackup: RecordOwner, Sendable {
         records.update(id, body)
     }
 
-    /// Records a node's upload report, adopting an assignment that an earlier controller made.
+    /// Records a node's upload report. If the report has a higher assignment number, as one from an earlier controller
+    /// may, the node becomes the log's uploader. Reports of superseded assignments are ignored.
     mutating func observe(
         _ report: UploadReport, from node: NodeID, lagMax: Nanoseconds, now: Instant
     ) {

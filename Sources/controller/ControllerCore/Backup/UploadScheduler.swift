@@ -122,8 +122,8 @@ enum UploadScheduler {
         return now - max(lateSince, backup.since) >= patience
     }
 
-    /// Requests new copies of key ranges that cannot be restored up to the present, although their
-    /// group is being backed up.
+    /// Asks the uploading nodes for new full copies of the key ranges in `holes`, which cannot be restored up to the
+    /// present although their group is being backed up.
     static func renewPages(
         of holes: [BackupHole], _ cluster: ClusterRecords, _ outbox: inout Outbox
     ) {
@@ -154,9 +154,9 @@ enum UploadScheduler {
         }
     }
 
-    /// Returns whether to request a new full copy of a key range that cannot be restored. It first waits a while for
-    /// changes or running copies that may close the gap, but not indefinitely, since a busy group always has some
-    /// running.
+    /// Returns whether to request a new full copy of a key range that cannot be restored. If changes or running copies
+    /// may still close the gap, it is false for up to `DataBackup.arrivalMax`, but no longer, since a busy group always
+    /// has some copies running.
     private static func shouldRenew(
         _ hole: BackupHole, _ backup: GroupBackup, _ cluster: ClusterRecords
     ) -> Bool {

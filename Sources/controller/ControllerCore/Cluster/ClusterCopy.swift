@@ -21,7 +21,7 @@ public struct ClusterCopy: Hashable, Sendable {
         }
     }
 
-    /// The version of the encoding. A reader accepts no other version.
+    /// The version of the copy's binary encoding. The decoder rejects any other version.
     private static let form: UInt8 = 1
 
     /// The copy includes all records with these key prefixes.
@@ -48,13 +48,13 @@ public struct ClusterCopy: Hashable, Sendable {
     public var records: [MetadataRecord]
     /// The live nodes, in order of their IDs.
     public var members: [Member]
-    /// The rate of the most recent shard copy in bytes per second; nil if none was timed. Likewise for replica copies
-    /// below.
+    /// The rate of the most recent shard copy in bytes per second, or nil if none was timed. `replicaCopyRate` is the
+    /// same for replica copies.
     public var shardCopyRate: UInt64?
     public var replicaCopyRate: UInt64?
 
-    /// Copies the controller's state. `records` is the metadata, roughly as `controller` knows it, of which only the
-    /// records that `keys` and `prefixes` select are kept.
+    /// Takes a snapshot of the controller's state. `records` is the stored metadata, at roughly the controller's
+    /// revision. Only the records under `places` are kept, except those of quorum tables.
     public init(of controller: Controller, _ records: [MetadataRecord], now: Instant) {
         at = controller.records.wallClock(now)
         revision = controller.revision
@@ -163,7 +163,7 @@ extension ClusterRecords {
         return true
     }
 
-    /// Returns every connected node, with a heartbeat rebuilt from its latest reports.
+    /// Returns every live node that has reported, with a heartbeat rebuilt from its latest reports.
     fileprivate func members() -> [ClusterCopy.Member] {
         // For look-up only.
         var reported: [NodeID: (sizes: [ShardReport], loads: [ShardLoad], copies: [CopyReport])] =

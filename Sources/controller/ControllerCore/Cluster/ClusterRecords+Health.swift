@@ -5,7 +5,7 @@ import QuorumCore
 import ShardCore
 
 extension ClusterRecords {
-    /// Refuses to change the members of a group that cannot commit.
+    /// Throws unless the group is active and serving requests. A group that cannot commit cannot change its members.
     func checkServes(_ group: GroupStatus) throws(DatabaseError) {
         let id = group.record.id
         guard group.record.state == .active else {
@@ -16,7 +16,7 @@ extension ClusterRecords {
         throw DatabaseError(.unavailable, lackOfService(group) + " now; retry in a second")
     }
 
-    /// Refuses an operation that would wait forever because the group has no live majority.
+    /// Throws if the group has no live majority, because an operation on it would wait forever.
     func checkMajority(of group: GroupStatus) throws(DatabaseError) {
         let placements = group.record.placements
         let lost = placements.filter { nodes[$0.node]?.isLive != true }
@@ -29,14 +29,15 @@ extension ClusterRecords {
                 + "quorum; start \(names) first")
     }
 
-    /// Whether the group has no leader, and at most half of its nodes are not down. Only a quorum recovery helps then.
+    /// Whether the group has no leader, and at least half of its nodes are down. Only a quorum recovery helps then.
     func hasLostMajority(_ id: GroupID) -> Bool {
         guard let group = groups[id], !group.hasLeader else { return false }
         let placements = group.record.placements
         return placements.count { nodes[$0.node]?.health != .down } <= placements.count / 2
     }
 
-    /// Whether a quorum group's extra replica, which is still joining or only stores hints, is missing from its node.
+    /// Whether a quorum group's extra replica (a joining owner or a hint replica) was found missing when its node last
+    /// reconnected.
     func isLost(extra placement: Placement) -> Bool {
         nodes[placement.node]?.lostExtras.replicas.contains(placement.replica) == true
     }
@@ -62,7 +63,7 @@ extension ClusterRecords {
         }
     }
 
-    /// Followers that were declared lagging, in order of replicas.
+    /// The followers that the lag rule has declared lagging, in order of replica ID.
     public var lagging: [Lag] { rules.lag.declared }
 
     public func isLagging(_ replica: ReplicaID) -> Bool { rules.lag.isLagging(replica) }
@@ -83,10 +84,10 @@ extension ClusterRecords {
         rules.repair.wait.map { ($0.reason, $0.advice) }
     }
 
-    /// The nodes that repair waits for, in order of ids.
+    /// The nodes whose replacement automatic repair is delaying, each with the reason, in order of node ID.
     public var repairDelays: [RepairDelay] { rules.repair.delays }
 
-    /// Whether the leader of any of the node's groups still gets responses from it.
+    /// Whether the leader of any of the node's groups still gets responses from the node.
     public func isHeardByLeaders(_ id: NodeID) -> Bool { !placementsHeardByLeaders(on: id).isEmpty }
 
     /// Whether the group's replicas can be replaced: it has a live majority, and no recent search for a target node has
@@ -112,8 +113,9 @@ extension ClusterRecords {
         }?.record
     }
 
-    /// Whether an operation on replicas is stalled: it is paused, its group has no leader, its target is down, there
-    /// is no target, or it waits for the data backup. A stalled operation does not block others.
+    /// Whether an operation on replicas is stalled: it is paused, its group has no leader, its target node is down,
+    /// there is no target, or it waits for the data backup. A parent operation is stalled if all its open children are.
+    /// A stalled operation does not block others.
     func isHeldUp(_ status: OperationStatus) -> Bool {
         let record = status.record
         if operations.isHeldBack(record) { return true }

@@ -12,7 +12,8 @@ extension ClusterRecords {
         return clock.milliseconds + (now - clock.at).count / 1_000_000
     }
 
-    /// Returns the name of the table that a decision concerns, or an empty string.
+    /// Returns the name of the table that a decision about `shard` or `operation` concerns, or an empty string if there
+    /// is none.
     func tableName(_ shard: ShardID, _ operation: OperationID) -> String {
         let record = operations[operation]?.record
         // A restored table is hidden at first, and a drill's copy stays hidden.
@@ -22,8 +23,8 @@ extension ClusterRecords {
         return table.flatMap { tables[$0]?.name } ?? ""
     }
 
-    /// The operations whose records are durable. Only these are shown, since the ID of one that is never stored is
-    /// reused.
+    /// The operations whose records are durable. Only these are shown to operators, because the ID of an operation that
+    /// is never stored is reused.
     public var storedOperations: [OperationStatus] { operations.elements.filter(\.isStored) }
 
     public func storedOperation(_ id: OperationID) -> OperationStatus? {
@@ -70,8 +71,8 @@ extension ClusterRecords {
         return shard
     }
 
-    /// Returns the shards of dropped tables that the group has yet to remove. A permanently lost group never removes
-    /// them, so they are dropped with the group, and nodes that return delete its replicas.
+    /// Returns the shards of dropped tables that the group has yet to remove. If the group is permanently lost, these
+    /// shards are dropped with the group, and nodes that return delete their replicas of it.
     func droppedShards(of id: GroupID) -> [Shard] {
         tables.procedures.elements.filter { $0.isDrop && $0.phase == .commanding }
             .flatMap { $0.shards.filter { $0.group == id } }
@@ -86,18 +87,20 @@ extension ClusterRecords {
     }
 
     /// Returns how many groups to create when a kind of group is first needed. Shards cannot move between quorum
-    /// groups, so there is at least one of those per node, to spread the load.
+    /// groups, so at least one quorum group per eligible node is created, to spread the load.
     func groupsFormed(of kind: GroupKind) -> Int {
         let eligible = kind.isRaftGroup ? 0 : nodes.elements.count(where: \.isEligible)
         return max(1, settings.groupsInitial, eligible)
     }
 
-    /// Whether a node has a hint replica, which may keep writes for other replicas.
+    /// Whether the node hosts a quorum group's replica that is not an owner: a hint replica, which keeps writes for
+    /// unavailable replicas, or a joining owner.
     public func hasHintReplica(_ node: NodeID) -> Bool {
         groups.elements.contains { group in group.stored.others.contains { $0.node == node } }
     }
 
-    /// Returns updated records for the shards whose hint replicas differ from the group's.
+    /// Returns updated placement records for the group's shards whose list of hint replicas differs from the group's
+    /// list. Shards whose placement is still changing are skipped.
     func lateShards(of group: GroupRecord) -> [OwnerRecord] {
         let wanted = group.hintReplicas
         return owners.of(group.group.id).filter {
@@ -108,8 +111,8 @@ extension ClusterRecords {
     /// The number of distinct machines on which nodes were seen.
     public var machineCount: Int { Set(nodes.elements.compactMap(\.machine)).count }
 
-    /// Returns an error if the node is receiving a replica or has been chosen for one, although it may still look
-    /// empty.
+    /// Returns an error if the node is receiving a replica or has been chosen for one, and otherwise nil. Such a node
+    /// may still look empty.
     func arrival(at node: NodeStatus) -> DatabaseError? {
         let (id, name) = (node.record.id, node.record.name)
         let coming = operations.open.first {
@@ -133,7 +136,8 @@ extension ClusterRecords {
             : nil
     }
 
-    /// The oldest recovery point that a running restore or drill reads. The backup must keep what it needs.
+    /// The oldest recovery point that a running restore or drill reads, or nil. The backup must keep the objects needed
+    /// to restore this point.
     public var oldestRecoveryPointInUse: Sequencer? {
         operations.open.compactMap { $0.record.restore }.flatMap { work in
             work.restorePoints.isEmpty
@@ -141,7 +145,8 @@ extension ClusterRecords {
         }.filter { $0 != .zero }.min()
     }
 
-    /// Returns how often the refusal that this decision logged has recurred since.
+    /// Returns how often the refusal logged as decision number `decision` has recurred since, or 0 if the decision is
+    /// not a remembered refusal.
     public func repeats(of decision: UInt64) -> Int {
         refusals.list.first { $0.decision == decision }?.repeats ?? 0
     }
@@ -172,7 +177,7 @@ extension ClusterRecords {
         return places.min { rank($0) < rank($1) }
     }
 
-    /// The balancer, whose smoothed loads and budget the reports show.
+    /// The load balancer's state, from which reports read the smoothed loads and the used copy budget.
     public var balancer: Balancer { rules.balancing.balancer }
 
     /// The nodes that stay overloaded, busiest first, except those whose load is governed by an explicit `split.rate`.

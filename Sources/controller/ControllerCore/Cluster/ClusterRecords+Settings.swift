@@ -7,7 +7,7 @@ extension ClusterRecords {
     /// Every setting that can be changed at run time.
     public var configuration: [SettingStatus] { runtime.list }
 
-    /// The setting `cluster.name`, or the start of the cluster id.
+    /// The setting `cluster.name` or, if it is not set, the first 8 hex digits of the cluster ID.
     public var clusterName: String {
         runtime[.clusterName] == 0 ? String(hex(clusterID).prefix(8)) : runtime.text(.clusterName)
     }
@@ -15,12 +15,14 @@ extension ClusterRecords {
     /// The retention period of the data backup.
     public var dataBackupKeep: Nanoseconds { runtime.time(.dataBackupKeep) }
 
-    /// The setting `copy.rate` in bytes per second; nil while it is off, or while some nodes may not know it.
+    /// The setting `copy.rate` in bytes per second; nil if it is off, or if the cluster's format version is too low for
+    /// it.
     public var copyRateLimit: UInt64? {
         formatVersion >= .copyRateLimit ? runtime.explicit(.copyRate) : nil
     }
 
-    /// The settings `program.time` and `program.memory`; nil at their defaults, or while some nodes may not know them.
+    /// The settings `program.time` and `program.memory`; nil if both have their defaults, or if the cluster's format
+    /// version is too low for them.
     public var programLimits: ProgramLimits? {
         let limits = ProgramLimits(
             cpuTime: runtime.time(.programTime), memoryBytes: Int(runtime[.programMemory]))
@@ -38,8 +40,8 @@ extension ClusterRecords {
 
     public func mode(of rule: RuleName) -> RuleMode { runtime.mode(rule) }
 
-    /// Loads the stored settings. A setting that this release does not know or allow keeps its default, and the result
-    /// has a message about it for the decision log.
+    /// Loads the stored runtime settings. A setting that this release does not know or allow keeps its default. Returns
+    /// a message for the decision log about each such setting.
     mutating func adopt(_ settings: [(name: String, value: String)]) -> [String] {
         var objections: [String] = []
         var left = settings
@@ -61,13 +63,14 @@ extension ClusterRecords {
         return objections
     }
 
-    /// Bytes that decisions about load may copy per hour.
+    /// The bytes that load balancing may copy per hour (`balance.budget`).
     public var balanceBudget: UInt64 { runtime[.balanceBudget] }
 
-    /// The finalized format version. No record of a higher version is stored.
+    /// The cluster's finalized format version. Nothing is stored in the format of a higher version.
     public var formatVersion: FormatVersion { formatUpgrade.formatVersion }
 
-    /// Refuses a request below `version`. `features` is a plural, such as "quotas".
+    /// Throws `.refused` if the cluster's format version is below `version`. `features` names what needs that version
+    /// in the error message, as a plural such as "quotas".
     func requireFormatVersion(_ version: FormatVersion, for features: String) throws(DatabaseError)
     {
         guard formatVersion < version else { return }
@@ -77,13 +80,13 @@ extension ClusterRecords {
                 + "\(formatVersion.rawValue): see kvctl upgrade status")
     }
 
-    /// Whether an operator holds the upgrade, even if that setting is not durable yet.
+    /// Whether an operator has put the format upgrade on hold, even if that setting is not durable yet.
     public var isUpgradeHeld: Bool { configured[.upgradeHold] != 0 }
 
     /// How long all daemons must support the next format version before it is finalized.
     public var upgradeWait: Nanoseconds { runtime.time(.upgradeAfter) }
 
-    /// All daemons that must support a format before it is written, in upgrade order.
+    /// All daemons that must support a format version before it is used, in upgrade order: controllers, nodes, routers.
     public var daemons: [FormatUpgrade.Daemon] {
         otherDaemons.filter { $0.kind == .controller }
             + nodes.elements.filter { !$0.isSuperseded }.map { node in

@@ -4,17 +4,18 @@ import KVBase
 import ShardCore
 
 extension ClusterRecords {
-    /// The last measured size of a group's shards, including former copies that it still holds.
+    /// Returns the last measured size of the group's shards, plus the copies of other groups' shards that it holds
+    /// during or after a move.
     public func bytes(of group: GroupID) -> UInt64 {
         var total = shards.bytes(in: group)
         addUpFormer { if $0 == group { total += $1 } }
         return total
     }
 
-    /// Estimates the bytes that a new replica of the group must copy. If the group was never
-    /// measured, as when its leader and the controller were lost together, it is charged with all
-    /// space on its disks that measured groups do not explain. It counts at least as an average
-    /// group there, because records can be larger than their size on disk.
+    /// Estimates the bytes that a new replica of the group must copy. If the group was never measured, as when its
+    /// leader and the controller were lost together, the estimate is the data on one of its disks that measured groups
+    /// do not account for. It is then at least the average size of a group on that disk, because records can be larger
+    /// than their size on disk.
     func bytesToCopy(of id: GroupID) -> UInt64 {
         guard let group = groups[id], !shards.isCounted(id) else { return bytes(of: id) }
         let parts = group.record.placements.indices.compactMap { index -> UInt64? in
@@ -45,8 +46,8 @@ extension ClusterRecords {
         return totals
     }
 
-    /// Calls `take` with the group and size of each copy of a shard that another group owns: the copies that moves have
-    /// left behind, and those of moves in progress.
+    /// Calls `take` with the holding group and the size of each shard copy that is kept outside the shard's owning
+    /// group: copies that finished moves have left behind, and copies of moves in progress.
     private func addUpFormer(_ take: (GroupID, UInt64) -> Void) {
         for status in pendingDeletions.former.elements {
             take(status.record.group, status.record.bytes)
@@ -67,7 +68,8 @@ extension ClusterRecords {
         return work.isReversed ? work.target : nil
     }
 
-    /// The bytes that a move or a restore is expected to copy in all; 0 if unknown. The copy may exceed them.
+    /// Returns the total bytes that a shard move or a restore is expected to copy, or 0 if unknown. The actual copy may
+    /// be larger.
     public func expectedBytes(of status: OperationStatus) -> UInt64 {
         let copied = status.copied
         if let restore = status.record.restore {
@@ -82,17 +84,20 @@ extension ClusterRecords {
         return shards.size(of: work.moving)?.bytes ?? work.bytes
     }
 
-    /// About how many seconds it takes to copy and verify a shard's records; nil when no copy was timed.
+    /// Estimates the seconds needed to copy and verify a shard of this size. Returns nil if no copy has been timed and
+    /// `copy.rate` is not set.
     public func secondsToCopy(shardBytes: UInt64) -> UInt64? {
         operations.rates.seconds(toMove: shardBytes, limit: copyRateLimit)
     }
 
-    /// Estimates the seconds needed to copy the new replicas of these plans.
+    /// Estimates the seconds needed to copy the new replicas of these plans. Returns nil if no replica copy has been
+    /// timed.
     public func secondsToCopy(replicas plans: [Replacement]) -> UInt64? {
         operations.rates.seconds(toCopyReplicas: plans, parallelMax: runtime[.replacementsMax])
     }
 
-    /// Estimates the seconds needed to restore a table.
+    /// Estimates the seconds needed to restore, verify and back up a table of this size. Returns nil if no restore or
+    /// shard copy has been timed.
     public func secondsToRestore(bytes: UInt64) -> UInt64? {
         operations.rates.seconds(toRestore: bytes)
     }

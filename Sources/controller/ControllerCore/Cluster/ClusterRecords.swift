@@ -1,17 +1,19 @@
 import KVBase
 import ShardCore
 
-/// What the controller knows about the cluster: the stored records, and the latest reports of the nodes. It
-/// answers questions and decides nothing. Parts change it, while rules, planners and machines only read it.
+/// What the controller knows about the cluster: the stored records, and the latest reports of the nodes. It answers
+/// queries and makes no decisions. The controller's components change it, while rules, planners and operation state
+/// machines only read it.
 ///
-/// No copy may be kept while the controller handles an event, or the next write would copy whole collections.
+/// No copy of this value may be kept while the controller handles an event, or the next write would copy whole
+/// collections.
 public struct ClusterRecords: ClusterView, Sendable {
     /// The cluster's ID, which was chosen at random when the cluster was created.
     public let clusterID: UInt64
     /// When the metadata was last restored, in milliseconds since 1970; 0 for never.
     public let restoredAt: UInt64
     public let settings: ControllerSettings
-    /// The stored runtime settings.
+    /// The runtime settings that are durable and in effect.
     var runtime: RuntimeSettings
     /// The runtime settings including the changes that are not durable yet.
     var configured: RuntimeSettings
@@ -26,7 +28,7 @@ public struct ClusterRecords: ClusterView, Sendable {
     var clock: (at: Instant, milliseconds: UInt64)?
 
     public internal(set) var nodes = Nodes()
-    /// Nodes that announced their shutdown and have not returned. Unlike in maintenance, they count as down.
+    /// The nodes that announced their shutdown and have not returned. Unlike nodes in maintenance, they count as down.
     var cleanStops: NodeTimers
     /// The controllers and routers, as the runtime last reported them.
     var otherDaemons: [FormatUpgrade.Daemon] = []
@@ -42,7 +44,7 @@ public struct ClusterRecords: ClusterView, Sendable {
     var prices = PriceEstimate()
 
     var operations: Operations
-    /// The operation records that are on their way to the store, oldest first.
+    /// The operation records that have been sent to the metadata store but are not durable yet, oldest first.
     var storingOperations: [OperationRecord] = []
     public internal(set) var pendingDeletions: PendingDeletions
     public internal(set) var dataBackup = DataBackup()
@@ -51,7 +53,8 @@ public struct ClusterRecords: ClusterView, Sendable {
     /// The state of the rules, which includes what they have concluded, such as which replicas lag.
     var rules = RuleSet()
     var refusals = Refusals()
-    /// The newest entry that an earlier controller logged about a prediction of the balancer, or about its outcome.
+    /// The newest decision that an earlier controller logged with a load balancing prediction or its verdict, or nil if
+    /// there is none.
     let inheritedCheck: Decision?
 
     /// Loads the stored records, except the runtime settings, which the caller passes to `adopt`. `clusterCandidate`
@@ -99,7 +102,7 @@ public struct ClusterRecords: ClusterView, Sendable {
 
     public var proceduresInFlight: Int { tables.procedures.count }
 
-    /// Returns whether a matching operation record is on its way to the store.
+    /// Returns whether a matching operation record has been sent to the metadata store but is not durable yet.
     func isStoring(_ matches: (OperationRecord) -> Bool) -> Bool {
         storingOperations.contains(where: matches)
     }

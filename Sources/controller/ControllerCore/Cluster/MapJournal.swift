@@ -46,7 +46,7 @@ struct MapJournal: Sendable {
 }
 
 extension ClusterRecords {
-    /// Passes the whole map to `take`, in pieces that fit into frames.
+    /// Passes the whole cluster map to `take`, as a series of updates that each fit into one network frame.
     func wholeMap(_ scope: MapScope, at revision: Revision, _ take: (MapUpdate) -> Void) {
         var pieces = MapPieces(to: revision)
         for node in nodes.elements { pieces.add(.node(node.record), take) }

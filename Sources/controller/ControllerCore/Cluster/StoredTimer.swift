@@ -1,13 +1,13 @@
 import KVBase
 
-/// A timer that survives a failover. Its start is stored as wall-clock milliseconds since 1970, and
-/// the caller stores the changes.
+/// A timer that survives a controller failover, because its start is stored in the metadata as wall-clock milliseconds
+/// since 1970. The caller must store its `creation` and `deletion`.
 struct StoredTimer: Sendable {
-    /// The present time, by both clocks.
+    /// The current time on the monotonic clock and on the wall clock.
     struct Reading: Sendable {
         var now: Instant
-        /// The wall clock in milliseconds since 1970. It is nil if that is unknown or the format
-        /// version stores no timers, and a timer then ends with its controller.
+        /// The wall clock in milliseconds since 1970. It is nil if the time is unknown or the format version stores no
+        /// timers; a timer started then is not stored, and does not survive a failover.
         var wallClock: UInt64?
     }
 
@@ -48,7 +48,7 @@ struct StoredTimer: Sendable {
         return max(known, .milliseconds(min(passed, .max / 1_000_000)))
     }
 
-    /// The part of the age that passed before this controller knew of the timer.
+    /// Returns how long the timer had run before this controller learned of it.
     func inheritedAge(at time: Reading) -> Nanoseconds { age(at: time) - (time.now - knownSince) }
 }
 

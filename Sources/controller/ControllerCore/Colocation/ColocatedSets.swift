@@ -4,22 +4,24 @@ import ShardCore
 /// Indexes the sets of colocated tables, whose shards must stay in one group (docs/internals/rules.md#colocation). A
 /// method that changes sets only returns the table records to store; they take effect when passed to `update`.
 public struct ColocatedSets: Sendable {
-    /// The tables of each set, in order of ID. Keys are only looked up.
+    /// The tables of each colocated set in order of ID, keyed by set number. The dictionary's iteration order is never
+    /// used.
     private var members: [UInt32: [TableID]] = [:]
     private var tables = SortedRecords<TableID, Table>()
     /// The tables whose shards must be moved back into one group with their set, in order of ID.
     private var separated: [TableID] = []
     /// The highest set number in use, including those of tables that are still being restored.
     private var highestSet: UInt32 = 0
-    /// The sets of restored tables whose first record is not stored yet. Its iteration order is never used.
+    /// The set number and group reserved for each table that is being restored and whose record is not stored yet. The
+    /// dictionary's iteration order is never used.
     private var reservations: [TableID: (set: UInt32, group: GroupID?)] = [:]
 
     var unusedSet: UInt32 { highestSet + 1 }
 
     func reservation(of id: TableID) -> (set: UInt32, group: GroupID?)? { reservations[id] }
 
-    /// Registers a restored table in its set before its record is stored, so that the other members
-    /// can find it. `group` is nil if the table spans several groups.
+    /// Registers a table that is being restored in its colocated set before its record is stored, so that other tables
+    /// restored into the set can find it. `group` is nil if the table spans several groups.
     mutating func reserve(_ table: Table, in group: GroupID?) {
         guard let set = table.colocation?.set else { return }
         reservations[table.id] = (set, group)
@@ -31,7 +33,8 @@ public struct ColocatedSets: Sendable {
         members(with: id).contains { $0.colocation?.isDisplaced == true }
     }
 
-    /// The tables that stay with this one, itself included. Empty if it is in no set.
+    /// Returns the tables that are colocated with table `id`, including that table. The result is empty if it is in no
+    /// set.
     public func members(with id: TableID) -> [Table] {
         memberIDs(with: id).compactMap { tables[$0] }
     }
@@ -77,8 +80,9 @@ public struct ColocatedSets: Sendable {
 
     // MARK: Changes
 
-    /// Returns the table records that change when these tables and their sets are merged into one set. `mark` edits the
-    /// colocation of each of `joined`. Those that were in no set record `client` as the cause.
+    /// Returns the table records that change when the tables `joined` and their colocated sets are merged into one set.
+    /// `mark` edits the colocation of each table in `joined`. A table that was in no set records `client` as the cause
+    /// of its colocation.
     func joining(_ joined: [Table], client: String, mark: (inout Colocation) -> Void) -> [Table] {
         // The largest set keeps its number, so that the fewest records change.
         let largest = joined.max { memberIDs(with: $0.id).count < memberIDs(with: $1.id).count }

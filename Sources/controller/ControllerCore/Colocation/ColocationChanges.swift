@@ -13,11 +13,13 @@ enum ColocationChanges {
     /// For this long after an operator releases a table from colocation, routers' reports of its transactions are
     /// ignored. They may predate the release, and must not undo it.
     private static let reportDelayMax = Nanoseconds.seconds(3)
-    /// The most log entries for one router report, which may name hundreds of tables and would displace other entries.
+    /// The most event log entries written for one router report of transactions. A report may name hundreds of tables,
+    /// and would otherwise displace other entries.
     private static let decisionsPerReportMax = 4
 
-    /// Colocates the tables that a router saw in one transaction (a link). If a rule had put their shards into
-    /// different groups, `ReunionRule` moves them back.
+    /// Colocates the tables of each link, which is a pair of shards that a router saw in one transaction. If a rule had
+    /// put the shards into different groups, `ReunionRule` moves them back; shards that were separated otherwise are
+    /// ignored, unless their tables are declared colocated.
     static func observe(
         _ links: [TransactionLink], _ cluster: inout ClusterRecords, _ outbox: inout Outbox
     ) {
@@ -117,8 +119,8 @@ enum ColocationChanges {
         storeColocation(of: records, then: .nothing, &outbox)
     }
 
-    /// Whether a running swap includes this table or one colocated with it. A swap stores copies of the table records
-    /// that it made at its start, so these must not change meanwhile.
+    /// Whether a running table swap includes table `id` or a table colocated with it. A swap stores copies of the table
+    /// records that it made at its start, so the records must not change meanwhile.
     private static func isSwapping(setOf id: TableID, _ cluster: ClusterRecords) -> Bool {
         let set = cluster.tables.colocated.set(of: id)
         return cluster.operations.open.contains { status in
@@ -128,8 +130,9 @@ enum ColocationChanges {
         }
     }
 
-    /// Applies and publishes the table's record before it is durable, so that a drop or swap that begins meanwhile
-    /// copies the new record. If the store fails, the next controller sends its own map, and routers report again.
+    /// Applies the table's new record in memory and publishes it before it is durable, so that a drop or swap that
+    /// begins meanwhile copies the new record. If storing it fails, the next controller sends its own map, and routers
+    /// report the transactions again.
     private static func keepColocation(
         of table: Table, _ cluster: inout ClusterRecords, _ outbox: inout Outbox
     ) {

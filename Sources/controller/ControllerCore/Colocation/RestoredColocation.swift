@@ -5,19 +5,22 @@ import ShardCore
 /// found by name, because the set numbers in a backup may mean other tables in this cluster. The
 /// first member to be restored chooses the number and the group.
 struct RestoredColocation {
-    /// The colocation to store. It is nil for a copy under another name, because colocation belongs to the name.
+    /// The colocation to store with the restored table. It is nil if the table is restored under another name, because
+    /// colocation belongs to the name.
     let colocation: Colocation?
-    /// The size of the table and of the partners that are restored with it.
+    /// The size in bytes of the table plus the colocated tables that are restored with it.
     let bytes: UInt64
-    /// The partners that exist or are being restored. For a copy, this is the original table.
+    /// The other tables of the colocated set that exist or are being restored. If the table is restored under another
+    /// name, this holds the original table instead.
     let presentPartners: [TableID]
     /// Whether the colocated tables must share one group. They need not if no operator declared the colocation and they
     /// span several groups, or did so in the backup.
     let needsOneGroup: Bool
-    /// The group of the partners or, for a copy, of the table that it may be swapped with.
+    /// The group to restore into: the group of the other colocated tables or, for a restore under another name, of the
+    /// original table, with which the copy may be swapped. It is nil if none of them is in a single group.
     private(set) var preferredGroup: GroupID?
 
-    /// Fails if the table was not colocated.
+    /// Determines the colocation for the restore `wanted`. Returns nil if the table was not colocated in the backup.
     init?(_ wanted: RestoreRequest, _ tables: Tables, _ shards: Shards) {
         guard var former = wanted.source.colocation else { return nil }
         let partners = wanted.setMembers.filter { $0 != wanted.source.name }

@@ -3,17 +3,18 @@
 import KVBase
 
 enum Reunion {
-    /// A shard of the set.
+    /// A shard of a set of colocated tables, with its current and original groups.
     struct Part {
         var shard: ShardID
         var group: GroupID
-        /// The groups that held the shard before rules moved it. Shards that share one of them belong together.
+        /// The groups that held the shard before rules moved it. Shards that have one of these groups in common must be
+        /// moved back into one group.
         var homes: [GroupID]
         var bytes: UInt64
     }
 
-    /// Returns the next move that reunites the set, or nil once all shards with one original group
-    /// are together. Other shards of the set in a group move along, as transactions may use them
+    /// Returns the next shard move that reunites a colocated set, or nil once all shards with the same original group
+    /// are in one group again. The set's other shards in an affected group move too, because transactions may use them
     /// together.
     static func nextMove(among parts: [Part]) -> (shard: ShardID, to: GroupID)? {
         // For look-up only.
@@ -37,7 +38,8 @@ enum Reunion {
         return next.map { ($0.shard, target) }
     }
 
-    /// The parts that share an original or current group with `first`, directly or through others.
+    /// Returns the shards in `parts` that have an original or current group in common with `first`, directly or through
+    /// other shards.
     private static func connected(to first: Part, among parts: [Part]) -> [Part] {
         var found = [first]
         while true {

@@ -7,7 +7,7 @@ struct ReunionRule: Rule {
     /// The most colocated sets that one evaluation examines, because examining a set scans all shards.
     private static let setsPerEvaluation = 4
 
-    /// The table whose set was examined last.
+    /// The table whose colocated set was examined last. The next evaluation continues after it.
     private var cursor = TableID.none
 
     mutating func evaluate(_ cluster: any ClusterView) -> [Proposal] {

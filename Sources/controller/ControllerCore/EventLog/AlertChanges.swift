@@ -16,7 +16,7 @@ public struct Alert: Hashable, Sendable {
 }
 
 struct AlertChanges: Sendable {
-    /// The most alerts that are tracked. Further ones are not logged until some resolve.
+    /// The most firing alerts that are tracked. Further alerts are not logged until some resolve.
     private static let countMax = 200
 
     /// The firing alerts, each with the number of the decision that logged it. Its iteration order is never used.
@@ -37,7 +37,8 @@ struct AlertChanges: Sendable {
         }
     }
 
-    /// Returns the alerts that began or stopped firing, in order. The caller logs them as entries `next`, `next` + 1...
+    /// Returns the alerts that began or stopped firing, in order, and records them as logged. The caller must log them
+    /// as consecutive entries, starting at number `next`.
     mutating func changesToLog(of alerts: [Alert], next: UInt64) -> [FindingChanges.News] {
         var news: [FindingChanges.News] = []
         for alert in alerts {

@@ -21,8 +21,9 @@ struct DaemonChanges: Sendable {
     /// The state of each daemon. It is used only for look-up, so its order does not matter.
     private var known: [Key: Known] = [:]
 
-    /// Returns a message for each daemon that connected, disconnected or changed version. `daemons` must list all.
-    /// While they reconnect to a newly active controller (`isSettling`), changes are recorded without a message.
+    /// Returns a log message for each daemon that connected, disconnected or changed version, rate-limited per daemon.
+    /// `daemons` must list all controllers and routers. While they reconnect to a newly active controller
+    /// (`isSettling`), changes are recorded without a message.
     mutating func changesToLog(
         of daemons: [FormatUpgrade.Daemon], isSettling: Bool, now: Instant
     ) -> [String] {

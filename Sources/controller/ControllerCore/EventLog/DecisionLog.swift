@@ -5,7 +5,7 @@ import BalanceCore
 import KVBase
 
 struct DecisionLog: Sendable {
-    /// Decisions kept; the oldest go first.
+    /// The most decisions that are retained. The oldest are deleted first.
     private static let countMax = 5_000
 
     /// The decisions that are stored or being stored, oldest first.
@@ -14,7 +14,8 @@ struct DecisionLog: Sendable {
     private var storedNumber: UInt64
     /// The decisions that are not part of a transaction yet.
     private var new: [Decision] = []
-    /// The number of the audit log entry whose request causes the current decisions, or 0.
+    /// The audit log entry number of the operator command that is being handled, to which new decisions are attributed;
+    /// 0 if there is none.
     var command: UInt64 = 0
     private(set) var auditHead: AuditHead
     /// How many of the balancer's predictions got each verdict since this controller became active.
@@ -44,7 +45,7 @@ struct DecisionLog: Sendable {
 
     mutating func recordStored(_ number: UInt64) { storedNumber = max(storedNumber, number) }
 
-    /// Adds the new decisions to the transaction.
+    /// Adds the queued decisions to `transaction`, along with the deletion of the oldest decisions beyond `countMax`.
     mutating func write(into transaction: inout MetadataTransaction) {
         for decision in new {
             transaction.put(StoreKey.decision(decision.number)) { decision.encode(into: &$0) }

@@ -1,20 +1,22 @@
 import KVBase
 
-/// Logs daemons that join or leave, and findings and alerts, once they are stable.
+/// Writes event log entries when controllers and routers join or leave, when alerts fire or resolve, and when findings
+/// have appeared or disappeared for long enough.
 struct EventRecorder: Sendable {
     private var daemonChanges = DaemonChanges()
     private var findingChanges: FindingChanges
     private var alertChanges: AlertChanges
 
-    /// `decisions` is the log that earlier controllers left.
+    /// Resumes from `decisions`, the log that earlier controllers left, so that no finding or alert is logged twice.
     init(_ decisions: [Decision]) {
         findingChanges = FindingChanges(decisions)
         alertChanges = AlertChanges(decisions)
     }
 
-    /// Daemons reconnect to a newly active controller within this time.
+    /// The time after a takeover in which daemons reconnect to the newly active controller. Their changes are not
+    /// logged during it.
     private static let settling = Nanoseconds.seconds(10)
-    /// The most names that one log entry lists.
+    /// The most daemon changes that one log entry lists.
     private static let namesMax = 8
 
     /// Logs changes among the controllers and routers. `daemons` must list all of them.

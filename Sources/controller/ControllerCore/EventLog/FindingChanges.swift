@@ -19,7 +19,7 @@ public struct ObservedFinding: Hashable, Sendable {
 struct FindingChanges: Sendable {
     enum News: Hashable, Sendable {
         case found(ClusterEvent, EventLinks?)
-        /// A finding was resolved. The number is that of the log entry that reported it.
+        /// A finding or alert was resolved. `loggedAs` is the number of the log entry that reported it.
         case resolved(ClusterEvent, EventLinks?, loggedAs: UInt64)
     }
 
@@ -34,7 +34,7 @@ struct FindingChanges: Sendable {
         var links: EventLinks?
         var code: String
         var text: String
-        /// Whether the finding is currently present, and since when it has been in that state.
+        /// Whether the finding is currently present. `since` is when that last changed.
         var isPresent = true
         var since: Instant
         /// The number of the decision that logged the finding, or 0 if none has.
@@ -47,10 +47,10 @@ struct FindingChanges: Sendable {
     private static let patience = Nanoseconds.seconds(10)
     /// A resolved finding and its recurrence count are forgotten after this time.
     private static let memory = Nanoseconds.seconds(1_800)
-    /// The most findings of one code that are logged at a time. A rack failure causes thousands.
+    /// The most findings of one code that are logged as unresolved at the same time. A rack failure causes thousands.
     private static let countMax = 8
-    /// The most findings of one code that are tracked. It includes resolved ones, so that a stream
-    /// of new findings cannot flood the log.
+    /// The most findings of one code that are tracked. Resolved findings count too, so that a stream of new findings
+    /// cannot flood the log.
     private static let rememberedMax = 32
 
     private var known: [Known] = []
@@ -98,7 +98,7 @@ struct FindingChanges: Sendable {
             }
             let (open, all) = counts[finding.code] ?? (0, 0)
             if let index = indexes[identity] {
-                // The resolution repeats what was logged.
+                // Once logged, the text stays, so that the entry for the resolution repeats it.
                 if found.insert(index).inserted, known[index].loggedAs == 0 {
                     known[index].text = text
                     known[index].links = finding.links

@@ -5,11 +5,11 @@ import KVBase
 
 /// The previous leader of a group.
 struct FormerLeader: Sendable {
-    /// `.none` if this controller does not know the former leader.
+    /// The former leader's node, or `.none` if this controller does not know it.
     var node: NodeID
     /// When the former leader was last heard from.
     var since: Instant
-    /// Why it lost the leadership, or empty for a normal transfer.
+    /// Why the former leader lost the leadership, or empty for a normal transfer.
     var reason: String
     /// Whether the controller or an operator asked the leader to hand over.
     var isPlanned = false
@@ -17,7 +17,7 @@ struct FormerLeader: Sendable {
 
 struct LeaderChange: Hashable, Sendable {
     var group: GroupID
-    /// `.none` if this controller does not know the former leader.
+    /// The former leader's node, or `.none` if this controller does not know it.
     var from: NodeID
     var to: NodeID
     var reason: String
@@ -29,7 +29,8 @@ struct LeaderChange: Hashable, Sendable {
 }
 
 struct LeaderChanges: Sendable {
-    /// Related leader changes arrive within this time of each other.
+    /// Leader changes are logged once no further change has arrived for this long, so that related changes share an
+    /// entry.
     private static let quiet = Nanoseconds.seconds(1)
     private static let patience = Nanoseconds.seconds(5)
 
@@ -39,11 +40,13 @@ struct LeaderChanges: Sendable {
     private var lastAt = Instant.origin
     private var throttle = LogThrottle(longest: .seconds(30))
 
-    /// Records that a group has a new leader.
+    /// Queues a group's leader change for logging. A repeated change in the same group may be merged into the queued
+    /// one.
     mutating func record(_ change: LeaderChange, now: Instant) {
         if changes.isEmpty { firstAt = now }
         lastAt = now
-        // Successive failures are one event, but a handover neither hides nor borrows another reason.
+        // Successive failures are merged into one change, but a planned transfer is merged only with a change of the
+        // same reason.
         if let known = changes.lastIndex(where: { $0.group == change.group }),
             changes[known].reason == change.reason
                 || !(changes[known].isPlanned || changes[known].reason.isEmpty || change.isPlanned)
@@ -56,7 +59,8 @@ struct LeaderChanges: Sendable {
         }
     }
 
-    /// Returns the changes to log now, grouped by former leader, reason and time, or none while more may come.
+    /// Removes and returns the queued leader changes, as one list per log entry, grouped by former leader, reason and
+    /// time. Returns none while related changes may still arrive or logging is throttled.
     mutating func takeSettled(now: Instant) -> [[LeaderChange]] {
         guard !changes.isEmpty, throttle.allows(now),
             now - lastAt >= Self.quiet || now - firstAt >= Self.patience

@@ -13,7 +13,8 @@ struct LogThrottle: Sendable {
 
     func allows(_ now: Instant) -> Bool { reportedAt.map { now - $0 >= pause } ?? true }
 
-    /// Records that the entry was logged now.
+    /// Records that the entry was logged now, and doubles the pause before the next one, up to `longest`. After a long
+    /// quiet time, the pause starts again at one second.
     mutating func recordEntry(_ now: Instant) {
         let wasCalm = reportedAt.map { now - $0 >= longest * 2 } ?? true
         pause = wasCalm ? Self.shortest : min(pause * 2, longest)

@@ -13,7 +13,8 @@ public enum ClusterEvent: Hashable, Sendable {
     case maintenanceEnded(node: String, reason: String)
     case weightChanged(node: String, from: UInt8, to: UInt8)
     case settingChanged(name: String, from: String, to: String, isDefault: Bool)
-    /// Groups have new leaders. `from` names the old one, or is empty if unknown or re-elected. `reason` may be empty.
+    /// Groups have new leaders. `from` names the former leader's node, or is empty if that is unknown or the same node
+    /// was re-elected. `reason` may be empty.
     case leadersChanged(from: String, reason: String)
     /// `shard` was split at `key`, where the new shard `upper` begins. `key` is printable, and shortened if long.
     case shardSplit(shard: ShardID, upper: ShardID, key: String)

@@ -1,8 +1,8 @@
 import KVBase
 
 extension DatabaseError {
-    /// Refuses a feature that the cluster's format version lacks. `requirement` names both, as in
-    /// `quorum tables need format version 5`.
+    /// Returns the error that refuses a feature because the cluster's format version is too low. `requirement` names
+    /// the feature and the version, as in `quorum tables need format version 5`.
     static func formatTooLow(_ requirement: String, at current: FormatVersion) -> DatabaseError {
         DatabaseError(
             .refused,

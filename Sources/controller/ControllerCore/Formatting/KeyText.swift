@@ -5,8 +5,8 @@ import ShardCore
 public enum KeyText {
     public static func text(_ key: some Sequence<UInt8>) -> String { EscapedText.text(key) }
 
-    /// Reads what `text` writes; UTF-8 that is not escaped stands for its bytes. Nil when an escape
-    /// is not `\xNN`.
+    /// Parses a key in the format that `text(_:)` writes. Unescaped characters stand for their UTF-8 bytes. Returns nil
+    /// if a backslash does not begin an escape `\xNN`.
     public static func key(_ text: String) -> Bytes? {
         var key: Bytes = []
         var rest = Bytes(text.utf8)[...]
@@ -31,7 +31,8 @@ public enum KeyText {
         return "hash:\(range)"
     }
 
-    /// Parses a split key in the format of `bound`, and returns it as a routed key.
+    /// Parses a split key in the format of `bound`, and returns it as a routed key. For a HASH table, text that is not
+    /// `hash:N` yields the empty key, which the caller refuses.
     public static func cut(_ text: String, of partitioning: Partitioning) throws(DatabaseError)
         -> Bytes
     {
@@ -56,8 +57,8 @@ public enum KeyText {
 extension Tables {
     private static let printedKeyBytesMax = 1_024
 
-    /// Returns a routed key as operators write it: printable ASCII as it is, other bytes as \xNN; a virtual
-    /// range of a HASH table as `hash:N`.
+    /// Formats a routed key for messages: printable ASCII as it is, other bytes as hex escapes, and a virtual range of
+    /// a HASH table as `hash:N`. Keys longer than 64 bytes are shortened.
     func keyText(_ key: Bytes, of table: TableID) -> String {
         if case .hash = self[table]?.partitioning, key.count == 2 {
             return "hash:\(UInt16(key[0]) << 8 | UInt16(key[1]))"
@@ -77,7 +78,8 @@ extension Tables {
             "split", self[table]?.name ?? "", flags: ["--at", cutText(key, of: table)] + flags)
     }
 
-    /// Returns advice on splitting again at `key`. A long key gets no command, as it would have to be shortened.
+    /// Returns advice on undoing a merge by splitting again at `key`. It includes the kvctl command unless the key is
+    /// above 1 KiB, because the key would have to be shortened.
     func adviceToUndoMerge(at key: Bytes, of table: TableID) -> String {
         key.count <= Self.printedKeyBytesMax
             ? "to undo: " + splitAdvice(key, of: table, flags: ["--to", "none"])

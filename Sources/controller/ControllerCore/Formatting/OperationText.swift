@@ -113,7 +113,7 @@ extension OperationRecord.Step: DisplayNamed {
         }
     }
 
-    /// The text that follows `operation 17`, such as `is done` or `has failed`.
+    /// The step as the end of a sentence such as `operation 17 is done`: for example `is done` or `has failed`.
     public var predicate: String { self == .failed ? "has failed" : "is \(displayName)" }
 }
 

@@ -1,7 +1,8 @@
 import KVBase
 import ShardCore
 
-/// Forms new groups, has their replicas created, and stores when they become active.
+/// Forms new replication groups, asks their nodes to create the replicas, and stores each group's record again when it
+/// becomes active.
 enum GroupBuilder {
     /// Forms the cluster's first groups once it has enough nodes, and further nodes have had time to join.
     static func formFirstGroups(_ cluster: inout ClusterRecords, _ outbox: inout Outbox) {
@@ -15,7 +16,8 @@ enum GroupBuilder {
         outbox.store(transaction, then: .groupsFormed(records))
     }
 
-    /// Whether nodes are still joining, so that groups formed now would leave some out.
+    /// Whether the cluster's first groups should wait because no node has joined yet or nodes are still joining, so
+    /// that groups formed now would leave some out.
     static func awaitsNodes(_ cluster: ClusterRecords) -> Bool {
         guard let first = cluster.nodes.firstAdmittedAt else { return true }
         return cluster.now - first < cluster.settings.formationDelay
@@ -48,7 +50,8 @@ enum GroupBuilder {
         return .success(records)
     }
 
-    /// Publishes groups that have just been stored, and has their replicas created.
+    /// Adds newly stored groups to the cluster's records, publishes them in the cluster map, and asks their nodes to
+    /// create the replicas.
     static func formed(
         _ records: [GroupRecord], _ cluster: inout ClusterRecords, _ outbox: inout Outbox
     ) {
@@ -88,7 +91,8 @@ enum GroupBuilder {
         }
     }
 
-    /// Stores changes to a group's record: created replicas and its first leader.
+    /// Stores the group's record if a new group has begun to serve, which makes it active, or if more replicas of an
+    /// active group have been created. It does nothing while an earlier update is being stored.
     static func storeProgress(
         _ id: GroupID, _ cluster: inout ClusterRecords, _ outbox: inout Outbox
     ) {
@@ -119,7 +123,7 @@ enum GroupBuilder {
 }
 
 extension IDAllocators {
-    /// Allocates the IDs of a new group and its replicas.
+    /// Returns a new group in the `.creating` state, with newly allocated IDs for the group and its replicas.
     mutating func newGroup(on placements: [Placement], engine: EngineKind) -> Group {
         Group(
             id: IDAllocators.take(&group), engine: engine,
