@@ -2,11 +2,12 @@ import BalanceCore
 import KVBase
 import ShardCore
 
-/// The only output of the controller's parts. It collects the effects of a step, fences every transaction with
-/// the controller's term, and remembers what to do when the store or a node responds.
+/// The only output of the controller's components. It collects the effects of a step (the handling of one event),
+/// fences every transaction with the controller's term, and remembers what to do when the metadata store or a node
+/// responds.
 ///
-/// Map changes, commands and responses are sent at the end of the step, in this order, so that a client always
-/// gets the map before its response.
+/// Map changes, commands and responses are sent at the end of the step, in this order, so that a client always gets the
+/// map before its response.
 struct Outbox: Sendable {
     /// What to do once a transaction is durable.
     enum Continuation: Sendable {
@@ -17,19 +18,20 @@ struct Outbox: Sendable {
         case nominated([(group: GroupID, nomination: Nomination)])
         case table(TableID)
         case operation(OperationChange)
-        /// A drained node may receive replicas again. Carries the request, and the operation to respond with.
+        /// A drained node may receive replicas again. Carries the node, the request to answer, and the ID of the node's
+        /// last drain for the response.
         case released(NodeID, RequestID, OperationID)
         case configured(RuntimeSettings, RequestID)
         case api([APIToken], RequestID)
         case quotas([Quota], RequestID)
-        /// The request has succeeded, and nothing else is to be done.
+        /// Answers the request with success, and does nothing else.
         case response(RequestID)
         case nodeChanged(NodeChange, RequestID?)
         case dissolved(GroupID, [RetiredReplica], leader: NodeID)
         case formatUpgrade(FormatUpgrade, RequestID?)
         /// A quorum group's hint replicas changed. Carries its record, the changed owners, and any removed replica.
         case hintReplicas(GroupRecord, [OwnerRecord], RetiredReplica?)
-        /// A unique ID for a router's sequencers has been allocated, and answers this request.
+        /// A unique ID for a router's sequencers has been allocated, and is sent in response to this request.
         case numbered(NodeID, RequestID)
         /// Retired replicas that may now be deleted.
         case retiredReleased([RetiredReplica], RequestID)
@@ -37,7 +39,8 @@ struct Outbox: Sendable {
         case security
         case nothing
 
-        /// The request that waits only for this transaction. Tables and operations track their own.
+        /// The operation request to answer once the transaction is durable, or nil. It is also nil for `numbered`, and
+        /// for tables and operations, which track their own requests.
         var request: RequestID? {
             switch self {
             case .released(_, let request, _), .configured(_, let request): request
@@ -61,7 +64,8 @@ struct Outbox: Sendable {
         case shard(TableID, ShardID)
         /// The command tells a replica its role in a shard of a quorum table, or to drop that shard.
         case owner(ShardID, ReplicaID)
-        /// The command concerns the second table's name in `_keys`, and is part of creating or dropping the first.
+        /// The command changes the reservation of the second table's name in `_keys`, as part of creating or dropping
+        /// the first table.
         case name(TableID, TableID)
         case operation(OperationID)
         case handoverCheck(OperationID)
@@ -75,7 +79,7 @@ struct Outbox: Sendable {
         case stray(ReplicaID)
     }
 
-    /// Bounds the groups listed in one decision, because a node may lead thousands.
+    /// The maximum number of groups listed in one decision, because a node may lead thousands.
     private static let groupsReportedMax = 1_000
 
     /// The effects of the current step so far.
@@ -83,18 +87,20 @@ struct Outbox: Sendable {
     /// Whether this controller holds the term, and so may store transactions.
     private(set) var isActive = false
     private(set) var term: Term
-    /// The revision of the term record. Every transaction compares it, so a deposed controller changes nothing.
+    /// The revision of the stored controller term. Every transaction requires it to be unchanged, so a deposed
+    /// controller changes nothing.
     private(set) var termRevision: Revision
     /// The newest revision of the metadata store that this controller knows of.
     private(set) var revision: Revision
     private(set) var log: DecisionLog
 
-    /// The transactions being stored, each with the newest decision that it makes durable.
+    /// The transactions being stored, oldest first, each with its continuation and the number of the newest decision
+    /// that it makes durable.
     private(set) var continuations:
         [(ticket: StoreTicket, continuation: Continuation, decision: UInt64)] = []
     private var ticketsIssued: UInt64 = 0
     private var commandsIssued: UInt64 = 0
-    /// The commands that still await an outcome. For look-up only.
+    /// The purpose of each command that still awaits an outcome, by command ID. For look-up only.
     private var targets: [UInt64: Target] = [:]
 
     private(set) var map = MapJournal()
@@ -131,7 +137,8 @@ struct Outbox: Sendable {
 
     // MARK: Transactions
 
-    /// Stores a transaction under this controller's term, together with what was decided in this step.
+    /// Stores a transaction, together with the decisions that are not stored yet. It takes effect only if this
+    /// controller still holds its term.
     mutating func store(_ transaction: MetadataTransaction, then continuation: Continuation) {
         precondition(isActive)
         var fenced = transaction
@@ -166,11 +173,12 @@ struct Outbox: Sendable {
 
     // MARK: Decisions
 
-    /// Records a decision in the log. It is stored with the next transaction, at the latest at the
-    /// end of the step, so a change is never stored without its decision.
+    /// Records a decision in the log. It is stored with the next transaction, at the latest at the end of the step, so
+    /// a change is never stored without its decision.
     ///
-    /// `groups` lists all groups if there are several. `cause` defaults to the current command.
-    /// `ago` is the event's age. `check` is stored as fields, or as text below format version 6.
+    /// `groups` lists all affected groups if there are several. `cause` is the audit log entry that caused the
+    /// decision, by default the entry set by `attributeDecisions`. `ago` is the event's age. `check` is stored as
+    /// fields, or as text below format version 6.
     mutating func decide(
         _ text: String, event: ClusterEvent = .plain(.other),
         kind: Decision.Kind = .decision, nodes: [NodeID] = [],
@@ -201,7 +209,7 @@ struct Outbox: Sendable {
         log.add(decision)
     }
 
-    /// Logs an event with its own text, followed by `detail`.
+    /// Records a decision whose text is the event's standard text, followed by `detail`.
     mutating func decide(
         _ event: ClusterEvent, detail: String = "", kind: Decision.Kind = .decision,
         nodes: [NodeID] = [], groups: [GroupID] = [], in cluster: ClusterRecords
@@ -211,7 +219,8 @@ struct Outbox: Sendable {
             groups: groups, in: cluster)
     }
 
-    /// Stores an audit entry before its command's changes, so every effective command is logged.
+    /// Stores an entry in the audit log. Call this before storing the changes of the audited command, so that every
+    /// command that takes effect is logged.
     mutating func audit(_ entry: AuditEntry, countMax: UInt64) {
         var transaction = MetadataTransaction()
         log.audit(entry, countMax: countMax, in: &transaction)
@@ -223,7 +232,7 @@ struct Outbox: Sendable {
 
     // MARK: Commands
 
-    /// Sends a command with this step's batch, and returns its ID.
+    /// Queues a command to be sent to the node at the end of this step, and returns its ID.
     @discardableResult
     mutating func command(_ node: NodeID, _ action: NodeCommand.Action, _ target: Target) -> UInt64
     {
@@ -235,7 +244,7 @@ struct Outbox: Sendable {
         return command.id
     }
 
-    /// Sends a node all its upload assignments with this step's batch.
+    /// Queues the full list of the node's data backup upload assignments, to be sent at the end of this step.
     mutating func notify(_ all: [UploadAssignment], interval: Nanoseconds?, to node: NodeID) {
         assignments.set((all, interval), for: node)
         respond(heartbeatOf: node)
@@ -246,7 +255,8 @@ struct Outbox: Sendable {
         if commands[node] == nil { commands.set((node, []), for: node) }
     }
 
-    /// Returns the purpose of the command, or nil if its outcome is no longer awaited.
+    /// Stops waiting for the command that `outcome` answers, and returns that command's purpose. Returns nil if the
+    /// outcome was no longer awaited.
     mutating func target(of outcome: CommandOutcome) -> Target? {
         targets.removeValue(forKey: outcome.id)
     }

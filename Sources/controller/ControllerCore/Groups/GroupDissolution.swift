@@ -3,9 +3,9 @@ import ShardCore
 
 /// Dissolves a group that has no shards.
 ///
-/// One transaction deletes the record and retires the replicas. No later decision can choose the group, because it
-/// is forgotten at once and the store keeps decisions in order. Nothing may refer to it beforehand: a moving
-/// shard's operation names its groups, and a table being created counts its shards.
+/// One transaction deletes the group's record and retires its replicas. No later decision can choose the group, because
+/// the controller forgets it at once and stores decisions in order. The caller must ensure that nothing refers to the
+/// group, including shard moves and the shards of tables that are being created.
 enum GroupDissolution {
     static func dissolve(
         _ id: GroupID, because reason: String, _ cluster: inout ClusterRecords,

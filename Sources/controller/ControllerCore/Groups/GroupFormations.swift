@@ -16,7 +16,8 @@ struct GroupFormations: Sendable {
         choices.first { operations[$0.operation]?.record.work?.target == group }?.nodes.first
     }
 
-    /// Returns where a proposed operation would move its shard: to its planned group, a new one, or any.
+    /// Returns where a proposed operation would move its shard: to the group in its plan, else to a new group on the
+    /// nodes recorded for the operation, else to any group.
     func target(of proposed: OperationRecord) -> MoveTarget {
         if let group = proposed.work?.target, group != .none { return .found(group) }
         return choices.first { $0.operation == proposed.id }.map { .newOn($0.nodes) } ?? .any

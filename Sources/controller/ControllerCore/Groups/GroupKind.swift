@@ -1,4 +1,4 @@
-// Which tables a group is for.
+// The properties that decide which tables a group can hold.
 
 import ShardCore
 

@@ -3,7 +3,8 @@ import ShardCore
 
 /// Gives each group what it lacks, such as replicas or a leader, after its members or their reports have changed.
 enum GroupSupervisor {
-    /// Takes the group's next step: storing its progress, creating replicas, or nominating a leader.
+    /// Takes the group's next step: stores which replicas were created, creates the missing ones, or nominates a
+    /// leader.
     static func supervise(_ id: GroupID, _ cluster: inout ClusterRecords, _ outbox: inout Outbox) {
         guard outbox.isActive, let group = cluster.groups[id] else { return }
         GroupBuilder.storeProgress(id, &cluster, &outbox)
@@ -35,7 +36,7 @@ enum GroupSupervisor {
         _ id: GroupID, _ replica: ReplicaID, _ node: NodeID, _ error: DatabaseError?,
         _ cluster: inout ClusterRecords, _ outbox: inout Outbox
     ) {
-        // The group may have given it up meanwhile.
+        // The replica may have left the group meanwhile.
         guard
             let index = cluster.groups[id]?.stored.members.firstIndex(where: {
                 $0.replica == replica
@@ -68,8 +69,8 @@ enum GroupSupervisor {
         outbox.publish(.group(record.shown))
     }
 
-    /// Detects replicas that a node has lost, as after a disk was replaced or restored from a copy. Call with the
-    /// first heartbeat of a connection.
+    /// Detects the hint replicas and joining owners of quorum groups that a node has lost, as after its disk was
+    /// replaced or restored from a copy. Call with the first heartbeat of a connection.
     static func checkFirstReports(
         _ reports: [ReplicaReport], of node: NodeID, _ cluster: inout ClusterRecords
     ) {
@@ -92,8 +93,8 @@ enum GroupSupervisor {
         return placements.filter { $0.node == node }.map(\.replica)
     }
 
-    /// Handles the groups in `placed`, which should have a replica on the node, whose replica is missing from the
-    /// node's heartbeat (`reports`). If that replica led, its group loses its leader.
+    /// Clears the stored report of each replica that the node should have but omits from its heartbeat (`reports`).
+    /// `placed` lists the groups to check. If a missing replica was the leader, its group is marked as leaderless.
     static func observeAbsent(
         _ reports: [ReplicaReport], _ placed: [GroupID], of node: NodeID,
         _ cluster: inout ClusterRecords, _ outbox: inout Outbox
@@ -108,7 +109,7 @@ enum GroupSupervisor {
                 LeaderElection.loseLeader(
                     group, isLost: true, because: "it has no replica any more", &cluster, &outbox)
             }
-            // It may have to be created, or replaced as leader.
+            // The replica may have to be created, or the group may need a new leader.
             cluster.groups.attend(group)
             supervise(group, &cluster, &outbox)
         }

@@ -18,7 +18,7 @@ public struct GroupStatus: Sendable {
     }
 
     fileprivate(set) var stored: GroupRecord
-    /// The stored group. For a quorum group it lists only the owners.
+    /// The stored group. For a quorum group, its placements are only the owners, not hint replicas or joining owners.
     public var record: Group { stored.group }
     /// The latest report of each replica, in placement order, and its arrival time. Before the
     /// first report, the time is when the wait began.
@@ -31,9 +31,11 @@ public struct GroupStatus: Sendable {
     var logs = LogMemory()
     /// When the controller noticed that the group has no leader.
     var leaderlessSince: Instant?
-    /// Whether the leader's node is known to be lost, so that no transfer is waited for.
+    /// Whether the previous leader failed rather than stepped down. A successor is then nominated at once, without
+    /// waiting for a leadership transfer.
     var isLeaderLost = false
-    /// The previous leader. It is nil once the group is served again and the change was recorded.
+    /// The previous leader, kept until a new leader serves and the change of leader has been recorded. It is nil
+    /// otherwise.
     var former: FormerLeader?
     fileprivate(set) var attempt: Attempt?
     /// The number of failed nominations in a row. A new leader resets it, as does a nominee whose log was behind.
@@ -46,7 +48,7 @@ public struct GroupStatus: Sendable {
     var createCommands: [UInt64]
     /// Bit i is set if the replica at index i is known to be created. This may be ahead of the stored mask.
     var createdMask: UInt8
-    /// Whether the record is being stored.
+    /// Whether a new version of the group's record is being written to the metadata store.
     var isStoring = false
 
     init(_ record: GroupRecord) {
@@ -63,7 +65,7 @@ public struct GroupStatus: Sendable {
     /// The number of replicas that the group should have.
     public var wanted: Int { Int(stored.wanted) }
     var kind: GroupKind { stored.kind }
-    /// The record, updated with all replicas that have been created so far.
+    /// A copy of the stored record with the in-memory `createdMask`, which includes creations that are not stored yet.
     var current: GroupRecord {
         var record = stored
         record.createdMask = createdMask
@@ -108,7 +110,7 @@ public struct GroupStatus: Sendable {
         stored.others.filter { stored.hintReplicas.contains($0.replica) }
     }
 
-    /// A quorum group's future owners and hint stores that were created, even if their creation is not stored yet.
+    /// A quorum group's joining owners and hint replicas that were created, even if their creation is not stored yet.
     var createdOthers: [Placement] { stored.others.filter { isCreated($0.replica) } }
 
     /// Finds any replica of the group, whether or not it is an owner.
@@ -128,10 +130,11 @@ public struct Groups: RecordOwner, Sendable {
     private(set) var planned: [GroupRecord] = []
     /// The groups that `GroupSupervisor` checks on each tick, sorted. They may need a leader, replicas or activation.
     private(set) var attention: [GroupID] = []
-    /// The reports of replicas that operations are adding.
+    /// The latest report of each replica that an operation is adding to its group.
     public private(set) var joiningReplicas = SortedRecords<ReplicaID, ReplicaReport>()
 
-    /// Makes a change that affects no state outside the group.
+    /// Changes the group's status in place. The change must not affect state outside the group: the nodes' counts of
+    /// replicas and leaders are not updated.
     mutating func update(_ id: GroupID, _ body: (inout GroupStatus) -> Void) {
         records.update(id, body)
     }
@@ -212,7 +215,8 @@ public struct Groups: RecordOwner, Sendable {
         settle(id)
     }
 
-    /// Removes the group from its nodes once its removal is stored.
+    /// Removes the group from the replica lists of the nodes in `places`, and from the leader count of `leader`. Call
+    /// once the group's removal is stored.
     func vacate(_ places: [NodeID], _ id: GroupID, leader: NodeID, on nodes: inout Nodes) {
         for node in places { nodes.removeReplica(id, off: node) }
         nodes.count(leaders: -1, on: leader)
@@ -248,7 +252,8 @@ public struct Groups: RecordOwner, Sendable {
         update(id) { $0.leader.node = node }
     }
 
-    /// Records a leader that was reported.
+    /// Records a newly reported leader, which does not count as serving yet, and resets the count of failed
+    /// nominations.
     mutating func install(_ leader: GroupLeader, on nodes: inout Nodes) {
         lead(leader.group, from: leader.node, on: &nodes)
         update(leader.group) { group in
@@ -261,7 +266,7 @@ public struct Groups: RecordOwner, Sendable {
         attend(leader.group)
     }
 
-    /// Records that the group has no leader. `isLost` means that the leader's node is gone.
+    /// Records that the group has no leader. `isLost` means that the leader failed rather than stepped down.
     mutating func loseLeader(of id: GroupID, isLost: Bool, on nodes: inout Nodes, now: Instant) {
         lead(id, from: .none, on: &nodes)
         update(id) { group in

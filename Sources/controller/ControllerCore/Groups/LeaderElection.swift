@@ -11,13 +11,13 @@ enum LeaderElection {
         var index: Int
         var lastTerm: Term
         var lastIndex: LogIndex
-        /// Its node is in maintenance or on probation.
+        /// Whether the candidate's node is in maintenance or on probation.
         var isAway: Bool
         var leaders: Int
         var node: NodeID
-        /// Whether it has too much left to apply to serve at once, as after a restart.
+        /// Whether the candidate has too many unapplied log entries to serve at once, as after a restart.
         var isLagging: Bool
-        /// Whether its node's wall clock is ahead.
+        /// Whether the wall clock of the candidate's node is too far ahead.
         var isAhead: Bool
 
         static func isBetter(_ left: Nominee, _ right: Nominee) -> Bool {
@@ -31,8 +31,8 @@ enum LeaderElection {
         }
     }
 
-    /// Records that the group has no leader. `isLost` means that its node is gone, so no leadership
-    /// transfer will follow.
+    /// Records that the group has no leader, and publishes that in the cluster map. `isLost` means that the leader
+    /// failed rather than stepped down, so no leadership transfer will follow.
     static func loseLeader(
         _ id: GroupID, isLost: Bool, because reason: String, _ cluster: inout ClusterRecords,
         _ outbox: inout Outbox
@@ -71,9 +71,9 @@ enum LeaderElection {
         return areAllKnown || cluster.now - cluster.activeSince >= cluster.settings.takeOverGrace
     }
 
-    /// Whether later reports show another replica ahead of the nominee, which then cannot win,
-    /// since the logs of a leaderless group do not grow. An entry of the nominee's own term instead
-    /// means that it has won, and that others reported it first.
+    /// Whether reports received since the nomination show another replica with a newer log than the nominee's. The
+    /// nominee then cannot win, since the logs of a leaderless group do not grow. A log that ends in the nominated term
+    /// does not count: it means that the nominee has won, and that another replica reported first.
     static func isBehind(
         _ attempt: GroupStatus.Attempt, _ group: GroupStatus, _ cluster: ClusterRecords
     ) -> Bool {
@@ -89,7 +89,8 @@ enum LeaderElection {
         }
     }
 
-    /// Chooses the replica that stands for election next. The nomination is stored at the end of the step.
+    /// Nominates the replica that stands for election next, unless the candidates are fewer than a majority. The
+    /// nomination is stored at the end of the controller's step.
     static func nominate(_ id: GroupID, _ cluster: inout ClusterRecords, _ outbox: inout Outbox) {
         guard let group = cluster.groups[id] else { return }
         let isNew = group.highestTerm == .none
@@ -164,7 +165,8 @@ enum LeaderElection {
         }
     }
 
-    /// Asks the leader to hand over. The reason is logged with the change of leader.
+    /// Asks the group's leader to transfer leadership to the replica on `node`. `reason` is logged with the change of
+    /// leader.
     static func transferLeader(
         of id: GroupID, to node: NodeID, because reason: String, _ cluster: inout ClusterRecords,
         _ outbox: inout Outbox
@@ -184,8 +186,8 @@ enum LeaderElection {
                     + reason))
     }
 
-    /// Ends the group's pending transfer, and returns its reason if the controller or an operator asked for `node`
-    /// to lead.
+    /// Ends the group's pending leadership transfer now that `node` leads. Returns the reason for the change of leader
+    /// if a transfer request or an operation caused it, or nil if it was unplanned.
     static func endTransfer(
         of id: GroupID, at node: NodeID, _ cluster: inout ClusterRecords, _ outbox: inout Outbox
     ) -> String? {

@@ -3,7 +3,7 @@ import ShardCore
 
 /// Learns from the reports of replicas which node leads each group, publishes that, and logs the changes.
 struct LeaderTracker: Sendable {
-    /// The most names that one log entry lists.
+    /// The maximum number of nodes or groups that a list in a log message names.
     private static let namesMax = 8
 
     private var changes = LeaderChanges()
@@ -169,7 +169,7 @@ struct LeaderTracker: Sendable {
     private mutating func recordService(of id: GroupID, _ cluster: inout ClusterRecords) {
         guard let group = cluster.groups[id], let former = group.former else { return }
         cluster.groups.update(id) { $0.former = nil }
-        // The leader never changed: this controller nominated another one before it had heard from it.
+        // The leader never changed: this controller nominated a replica before it had heard from the existing leader.
         if former.node == .none, group.leader.term < group.nomination?.term ?? .none { return }
         changes.record(
             LeaderChange(
@@ -192,7 +192,7 @@ struct LeaderTracker: Sendable {
         }
     }
 
-    /// Describes changes that share their former leader and their reason.
+    /// Returns the log message for leader changes that have the same former leader and the same reason.
     private func describe(
         _ changes: [LeaderChange], _ event: ClusterEvent, _ cluster: ClusterRecords
     ) -> String {

@@ -20,7 +20,7 @@ struct LeaderTransfers: Sendable {
     private var requests = SortedRecords<GroupID, Request>()
     private var unplannedAt = SortedRecords<GroupID, Instant>()
 
-    /// Transfers in flight, in order of groups.
+    /// The requested transfers that have not failed, in order of group ID.
     var pending: [Request] { requests.elements.filter { !$0.hasFailed } }
 
     func isPending(_ group: GroupID) -> Bool { requests[group]?.hasFailed == false }
@@ -30,7 +30,7 @@ struct LeaderTransfers: Sendable {
         unplannedAt[group].map { now - $0 >= time } ?? true
     }
 
-    /// Records a request, and returns the one that it supersedes.
+    /// Records a transfer request. Returns the group's previous request, which it replaces, or nil if there was none.
     mutating func begin(_ request: Request) -> Request? {
         defer { requests.set(request, for: request.group) }
         return requests[request.group]

@@ -2,7 +2,8 @@ import KVBase
 import ShardCore
 
 /// Remembers, in memory only, how far a group's log is committed and how much of it each replica had, to detect
-/// replicas that lose entries. Each leader report renews this for a majority, which suffices to block such a candidate.
+/// replicas that lose entries. Each leader report updates the positions of a majority, which suffices to keep a replica
+/// that lost entries from being elected.
 struct LogMemory: Sendable {
     /// The newest entry that is known to be committed.
     private(set) var committed = LogEnd(term: .none, index: .none)

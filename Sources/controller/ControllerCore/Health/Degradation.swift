@@ -12,7 +12,7 @@ import ShardCore
 public struct Degradation: Hashable, Sendable {
     /// The start of the current period of degradation.
     public var since: Instant
-    /// The times of the latest report that showed the symptom, and of the latest report overall.
+    /// When a report last showed the symptom. `judgedAt` is the time of the latest report, with or without the symptom.
     var shownAt: Instant
     var judgedAt: Instant
     /// The time in which reports showed the symptom, minus the time in which they did not, but at least zero.
@@ -69,7 +69,8 @@ extension NodeStatus {
         return Int(disk) < diskDegradations.count ? diskDegradations[Int(disk)] : nil
     }
 
-    /// The warning for an operator who moves a leader to a replica on this disk.
+    /// Returns a warning for an operator who moves a leader to a replica on this disk, or nil unless the disk or node
+    /// is degraded or the node is on probation.
     public func leadershipWarning(disk: UInt8) -> String? {
         if let degradation = degradation(onDisk: disk) {
             return
@@ -82,8 +83,8 @@ extension NodeStatus {
     /// Whether replicas on the disk can be expected to respond in time.
     func isFit(disk: UInt8) -> Bool { isSound(disk: disk) && !reportsSlow(disk: disk) }
 
-    /// Whether the node is live, the disk is not degraded, and no replacement is due. Unlike
-    /// `isFit`, this ignores a brief stall.
+    /// Whether the node is live, neither its event loop nor the disk is degraded, and its probation does not call for
+    /// replacing its replicas. Unlike `isFit`, this ignores a brief stall.
     func isSound(disk: UInt8) -> Bool {
         isLive && degradation(onDisk: disk) == nil && !probation.isReplacementDue
     }
@@ -122,8 +123,8 @@ extension ClusterView {
         return fit.count > group.placements.count / 2 ? fit : live
     }
 
-    /// The nodes against which a node is judged: those that share a group with it, and therefore its writes. If there
-    /// are none, all others. Nodes that are down are left out.
+    /// Returns the nodes with which `node` is compared: the nodes that share a group with it, and therefore get the
+    /// same writes, or all other nodes if there are none. Nodes that are down are left out.
     func peers(of node: NodeStatus) -> [NodeID] {
         let members = Set(node.groups.flatMap { groups[$0]?.record.placements.map(\.node) ?? [] })
         let id = node.record.id

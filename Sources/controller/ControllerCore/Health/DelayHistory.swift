@@ -54,7 +54,7 @@ struct DelayHistory: Sendable {
     }
 
     /// Whether the disk's delay is so large, or has lasted so long, that other nodes would have reported it by now if
-    /// they had it too.
+    /// the stall were shared.
     func isConfirmed(_ disk: DiskReport, index: Int) -> Bool {
         Self.delay(of: disk) >= Self.visibleStall
             || slowTime(ofDisk: index) >= Self.confirmationTime
@@ -98,8 +98,8 @@ extension Nodes {
         }
     }
 
-    /// Whether fewer than half of the other nodes have a delay like this one. Degraded nodes are left out. Nodes
-    /// without replicas are idle, so they are compared only if there are no others.
+    /// Whether `delay` is particular to node `id`: fewer than half of a sample of the other nodes have a similar delay.
+    /// Degraded nodes are left out. Nodes without replicas are idle, so they are compared only if there are no others.
     func isOutlier(_ id: NodeID, delay: Nanoseconds, now: Instant) -> Bool {
         func isOther(_ pulse: Pulse) -> Bool { pulse.node != id && !pulse.isDown }
         var others = sampledHolders.compactMap { pulses[$0] }.filter(isOther)
@@ -107,7 +107,7 @@ extension Nodes {
             guard delay >= Self.hangMin, replicaHolders.contains(id) else { return false }
             others = pulses.elements.prefix(Self.comparedMax).filter(isOther)
         }
-        // A new controller waits for a second report.
+        // A new controller waits until a second node has reported.
         guard others.isEmpty || others.contains(where: { $0.peakDelay != nil }) else {
             return false
         }

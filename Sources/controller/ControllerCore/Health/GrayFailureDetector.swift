@@ -10,7 +10,7 @@ struct GrayFailureDetector: Sendable {
 
     init(network: NetworkDiagnosis = NetworkDiagnosis()) { self.network = network }
 
-    /// Degradation this soon after a recovery counts as a relapse.
+    /// A node that becomes degraded again within this time after a recovery has relapsed.
     private static let relapseMax = Nanoseconds.seconds(600)
     private static let relapsesCounted = 4
 
@@ -155,7 +155,8 @@ struct GrayFailureDetector: Sendable {
         "\(duration.count / 1_000_000) ms"
     }
 
-    /// Records that the node lost its connection, fell silent or became degraded.
+    /// Records that the node lost its connection, fell silent or became degraded. The failure does not count towards a
+    /// probation if the node is in maintenance, many nodes failed together, or the controller hears no other node.
     static func recordFailure(of id: NodeID, _ cluster: inout ClusterRecords) {
         let now = cluster.now
         guard cluster.settings.detectsGrayFailures, let node = cluster.nodes[id] else { return }
@@ -189,7 +190,8 @@ struct GrayFailureDetector: Sendable {
         apply(probation, change, to: node, &cluster, &outbox)
     }
 
-    /// Keeps the nodes whose network is at fault on probation.
+    /// Evaluates the nodes' link measurements, and starts or extends the probation of each node whose network is
+    /// faulty. Nodes in maintenance are exempt.
     mutating func judgeNetwork(_ cluster: inout ClusterRecords, _ outbox: inout Outbox) {
         guard cluster.settings.detectsGrayFailures else { return }
         guard network.judge(now: cluster.now, nodes: { cluster.nodes.pulses.elements.map(\.node) })

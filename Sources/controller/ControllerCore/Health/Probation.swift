@@ -11,7 +11,7 @@ public struct Probation: Sendable {
 
     private enum Pending { case interruption, crash, excused }
 
-    /// Failures this close together have one cause, on one node or on several.
+    /// Failures within this time of each other are assumed to have the same cause, whether on one node or on several.
     static let coincidence = Nanoseconds.seconds(2)
     /// Failures are forgotten after this long without a failure or a probation.
     private static let memory = Nanoseconds.seconds(600)
@@ -47,7 +47,7 @@ public struct Probation: Sendable {
     /// Whether the node failed again during or after its first probation.
     public var isRepeated: Bool { term > Self.firstTerm }
     var score: UInt64 { 3 * crashes + 2 * interruptions }
-    /// Whether `advance` has nothing to do.
+    /// Whether no failure is pending or counted, so that `advance` has nothing to do.
     var isIdle: Bool { pending == nil && score == 0 && networkFaults == 0 }
 
     /// The counted failures as text, such as `2 crashes and 1 interruption`.
@@ -72,8 +72,8 @@ public struct Probation: Sendable {
     /// Keeps the latest failure from counting, because it was planned or shared with other nodes.
     mutating func excuse(now: Instant) { pending = (.excused, now) }
 
-    /// Puts the node on probation for a network fault, or extends its probation; returns a change only if it is new.
-    /// Call this for as long as the node's links are bad, because the probation runs from the last call.
+    /// Puts the node on probation for a network fault, or extends its probation. Returns nil if the node was already on
+    /// probation. Call this for as long as the node's links are bad, because the probation runs from the last call.
     mutating func recordNetworkFault(now: Instant) -> Change? {
         defer { end = now + term }
         networkFaultAt = now
@@ -83,9 +83,10 @@ public struct Probation: Sendable {
         return .imposed(term)
     }
 
-    /// Counts a pending failure or ends the probation. Call this with each heartbeat. Probation
-    /// time does not elapse while the node is degraded. `peerScore` returns the typical score of
-    /// the node's peers, which it must clearly exceed.
+    /// Counts a pending failure, which may start or extend a probation, or ends an expired probation. Returns the
+    /// change, if any. Call this with each heartbeat. Probation time does not elapse while the node is degraded.
+    /// `peerScore` returns the typical failure score of the node's peers, which the node must clearly exceed to be put
+    /// on probation.
     mutating func advance(now: Instant, isDegraded: Bool, peerScore: () -> UInt64) -> Change? {
         if let (kind, since) = pending {
             guard now - since > Self.coincidence else { return nil }

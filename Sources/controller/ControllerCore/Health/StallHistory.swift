@@ -16,9 +16,10 @@ struct StallHistory: Sendable {
 
     static let window = Nanoseconds.seconds(300)
     private static let isolatedMin = 3
-    /// The time that peers get to report the same stall.
+    /// How long to wait after a stall ends before judging it, so that peers can report the same stall.
     private static let reportTime = Nanoseconds.seconds(1)
-    /// A write that began this close to the end of a shared stall would hardly have been delayed.
+    /// A peer's write this close to the end of a stall does not show that the peer was unaffected, because a shared
+    /// stall would hardly have delayed it.
     private static let endMargin = Nanoseconds.milliseconds(200)
     /// How long completed log writes are remembered: long enough for a short stall and the wait until it is judged.
     private static let writeRetention = Nanoseconds.seconds(4)
@@ -69,7 +70,7 @@ struct StallHistory: Sendable {
         judged.append((now, isIsolated))
     }
 
-    /// The stalls within the window, shared ones included.
+    /// Returns the number of this disk's stalls within the last `window`, including stalls that other nodes had too.
     func count(now: Instant) -> Int { judged.count { now - $0.at <= Self.window } }
 
     /// Whether the disk stalled on its own at least 3 times plus twice `peerCount`, the typical stall count of its

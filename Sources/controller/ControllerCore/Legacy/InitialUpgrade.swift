@@ -5,14 +5,14 @@ import KVBase
 import SecurityCore
 
 extension FormatUpgrade {
-    /// Whether the initial upgrade is unfinished. Such a cluster may require authentication although
-    /// its metadata does not say so yet.
+    /// Whether a cluster created by release 0.3 or 0.4 has not finished its first upgrade from format version 1. Such a
+    /// cluster may require authentication although its metadata does not say so yet.
     public var isInitial: Bool { watch != nil && since == nil }
 }
 
 extension ClusterRecords {
-    /// Whether `upgrade.hold` must wait. A hold ends the initial upgrade, and a cluster whose security
-    /// state is not stored by then would be mistaken for one that was created without authentication.
+    /// Whether the setting `upgrade.hold` must not take effect yet. It would end the initial upgrade, and a cluster
+    /// whose security state is not stored by then would be mistaken for a cluster created without authentication.
     func initialUpgradeDefersHold(_ security: SecurityState) -> Bool {
         formatUpgrade.isInitial && formatVersion <= .authentication && security.number == 0
     }

@@ -64,7 +64,7 @@ enum LegacyEvents {
         // Below format version 3 every entry is a `.decision`.
         case .decision, .daemon: break
         }
-        // First, because a refusal quotes arbitrary input.
+        // Check for a refusal first, because it quotes arbitrary input.
         if LegacyText.isRefusal(entry.text) { return .plain(.refused) }
         if entry.operation != .none {
             guard let rest = text.match("operation \(entry.operation)*") else { return nil }
@@ -182,7 +182,7 @@ enum LegacyEvents {
         return Sentence(advice).match(": kvctl split * --at * --to none")?[1]
     }
 
-    /// The node name or address that starts `text`. Names may contain spaces.
+    /// Returns the node name or address at the start of `text`. Names may contain spaces.
     private static func name(in text: String) -> String {
         ["*; *", "* (*", "* now, *", "* as a spare"].reduce(text) {
             Sentence($0).match($1)?[0] ?? $0

@@ -48,7 +48,7 @@ struct LoadRecorder: Sendable {
                 report.bytes = max(report.bytes, last.bytes)
                 report.records = max(report.records, last.records)
             }
-            // Without a leader any owner may be told to restore it.
+            // A quorum group has no leader, so any owner may be restoring the shard.
             guard let shard = cluster.shards[report.shard], let group = cluster.groups[shard.group],
                 group.record.isRaftGroup ? group.leader.node == node : shard.state == .creating,
                 cluster.shards.observe(report)
@@ -70,7 +70,7 @@ struct LoadRecorder: Sendable {
 
     /// Records a size that a leader measured, unless the shard has changed since.
     func observeSize(_ report: ShardReport, _ cluster: inout ClusterRecords) {
-        // The half that a cut makes is counted before the cut may be stored.
+        // The new shard of a split may be measured before the split is stored.
         guard
             cluster.shards[report.shard] != nil
                 || cluster.operations.working(on: report.shard) != nil,

@@ -4,7 +4,7 @@ import KVBase
 import ShardCore
 
 public struct Loads: Sendable {
-    /// The newest report of a node.
+    /// The time and the shards of a node's latest load report.
     private struct Report: Sendable {
         var at: Instant
         /// The shards that the report listed, busiest first.
@@ -19,7 +19,7 @@ public struct Loads: Sendable {
 
     public private(set) var groups = SortedRecords<GroupID, GroupLoad>()
     public private(set) var shards = SortedRecords<ShardID, ShardLoad>()
-    /// Tables that served a transaction over several records.
+    /// The tables that served a transaction over several records within the last hour.
     private(set) var transactionalTables = RecentTables(retention: .seconds(3_600))
     private var reports = SortedRecords<NodeID, Report>()
     /// The per-owner reports from which the loads of quorum groups are summed.
@@ -83,8 +83,8 @@ public struct Loads: Sendable {
         for load in present { shards.set(load, for: load.shard) }
     }
 
-    /// Updates the load estimates for shards that were split or moved. Call this before `known` has the change. Until
-    /// leaders report, a group that has just received load must not look idle.
+    /// Updates the load estimates for shards that were split or moved, so that a group that has just received load does
+    /// not look idle until its leader reports. Call this before applying `changed` to `known`.
     mutating func follow(_ changed: [Shard], in known: Shards, now: Instant) {
         if changed.count == 2, known[changed[1].id] == nil {
             cut(changed[0], changed[1], now: now)
@@ -96,8 +96,8 @@ public struct Loads: Sendable {
         }
     }
 
-    /// Divides the load between the halves, equally if the key distribution is unknown. The
-    /// estimates keep the old epoch, so that rules act only on reports of the current shard.
+    /// Divides a split shard's load between its two halves, equally if the key distribution is unknown. The estimates
+    /// keep the old epoch, so that rules act only on real reports of the new shards.
     private mutating func cut(_ lower: Shard, _ upper: Shard, now: Instant) {
         guard let whole = shards[lower.id], whole.epoch < lower.epoch else { return }
         let below = requestsBelow(upper.range.start, in: lower.id) ?? KeySpread.whole / 2

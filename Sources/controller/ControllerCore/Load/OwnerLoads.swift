@@ -1,4 +1,4 @@
-// Requests to a group without a leader, of which each owner counts a part.
+// The load of a quorum group, summed from its owners' reports. Each owner counts a part of the requests.
 
 import KVBase
 import ShardCore
@@ -30,7 +30,8 @@ struct OwnerLoads: Sendable {
             cost: reported.reduce(.zero) { $0 + $1.cost })
     }
 
-    /// The shard loads in order of id. The key distribution is that of the busiest owner.
+    /// The load of each shard, summed over its owners, in order of shard ID. Each key distribution comes from the
+    /// shard's busiest owner.
     var shards: [ShardLoad] {
         let reported = parts.elements.flatMap(\.shards).sorted {
             ($0.shard, $1.operations) < ($1.shard, $0.operations)

@@ -4,7 +4,7 @@ import KVBase
 import LoadHistory
 
 extension HeatHistory {
-    /// Adds the minute's totals by key, by node and by client.
+    /// Adds one minute's load to the history: by key range, by node and by client.
     public mutating func add(_ count: HeatCount) {
         let (minute, seconds) = (count.minute, count.seconds)
         for table in count.tables { add(table, activeAt: minute) }

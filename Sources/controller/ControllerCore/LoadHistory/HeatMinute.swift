@@ -6,8 +6,8 @@ import ShardCore
 public struct HeatCount: Hashable, Sendable {
     public struct Part: Hashable, Sendable {
         public var part: HeatPart
-        /// One cell per shard, in any order. Table `.none` collects shards that are over the limit
-        /// or no longer exist.
+        /// The load of this node or client, with one cell per shard, in any order. A cell of table `.none` sums the
+        /// shards that exceed `HeatMinute.shardsMax` or no longer exist.
         public var cells: [HeatCell]
     }
 
@@ -15,7 +15,7 @@ public struct HeatCount: Hashable, Sendable {
     public var minute: UInt32
     /// How many seconds of the minute were measured.
     public var seconds: UInt32
-    /// The nodes and clients, in the order in which they were first reported.
+    /// The load of each node, then of each client, in the order in which they were first reported.
     public var parts: [Part]
     /// The tables that the cells refer to.
     public var tables: [HeatTable]
@@ -25,11 +25,13 @@ public struct HeatCount: Hashable, Sendable {
 }
 
 struct HeatMinute: Sendable {
-    /// The most shards counted for nodes, and for clients. Further load goes to a catch-all cell.
+    /// The maximum number of per-shard counters in a minute, for all nodes together and again for all clients. Further
+    /// load is added to a catch-all cell.
     static let shardsMax = 65_536
     /// Clients beyond this number are not counted.
     static let clientsMax = 16_384
-    /// How often the count is emitted, in milliseconds. A failover loses at most this much.
+    /// How often the minute's count is emitted to the load history, in milliseconds. A controller failover loses the
+    /// load of at most this period.
     static let interval: UInt64 = 15_000
 
     /// The counts for one kind of source: nodes or clients.
@@ -97,7 +99,8 @@ struct HeatMinute: Sendable {
         }
     }
 
-    /// Returns the count to emit once a new interval has begun. `clock` is in Unix milliseconds.
+    /// Returns the load counted so far in the minute if a new `interval` has begun, and otherwise nil. Resets the count
+    /// when the minute changes. `clock` is in Unix milliseconds.
     mutating func advance(
         to clock: UInt64, now: Instant, table: (TableID) -> HeatTable?
     ) -> HeatCount? {

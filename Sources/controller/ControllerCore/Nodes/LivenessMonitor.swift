@@ -6,7 +6,8 @@ struct LivenessMonitor: Sendable {
     private(set) var heartbeatCount: UInt64 = 0
     private(set) var heartbeatsIgnoredCount: UInt64 = 0
 
-    /// Records a heartbeat and returns the node's status before it, or nil if the heartbeat is outdated or foreign.
+    /// Records a heartbeat and returns the node's previous status. Returns nil, and ignores the heartbeat, if it is
+    /// outdated, is not from the process registered on `connection`, or this controller is not active.
     mutating func accept(
         _ heartbeat: NodeHeartbeat, on connection: ConnectionID, _ cluster: inout ClusterRecords,
         _ outbox: inout Outbox
@@ -59,8 +60,8 @@ struct LivenessMonitor: Sendable {
         return node
     }
 
-    /// Records that the node on this connection is shutting down cleanly. That is no failure, and repair waits for
-    /// its return.
+    /// Records that the node on this connection is shutting down cleanly. The shutdown does not count as a failure, and
+    /// repair waits for the node to return.
     func recordShutdown(
         on connection: ConnectionID, _ cluster: inout ClusterRecords, _ outbox: inout Outbox
     ) {
@@ -140,14 +141,15 @@ struct LivenessMonitor: Sendable {
         }
     }
 
-    /// Marks the node as suspect. Its leaders and nominees are replaced at once.
+    /// Marks a node that is up as suspect, and at once nominates other replicas in the groups that it leads or is
+    /// nominated to lead.
     private func suspect(
         _ id: NodeID, because reason: String, _ cluster: inout ClusterRecords,
         _ outbox: inout Outbox
     ) {
         let now = cluster.now
         guard let node = cluster.nodes[id], node.health == .up else { return }
-        // A node that is heard here may be unreachable through the fault of those that report it.
+        // If the controller still hears the node, the fault may lie with the peers that report it unreachable.
         let isSilent =
             now - node.lastHeard
             > min(cluster.settings.heartbeatDue, cluster.settings.nodeSuspectAfter)

@@ -1,8 +1,8 @@
 import KVBase
 import ShardCore
 
-/// Keeps nodes in maintenance until an operator ends that or its time expires. Meanwhile leaders leave the node,
-/// no replica is placed there, and repair leaves its replicas alone.
+/// Keeps nodes in maintenance until an operator ends it or its time expires. During maintenance, leaders are moved off
+/// the node, no replica is placed on it, and repair does not replace its replicas.
 struct MaintenanceWindows: Sendable {
     /// When each stored maintenance ends, in Unix milliseconds by the previous controller's clock. `resume` empties it.
     private var inherited: [(node: NodeID, until: UInt64)]
@@ -15,10 +15,11 @@ struct MaintenanceWindows: Sendable {
         clockBefore = durable.clockMark?.term == durable.term ? durable.clockMark?.shown : nil
     }
 
-    /// The most leaders that are told to leave in one pass, which runs once a second.
+    /// The maximum number of leadership transfers requested for one node in one pass, which runs once a second.
     private static let transfersMax = 64
     private static let maintenanceMax = Nanoseconds.seconds(7 * 86_400)
-    /// How often the clock is stored. This must be well below `ClockCheckpoint.stepMax`.
+    /// How often the wall clock is stored while a node is in maintenance. This must be well below
+    /// `ClockCheckpoint.stepMax`.
     private static let storeInterval = Nanoseconds.seconds(10)
 
     mutating func begin(
@@ -101,8 +102,9 @@ struct MaintenanceWindows: Sendable {
         storeAt = now + Self.storeInterval
     }
 
-    /// Resumes each maintenance with its remaining time. If the clock is far from the previous
-    /// controller's, it was set or no controller was active, and no time counts as elapsed.
+    /// Resumes each maintenance inherited from the previous controller with its remaining time. If `clock` (Unix
+    /// milliseconds) is far from that controller's last stored reading, the clock was set or no controller was active,
+    /// and the gap does not count as elapsed time.
     mutating func resume(at clock: UInt64, _ cluster: inout ClusterRecords) {
         let before = clockBefore ?? clock
         let isSet = max(clock, before) - min(clock, before) > ClockCheckpoint.stepMax

@@ -12,9 +12,11 @@ struct Unreached: Sendable {
 enum NodeAddresses {
     /// A report that a node is unreachable expires after this time. A daemon that keeps failing reports more often.
     static let complaintPause = Nanoseconds.seconds(5)
-    /// Failures must last this long, so that connections being established are not reported.
+    /// How long a daemon must keep failing to reach a node before the link is reported as broken. This excludes
+    /// connections that are still being established.
     static let complaintPatience = Nanoseconds.seconds(3)
-    /// Reporters tracked per node, which keeps the state linear in the size of the cluster.
+    /// The maximum number of daemons whose failures to reach a node are tracked. It keeps the state linear in the size
+    /// of the cluster.
     private static let reportersMax = 16
 
     /// Replaces wildcard addresses in the registration with the host at which the node is seen.
@@ -107,7 +109,8 @@ extension ClusterRecords {
         }
     }
 
-    /// Like `brokenLinks`, but with the name of the reporting node, or nil for a router.
+    /// Returns the connected nodes that another daemon keeps failing to reach. `by` is the name of the reporting node,
+    /// or nil for a router.
     public func unreachedNodes(now: Instant) -> [(node: Node, by: String?)] {
         brokenLinks(now: now).map { link in
             (link.to, nodes.id(on: link.from).flatMap { nodes[$0]?.record.name })

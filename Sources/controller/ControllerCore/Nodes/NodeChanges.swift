@@ -4,7 +4,8 @@ import ShardCore
 /// A change to a node that is being stored.
 enum NodeChange: Sendable {
     case weight(NodeID, UInt8)
-    /// The node's new record. A node that enters the spare pool is no longer held.
+    /// The node enters or leaves the spare pool, with this new record. Entering the pool also clears its drained state
+    /// (`isHeld`).
     case pool(Node)
     /// `isRevoked` means that the removal also revoked the node's certificates.
     case removed(NodeID, isRevoked: Bool)
@@ -36,7 +37,7 @@ enum NodeChanges {
         outbox.store(transaction, then: .nodeChanged(.weight(id, weight), request))
     }
 
-    /// Explains, as far as is known, why balancing leaves replicas on a node of weight 0.
+    /// Returns why balancing will leave replicas on a node of weight 0, or nil if no obstacle is known.
     private static func obstacleToEmpty(_ node: NodeStatus, _ cluster: ClusterRecords) -> String? {
         guard !node.groups.isEmpty else { return nil }
         guard cluster.mode(of: .rebalance) != .off else {

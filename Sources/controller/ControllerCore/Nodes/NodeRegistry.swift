@@ -123,7 +123,7 @@ struct NodeRegistry: Sendable {
             event.text(at: cluster.formatVersion) + (admission.record.isSpare ? " as a spare" : "")
             + (before.version.isEmpty || before.version == admission.version
                 ? "" : "; it runs \(admission.version) now, was \(before.version)")
-        // All nodes register after a failover, which is worth an entry only for those that had been lost.
+        // All nodes register after a failover. Only nodes that were logged as lost get an entry in the event log.
         let isBack = before.incarnation == 0 ? wasLoggedAsLost(before, outbox) : isRestart
         if admission.isNew || before.health == .down || isBack {
             outbox.decide(text, event: event, kind: .daemon, nodes: [id], in: cluster)
@@ -145,7 +145,8 @@ struct NodeRegistry: Sendable {
         return false
     }
 
-    /// Logs a refusal only once, because a refused node keeps retrying.
+    /// Adds the refusal of a registration to the event log, unless it is temporary or repeats the node's previous
+    /// refusal. A refused node keeps retrying.
     private func logRefusal(
         _ objection: DatabaseError, to registration: NodeRegistration,
         _ cluster: inout ClusterRecords, _ outbox: inout Outbox
@@ -311,8 +312,8 @@ struct NodeRegistry: Sendable {
             &authority, &cluster, &outbox)
     }
 
-    /// Removes the former IDs of a repeatedly wiped node, except the last, because every daemon dials every node in
-    /// the map. An ID that still holds data is removed at a later registration.
+    /// Removes the records of the earlier nodes that lost `name` after a wipe, except `last`, because every daemon
+    /// dials every node in the cluster map. A node that still holds data is removed at a later registration.
     private mutating func forgetFormerNodes(
         of name: String, but last: NodeID, _ authority: inout SecurityAuthority,
         _ cluster: inout ClusterRecords, _ outbox: inout Outbox
@@ -392,7 +393,7 @@ extension NodeStatus {
         wasWiped ? "\(configuredName) on the data directories of node \(record.id)" : record.name
     }
 
-    /// Whether the node lost its name, and others have taken over all its replicas.
+    /// Whether another node has taken this node's name after a wipe, and this node has no replicas left.
     var isSuperseded: Bool { groups.isEmpty && wasWiped }
 }
 

@@ -21,7 +21,8 @@ struct NodeTimers: Sendable {
         timers[node]?.age(at: time)
     }
 
-    /// Starts the node's timer, unless it is running.
+    /// Starts the node's timer and returns the metadata change to store, if any. Does nothing if the timer is already
+    /// running.
     mutating func start(_ node: NodeID, at time: StoredTimer.Reading) -> MetadataChange? {
         guard timers[node] == nil else { return nil }
         timers[node] = StoredTimer(key(node), startingAt: time)

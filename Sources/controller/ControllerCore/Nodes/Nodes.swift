@@ -24,7 +24,7 @@ public struct NodeStatus: Sendable {
     /// The node's connection, or nil while it is not connected.
     public fileprivate(set) var connection: ConnectionID?
     public internal(set) var incarnation: UInt64 = 0
-    /// The format versions that it supports, or nil if this controller has not heard from it.
+    /// The format versions that the node supports, or nil if this controller has not heard from it.
     public internal(set) var formatVersions: FormatVersionRange?
     public internal(set) var version = ""
     /// The ID of the upgrade finalization for which the node has written the new version marker to its disks, or 0.
@@ -35,36 +35,38 @@ public struct NodeStatus: Sendable {
     public internal(set) var mapRevision: Revision = .none
     public internal(set) var loopDelay: Nanoseconds = .zero
     public internal(set) var disks: [DiskReport] = []
-    /// Groups with a replica here, sorted, and how many of them it leads.
+    /// The groups with a replica on the node, sorted. `leaders` is how many of them the node leads.
     public fileprivate(set) var groups: [GroupID] = []
     public fileprivate(set) var leaders = 0
     /// The number of pending leader nominations of replicas on this node.
     fileprivate(set) var pendingNominations = 0
-    /// Whether a heartbeat has arrived since it registered, so that its replicas are known.
+    /// Whether the node has sent a heartbeat since it registered, so that its replicas are known.
     public internal(set) var hasReported = false
-    /// The replicas of quorum groups (future owners and hint stores) that were created on the node but missing when it
-    /// last reconnected, and when that was noticed.
+    /// The replicas of quorum groups (joining owners and hint replicas) that were created on the node but missing when
+    /// it last reconnected, and when that was noticed.
     var lostExtras: (replicas: [ReplicaID], since: Instant) = ([], .origin)
-    /// Whether it gets no replicas because an operator drains or replaces it.
+    /// Whether the node receives no new replicas because an operator has drained or replaced it, or is doing so.
     public internal(set) var isHeld = false
-    /// Whether the deletion of its record is being stored.
+    /// Whether the deletion of the node's record is being stored.
     var isBeingRemoved = false
-    /// Its share of replicas relative to other nodes, from 0 (none) to 100.
+    /// The node's share of replicas relative to other nodes, from 0 (none) to 100.
     public internal(set) var weight: UInt8 = Self.defaultWeight
-    /// When its maintenance ends, in monotonic time, or nil. An inherited maintenance has
-    /// `.distantFuture` until the wall clock is known.
+    /// When the node's maintenance ends, in monotonic time, or nil if it is not in maintenance. A maintenance inherited
+    /// from the previous controller has `.distantFuture` until the wall clock is known.
     public internal(set) var maintenanceEnd: Instant?
     /// Since when the node has reported a failed disk or replica, or nil if it reports none.
     var failedSince: Instant?
-    /// The degradation of its event loop, and of each of its disks.
+    /// The degradation of the node's event loop, or nil if it is healthy. `diskDegradations` has the same for each
+    /// disk.
     public internal(set) var loopDegradation: Degradation?
     public internal(set) var diskDegradations: [Degradation?] = []
     var delays = DelayHistory()
-    /// When it last recovered, and how often it relapsed soon after a recovery.
+    /// When the node last recovered from degradation. `relapses` counts how many times in a row it was degraded again
+    /// soon after a recovery.
     var recoveredAt: Instant?
     var relapses = 0
     public internal(set) var probation = Probation()
-    /// When it last connected, fell silent, became degraded or recovered.
+    /// When the node last connected, fell silent, became degraded or recovered.
     var unsettledAt = Instant.origin
     /// The CPU and stall measurements from the node's latest load report. It is nil below format version 6.
     public internal(set) var vitals: NodeVitals?
@@ -72,19 +74,20 @@ public struct NodeStatus: Sendable {
     var isClockAhead = false
     /// The groups that the node leads whose records have timestamps in the future.
     public internal(set) var datedAhead: [DatedAhead] = []
-    /// Its data backup report, or nil if it has no backup destination.
+    /// The node's latest report on its uploads to the data backup, or nil if it has no backup destination.
     public internal(set) var backup: BackupReport?
-    /// When its upload assignments were last sent.
+    /// When the node was last sent its assignments of uploads to the data backup.
     var assignmentsSentAt = Instant.origin
-    /// Since when it is down; nil while it is not.
+    /// When the node was marked as down, or nil while it is not down.
     public internal(set) var downSince: Instant?
-    /// The followers that do not respond to its leaders, or nil if it does not report them.
+    /// The unresponsive followers of the groups that the node leads, or nil if the node does not report them.
     var silentFollowers: [ReplicaID]?
     /// The groups whose writes fail for lack of a replica, from the node's latest `LoadReport.blockedGroups`.
     var blockedGroups: [GroupID] = []
-    /// The connections that reported it unreachable since its last heartbeat.
+    /// The connections of the daemons that have reported the node as unreachable since its last heartbeat.
     var reporters: [ConnectionID] = []
-    /// Failures to reach it while it was connected here, with one entry per reporter.
+    /// The failures of other daemons to reach the node while it was connected to this controller, with one entry per
+    /// daemon.
     var unreached: [Unreached] = []
     /// The machine on which the node was last seen, or nil if this controller has not seen it.
     var machine: String?
@@ -99,7 +102,7 @@ public struct NodeStatus: Sendable {
 
     public var isInMaintenance: Bool { maintenanceEnd != nil }
 
-    /// Whether rules may move leaders to it.
+    /// Whether the node is healthy enough for rules to move leaders to it.
     public var mayLead: Bool {
         isLive && hasReported && !isDegraded && !isInMaintenance && !isClockAhead
             && !probation.isActive
@@ -119,8 +122,8 @@ public struct NodeStatus: Sendable {
         return isHeld ? "draining" : record.isSpare ? "spare" : "up"
     }
 
-    /// Whether the follower responds to this node's leader, as far as is reported. A transfer to a
-    /// silent follower would only block the group.
+    /// Returns false if the node has reported `follower`, a replica of a group that it leads, as unresponsive. A
+    /// leadership transfer to such a follower would only block the group.
     func hears(_ follower: ReplicaID) -> Bool { silentFollowers?.contains(follower) != true }
 
     /// The number of groups that the node leads or is nominated to lead.
@@ -148,7 +151,7 @@ public struct NodeStatus: Sendable {
         return weight == 0 ? "has the weight 0" : nil
     }
 
-    /// Whether the node receives its share of replicas.
+    /// Whether the node can receive new replicas: it is not a spare, and `objection(now:)` finds no reason against it.
     public var isEligible: Bool { !record.isSpare && objection(now: lastHeard) == nil }
 }
 
@@ -159,14 +162,14 @@ struct Admission: Sendable {
     var version: String
     var formatVersions: FormatVersionRange
     var record: Node
-    /// The node that had this name before, with the name that it gets instead.
+    /// The record of the node that had this name before, renamed to `NAME~ID`, or nil if no other node had the name.
     var renamed: Node?
     var isNew: Bool
     /// The node's machine, or nil if the runtime did not supply it.
     var machine: String?
 }
 
-/// The few fields of a node that every tick reads.
+/// A copy of the few fields of `NodeStatus` that the controller reads on every tick.
 struct Pulse: Sendable {
     var node: NodeID
     var lastHeard: Instant
@@ -203,9 +206,9 @@ public struct Nodes: RecordOwner, Sendable {
     /// The node on each connection. Its iteration order is never used.
     private var connections: [ConnectionID: NodeID] = [:]
     private(set) var admissions: [Admission] = []
-    /// The latest refusal of each refused node, by name.
+    /// The latest rejected registration of each node, by node name.
     private var refusals: [String: (text: String, reason: String, at: Instant)] = [:]
-    /// How long a refusal is reported. A refused node retries every second or two.
+    /// How long a rejected registration stays listed in `refused(now:)`. A refused node retries every second or two.
     private static let refusalMemory = Nanoseconds.seconds(10)
     /// When this controller first admitted a node.
     private(set) var firstAdmittedAt: Instant?
@@ -286,8 +289,8 @@ public struct Nodes: RecordOwner, Sendable {
         return id
     }
 
-    /// Records a refusal, and returns whether it differs from the node's previous one, since refused nodes
-    /// keep retrying. `text` is for the decision log, and `reason` is sent to the node.
+    /// Records a rejected registration. Returns true unless it repeats the node's previous one, as it does when a
+    /// refused node retries. `text` is for the decision log, and `reason` is sent to the node.
     mutating func recordRefusal(_ text: String, _ reason: String, for name: String, now: Instant)
         -> Bool
     {

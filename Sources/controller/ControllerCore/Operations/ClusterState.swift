@@ -41,8 +41,8 @@ extension ClusterState {
     func keyText(_ key: Bytes, of table: TableID) -> String { tables.keyText(key, of: table) }
 
     /// Returns an operation that is handing a shard over to or from the group without a copy, and is neither complete
-    /// nor safely aborted. The group's replicas must stay in place until then. Only a target without a leader keeps an
-    /// abort open for long, and a repair (`isRepair`) does not wait for that.
+    /// nor safely aborted. The group's replicas must stay in place while there is one. With `isRepair`, an abort that
+    /// has stalled is ignored, which happens only if the target group has no leader.
     func undecidedHandover(in group: GroupID, forRepair isRepair: Bool, now: Instant)
         -> OperationID?
     {
@@ -76,7 +76,7 @@ extension ClusterState {
         return group
     }
 
-    /// Refuses a second operation on the members or the leader of a group.
+    /// Throws if an operation is already changing the group's members or leader.
     func checkFree(_ group: GroupID) throws(DatabaseError) {
         guard let running = operations.working(on: group) else { return }
         if operations.isHeldBack(running.record) { throw isWorkedOn("group \(group)", running) }
@@ -87,7 +87,7 @@ extension ClusterState {
                 + "\(running.record.id)")
     }
 
-    /// Refuses a request about a node that is being drained or replaced.
+    /// Throws if an operation is draining or replacing the node.
     func checkUnoccupied(_ node: NodeStatus) throws(DatabaseError) {
         guard let running = operations.emptying(node.record.id) else { return }
         throw DatabaseError(
@@ -139,7 +139,7 @@ extension DatabaseError {
 }
 
 extension Placement {
-    /// Stands for no replica, as in the record of an operation that replaces none.
+    /// A placeholder that means no replica, as in the record of an operation that replaces none.
     static let nowhere = Placement(replica: .none, node: .none, disk: 0)
 
     func sharesDisk(with other: Placement) -> Bool { node == other.node && disk == other.disk }

@@ -24,8 +24,8 @@ extension ClusterState {
         return settings.digestPatience + .seconds(min(14_400, seconds))
     }
 
-    /// Compares the digests that the group's replicas computed of the shard, in its current
-    /// epoch and above an index of the group's log.
+    /// Compares the digests of the shard that the group's replicas computed in its current epoch, at a log index higher
+    /// than `above`. The result is `.agree` only if all live replicas have reported and form a majority.
     func compare(_ shard: Shard, in id: GroupID, above: LogIndex) -> DigestComparison {
         guard let group = groups[id] else { return .waits("there is no group \(id)") }
         let placements = group.record.placements

@@ -10,11 +10,13 @@ struct OperationSnapshot {
     var isPaused: Bool
     /// Whether this controller or an earlier one may have sent a command of the stored step.
     var mayHaveSent: Bool
-    /// Whether the command that pauses the copy must be repeated. Nodes honour it only for a short time.
+    /// Whether it is time to repeat the command that keeps the operation's copy paused. Nodes honour it only for a
+    /// short time.
     var isHoldDue: Bool
     /// The progress that this step last recorded, in its own unit. In a move, it is the leader's last byte count.
     var reportedBytes: UInt64
-    /// When the stored step began, last made progress, or last had a reason to make none.
+    /// When the stored step began, last made progress, or last reported itself as idle. Stalls are timed from this
+    /// instant.
     var progressedAt: Instant
     var copied: CopyProgress
     /// About how long the operation's last copy has run; zero if this controller has not timed it.
@@ -27,7 +29,8 @@ struct OperationSnapshot {
     var isAwaitingOutcome = false
     /// What the operation is waiting for, or why its newest command was refused.
     var note = ""
-    /// Whether a newer record is on its way to the store. A machine must not change the metadata then.
+    /// Whether a newer record of the operation is being stored. The `OperationMachine` must not change the metadata
+    /// meanwhile.
     var isStoring = false
 }
 
@@ -40,11 +43,11 @@ enum OperationAction {
         case idle
         /// The step has made progress up to this point, in a unit of its own choice.
         case reached(UInt64)
-        /// The time until the next report says nothing about the copy's rate.
+        /// The copy was interrupted, so the time until the next report is excluded from its measured rate.
         case copyInterrupted
         case copyThrottled
         case copyAdvanced(CopyReport)
-        /// A new replica has received this much.
+        /// The total bytes that a new replica has received so far.
         case copyReached(bytes: UInt64)
         case verified(bytes: UInt64, in: Nanoseconds)
         /// Records a progress value as `reached` does, but does not reset the stall timer.
@@ -61,25 +64,27 @@ enum OperationAction {
     /// Sends the step's command to a node, if the node is live. A step returns this while
     /// `OperationSnapshot.isDue` is set, and learns of the success through `isConfirmed`.
     case sendToNode(NodeCommand.Action, NodeID)
-    /// Sends a command once. The `Outbox.Target` says which part receives its outcome; with `.hold`, none does.
+    /// Sends a command to a node once. The `Outbox.Target` selects the component that receives the outcome; with
+    /// `.hold`, the outcome is ignored.
     case command(NodeCommand.Action, to: NodeID, Outbox.Target)
-    /// The operation is not due again before this time.
+    /// Keeps `OperationSnapshot.isDue` false until this time.
     case wait(until: Instant)
     /// Asks the controller's runtime for work, such as writing a backup.
     case effect(ControllerEffect)
-    /// Asks a node whether its disk is ready for the handover of a shard that is fenced at this epoch.
+    /// Asks a node whether its replica of group `to` can take over the shard's records from its replica of `from`
+    /// without a copy, once the shard is fenced at this epoch.
     case checkHandover(ShardID, Epoch, from: GroupID, to: GroupID, on: NodeID)
-    /// Ignores the outcomes of the commands sent so far, and allows the next one at once.
+    /// Ignores the outcomes of the commands sent so far, and allows the next command to be sent at once.
     case discardCommands
-    /// Delays the next command, so that steps which are refused in turn do not form a busy loop.
+    /// Delays the next command, so that repeated refusals do not cause a busy loop.
     case backOff
     /// Pauses the leader's copy of the shard.
     case holdCopy(ShardID, in: GroupID, leader: NodeID)
-    /// Pauses the copy, and cancels the digests of all live replicas.
+    /// Pauses the shard's copy, and cancels the computation of its digests on all live replicas of the group.
     case holdAllReplicas(ShardID, in: GroupID)
     /// Restarts the timer behind `OperationSnapshot.isHoldDue`, as sending a command that pauses the copy would.
     case scheduleHold
-    /// Pauses the copy to a new replica, on the nodes that may drive it.
+    /// Tells these nodes to pause the snapshot transfer to a new replica.
     case holdSnapshot(ReplicaID, in: GroupID, on: [NodeID])
     /// Runs the operation again at once. Pending pauses and cancellations take precedence.
     case runAgain
@@ -92,7 +97,7 @@ enum OperationAction {
     /// Stores the change and ends the operation in the given final step. `event` replaces the generic log event.
     case finish(
         OperationChange, as: OperationRecord.Step, outcome: String, event: ClusterEvent? = nil)
-    /// Adopts the cluster's ID counters, after the step has taken IDs from a copy of them. The change that
+    /// Replaces the cluster's ID counters with this copy, from which the step has taken IDs. The `OperationChange` that
     /// uses those IDs must set `usesIDs`.
     case allocate(IDAllocators)
 
@@ -116,7 +121,8 @@ enum OperationAction {
 
     // MARK: Commands about many subjects
 
-    /// Sends a command once. Its outcome goes to `commandEnded`, until the stored step ends.
+    /// Sends a command to a node once. Its outcome is passed to `OperationMachine.commandEnded`, unless the operation
+    /// has left the stored step by then.
     case request(NodeCommand.Action, to: NodeID, about: PendingCommands.Subject)
     /// Ignores the outcomes of the requests about the subject that were sent so far.
     case forgetCommands(about: PendingCommands.Subject)
@@ -125,16 +131,18 @@ enum OperationAction {
 
     // MARK: Tables
 
-    /// Places a new hidden table and stores it with the change. The operation fails if it cannot be placed.
+    /// Assigns the shards of a table that is being restored to groups, and stores the table with the change, hidden
+    /// from the cluster map. The operation fails if the shards cannot be placed.
     case storeHiddenTable(Table, [KeyRange], with: OperationChange)
     /// Starts the procedure that publishes a hidden table under its name, as for a new table.
     case createTable(TableProcedure)
-    /// Drops a table that has not appeared yet.
+    /// Drops a table whose creation has not finished.
     case abandonTable(TableID)
-    /// Drops a hidden table, and stores its shards as given.
+    /// Drops a table that is hidden from the cluster map during its restore, and stores its shards as given.
     case dropTable(Table, [Shard])
-    /// Records that the name of table `underNameOf` is reserved in `_keys` for table `of` (nil for none), so that its
-    /// next claim of the name replaces that reservation; see `StaleClaims`.
+    /// Records that, in `_keys`, table `of` still reserves the name that table `underNameOf` has in the metadata. The
+    /// next attempt to reserve the name for `underNameOf` then replaces that reservation. Nil clears the record. See
+    /// `StaleClaims`.
     case expectClaim(of: TableID?, underNameOf: TableID)
     /// Tells a node which backup to read a shard from; see `RestoreSources`.
     case assignRestoreSource(ShardID, to: NodeID, RestoreRecord)
@@ -145,7 +153,7 @@ enum OperationAction {
 
     /// Stores a new operation.
     case begin(NewOperation)
-    /// Starts a replacement as a part of this operation.
+    /// Starts a replica replacement as a child operation of this one.
     case startReplacement(Replacement, origin: String, reason: String)
     /// Starts one step of a rebalance as a child operation of this one.
     case beginRebalanceStep(RebalanceStep)
@@ -156,14 +164,14 @@ enum OperationAction {
         .note("group \(group) has no serving leader")
     }
 
-    /// Ends an operation that changes nothing but its own record.
+    /// Returns the action that ends the operation in the final step `step`, and stores nothing but its record.
     static func end(_ record: OperationRecord, as step: OperationRecord.Step, _ outcome: String)
         -> OperationAction
     {
         .finish(OperationChange(record: record), as: step, outcome: outcome)
     }
 
-    /// Continues with another stored step, and changes nothing else.
+    /// Returns the action that moves the operation to the stored step `step`, and changes nothing else.
     static func proceed(_ record: OperationRecord, to step: OperationRecord.Step) -> OperationAction
     {
         var next = record

@@ -9,16 +9,17 @@ struct OperationChange: Sendable {
     var owners: [OwnerRecord] = []
     var nodes: [Node] = []
     var retired: [RetiredReplica] = []
-    /// What a finished move leaves in the group that the shard came from.
+    /// The copy of the shard that a finished move leaves in its source group, to be deleted later.
     var former: FormerShard?
     /// The node to mark as held, or `.none`. A held node receives no replicas until it is released.
     var held: NodeID = .none
     var released: [NodeID] = []
     var weights: [(node: NodeID, weight: UInt8)] = []
-    /// The shards that change, and those that cease to exist.
+    /// The shards to store. `removedShards` are the shards to delete.
     var shards: [Shard] = []
     var removedShards: [Shard] = []
-    /// The shards of a table that is being restored, and that table if it is new. The map shows neither.
+    /// The shards of a table that is being restored. `hiddenTable` is that table, if it is new. Neither appears in the
+    /// cluster map.
     var hidden: [Shard] = []
     var hiddenTable: Table?
     /// Both tables of a swap, with the names under which they resume service.
@@ -27,7 +28,7 @@ struct OperationChange: Sendable {
     /// Whether IDs were allocated for this change, so that their counters must be stored with it.
     var usesIDs = false
 
-    /// Adds everything except the operation's record and the ID counters.
+    /// Adds the changes to the transaction, except for the operation's record and the ID counters.
     func write(into transaction: inout MetadataTransaction) {
         if let group { transaction.put(group) }
         for owners in owners { transaction.put(owners) }

@@ -19,7 +19,7 @@ protocol OperationMachine: Sendable {
     mutating func advance(_ operation: OperationSnapshot, in cluster: ClusterRecords, now: Instant)
         -> [OperationAction]
 
-    /// Receives the success of a command that was returned as `send`. The next `advance` acts on it.
+    /// Records the success of a command that was sent with `OperationAction.send`. The next `advance` acts on it.
     mutating func commandSucceeded(_ outcome: CommandOutcome)
 
     /// Handles the refusal of the step's command. If it returns no action, the command is repeated.
@@ -35,13 +35,15 @@ protocol OperationMachine: Sendable {
     mutating func cancel(_ operation: OperationSnapshot, in cluster: ClusterRecords, now: Instant)
         -> [OperationAction]
 
-    /// Handles the outcome of an `OperationAction.request`. The record may be on its way to the store.
+    /// Handles the outcome of an `OperationAction.request`. It may be called while the operation's record is being
+    /// stored.
     mutating func commandEnded(
         _ outcome: CommandOutcome, about subject: PendingCommands.Subject,
         _ operation: OperationSnapshot, in cluster: ClusterRecords, now: Instant
     ) -> [OperationAction]
 
-    /// Returns the machine for the next stored step if that inherits state from this one, and otherwise nil.
+    /// Returns the machine for the next stored step if it inherits state from this machine. With nil, a new machine is
+    /// created from the record.
     func successor(at stored: OperationRecord.Step) -> (any OperationMachine)?
 }
 
@@ -71,12 +73,13 @@ extension OperationMachine {
 /// An operation that has passed its checks and can be stored. The runner gives its record an ID.
 struct NewOperation {
     var change: OperationChange
-    /// The text that follows `operation 7 ` in the event log.
+    /// The text that follows `operation ID ` in the event log entry for the operation's start.
     var description: String
 }
 
 extension OperationRecord {
-    /// Creates the machine for the stored step. A new kind of operation is added here.
+    /// Creates the machine for the operation's kind and stored step, or returns nil if there is nothing to run. A new
+    /// kind of operation is added here.
     func makeMachine() -> (any OperationMachine)? {
         switch kind {
         case .split, .move, .merge: ShardOperation.machine(at: step)

@@ -3,8 +3,8 @@
 import KVBase
 
 public enum OperationRehearsal {
-    /// Throws the error that the request would get now. A dry run thus makes the checks of the real one, including
-    /// those that are not part of its plan.
+    /// Submits the request to a copy of the controller, and throws the error that it would get now. A dry run thus
+    /// makes all the checks of a real run, including the checks that are not part of its plan.
     public static func run(_ request: OperationRequest, on controller: Controller, now: Instant)
         throws(DatabaseError)
     {

@@ -3,10 +3,12 @@ import ShardCore
 
 /// What an operator asks for.
 public enum OperationRequest: Hashable, Sendable {
-    /// Replaces the node's replica of one group, or all its replicas. `with` names the target. If an operator chose
-    /// it (`isNamed`), rather than a plan or a rule, it may use the space that `disks.reserved` keeps free.
+    /// Replaces the node's replica of `group`, or all its replicas if `group` is nil. `with` names the target node. If
+    /// an operator chose the target (`isNamed`), rather than a plan or a rule, the replica may use the space that
+    /// `disks.reserved` keeps free.
     case replace(node: String, group: GroupID?, with: String?, isNamed: Bool = true)
-    /// Adds a replica to an under-replicated group. `on` and `isNamed` are like `with` and `isNamed` of `replace`.
+    /// Adds a replica to an under-replicated group. `on` names the target node. If an operator chose it (`isNamed`),
+    /// the replica may use the space that `disks.reserved` keeps free.
     case addReplica(GroupID, on: String?, isNamed: Bool = true)
     /// Recovers a group that has permanently lost its majority. `from` names the node whose log is kept.
     case revive(GroupID, from: String?)
@@ -15,7 +17,7 @@ public enum OperationRequest: Hashable, Sendable {
     case drain(node: String)
     /// Empties the nodes, none of which receives the replicas of another.
     case decommission(nodes: [String])
-    /// The node may hold replicas again.
+    /// Lets a drained node receive replicas again.
     case endDrain(node: String)
     case transfer(GroupID, node: String)
     /// Balances replicas, leaders, data and load across the cluster, one step at a time.
@@ -32,7 +34,7 @@ public enum OperationRequest: Hashable, Sendable {
     case restoreTable(RestoreRequest)
     /// Restores a table's backup and compares it with the live table. Nil selects the table whose last drill is oldest.
     case drill(table: String?)
-    /// The two tables exchange their names.
+    /// Exchanges the names of two tables.
     case swapTables(String, String)
     /// Compares the replicas of a table, or of all tables for nil, and checks the collections.
     case verifyTables(String?)
@@ -46,7 +48,7 @@ public enum OperationRequest: Hashable, Sendable {
     case resume(OperationID)
     /// Undoes an operation: a running one is cancelled, and a finished move is moved back.
     case reverse(OperationID)
-    /// Starts what a rule proposed.
+    /// Starts an operation that a rule has proposed.
     case apply(OperationID)
     /// Changes a runtime setting. The value `default` resets it.
     case configure(name: String, value: String)
@@ -64,7 +66,7 @@ public enum OperationRequest: Hashable, Sendable {
     case maintenance(node: String, for: Nanoseconds)
     case endMaintenance(node: String)
     case endProbation(node: String)
-    /// Finalizes the next format version as soon as all disks are marked. It does not wait for the
+    /// Finalizes the next format version as soon as its version marker is on all disks. It does not wait for the
     /// daemons in `without`, which must hold no recoverable data.
     case finishUpgrade(without: [String])
 }

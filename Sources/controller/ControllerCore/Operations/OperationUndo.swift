@@ -27,7 +27,8 @@ struct OperationUndo<Cluster: ClusterState> {
             ? "kvctl ops reverse \(record.id)" : nil
     }
 
-    /// Returns the move that reverses a finished operation. Otherwise the error says what to do instead.
+    /// Returns the shard to move, and the group to move it to, in order to reverse a finished operation. If no move
+    /// reverses the operation, throws an error that says what to do instead.
     func reversal() throws(DatabaseError) -> (shard: ShardID, to: GroupID) {
         let id = record.id
         guard record.step == .done else {

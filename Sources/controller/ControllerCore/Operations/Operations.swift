@@ -20,8 +20,8 @@ public struct OperationStatus: Sendable {
     var isConfirmed = false
     /// Why the newest command was refused, or what the operation is waiting for.
     public internal(set) var note = ""
-    /// The furthest progress in this step, and its time. For a copy it is in bytes, as counted by
-    /// the current leader.
+    /// The furthest progress in the stored step; `reachedAt` is when the stall timer was last reset. For a copy, the
+    /// progress is in bytes, as counted by the current leader.
     public internal(set) var reached: UInt64 = 0
     public internal(set) var reachedAt: Instant
     /// The progress of the step's copy, if it makes one.
@@ -31,14 +31,15 @@ public struct OperationStatus: Sendable {
     fileprivate(set) var lastCopy: (bytes: UInt64, pace: CopySpeed?)?
     /// The requests that are answered once the record is stored.
     var requests: [RequestID] = []
-    /// The cancellations that wait until no record is being stored.
+    /// The requests to cancel the operation, which wait until none of its records is being stored.
     var cancellations: [RequestID] = []
     var pauses: [(request: RequestID, isPaused: Bool)] = []
-    /// The shard commands whose success counts, the newest last. They are repetitions of one command.
+    /// The IDs of the sent shard commands whose success still counts, the newest last. They are repetitions of one
+    /// command.
     var shardCommands: [UInt64] = []
     /// When a paused operation next tells nodes to keep its copy paused. They honour that only for a short time.
     var holdAgainAt: Instant = .origin
-    /// The state of the stored step. It is nil until that step first runs.
+    /// The state machine that runs the stored step. It is nil until that step first runs.
     var machine: (any OperationMachine)?
     fileprivate var pendingCommands = PendingCommands()
 
@@ -53,8 +54,9 @@ public struct OperationStatus: Sendable {
         }
     }
 
-    /// Where the operation places a replica, or nil if it gave up. A record being stored already
-    /// counts, because several parts of one operation may end or choose nodes in the same step.
+    /// Where the operation places its new replica, or nil if it was cancelled or has failed. A record that is still
+    /// being stored already counts, because several child operations may end or choose nodes in the same controller
+    /// step.
     var destination: Placement? {
         latestStep == .cancelled || latestStep == .failed ? nil : storingNew ?? record.new
     }
@@ -77,12 +79,12 @@ struct Operations: RecordOwner, Sendable {
 
     /// All operations, including those that have not been stored yet.
     private(set) var records = SortedRecords<OperationID, OperationStatus>()
-    /// The unfinished operations, in order. Every heartbeat looks up its groups and shards here,
-    /// and must not pay for the history.
+    /// The IDs of the unfinished operations, in ascending order. Every heartbeat looks up its groups and shards here,
+    /// which avoids scanning the finished operations.
     private var openIDs: [OperationID] = []
     /// The ID of the next operation.
     private(set) var next: UInt32
-    /// The operations to advance before this step ends.
+    /// The operations to advance before the controller finishes handling the current event.
     private var woken: [OperationID] = []
     private(set) var rates = CopyRates()
 
@@ -110,7 +112,8 @@ struct Operations: RecordOwner, Sendable {
     /// The unfinished operations on shards, excluding proposals.
     var onShards: [OperationStatus] { open.filter { $0.record.work != nil && !$0.isProposed } }
 
-    /// The operation on a group's members or leader, if any. Shard operations run alongside it.
+    /// Returns the running operation that changes the group's members or leader, if any. Operations on the group's
+    /// shards do not count, and may run at the same time.
     func working(on group: GroupID) -> OperationStatus? {
         latest { $0.group == group && $0.work == nil }
     }
@@ -130,7 +133,7 @@ struct Operations: RecordOwner, Sendable {
         open.filter { $0.record.step == .switching }.flatMap { $0.record.swap?.ids ?? [] }
     }
 
-    /// An unsafe quorum recovery, or the reconciliation after it.
+    /// The latest running unsafe quorum recovery, or reconciliation after one, or nil if there is none.
     var quorumRecovery: OperationStatus? { latest { $0.kind == .revive || $0.kind == .reconcile } }
 
     private func latest(where matches: (OperationRecord) -> Bool) -> OperationStatus? {
@@ -150,24 +153,25 @@ struct Operations: RecordOwner, Sendable {
             }
     }
 
-    /// The operation that takes all replicas off a node.
+    /// Returns the unfinished drain or replacement of the whole node, if any.
     func emptying(_ node: NodeID) -> OperationStatus? {
         open.first { $0.empties(node) }
     }
 
     // MARK: Parts of other operations
 
-    /// Whether the operation, or one that it is part of, is paused.
+    /// Whether the operation or any of its ancestors is paused.
     func isHeldBack(_ record: OperationRecord) -> Bool { pausedOperation(holding: record) != nil }
 
-    /// Returns the operation itself if it is paused, or else the nearest paused one that it is part of.
+    /// Returns the operation's ID if it is paused, or else the ID of its nearest paused ancestor, or nil if none is
+    /// paused.
     func pausedOperation(holding record: OperationRecord) -> OperationID? {
         if record.isPaused { return record.id }
         guard record.parent != .none, let parent = records[record.parent] else { return nil }
         return pausedOperation(holding: parent.record)
     }
 
-    /// Whether the operation is part of one that was cancelled, but has not been cancelled itself yet.
+    /// Whether the operation's parent was cancelled, but the operation itself has not been yet.
     func losesParent(_ record: OperationRecord) -> Bool {
         !record.isCancelled && record.parent != .none
             && records[record.parent]?.record.isCancelled == true
@@ -241,7 +245,8 @@ struct Operations: RecordOwner, Sendable {
         index(record)
     }
 
-    /// Notes that a newer record is being stored. Returns the commands whose outcomes are now void.
+    /// Records that a newer record of the operation is being stored. If the record changes the step, returns the IDs of
+    /// the old step's commands, whose outcomes no longer count.
     mutating func store(_ record: OperationRecord) -> [UInt64] {
         var ended: [UInt64] = []
         update(record.id) { status in
@@ -285,7 +290,8 @@ struct Operations: RecordOwner, Sendable {
         return surplus
     }
 
-    /// Applies a record that is now durable, and returns the requests that waited for it.
+    /// Applies an operation's record that is now durable, and resets the in-memory progress if the step or the new
+    /// replica has changed. Returns the requests that waited for the record.
     mutating func stored(_ record: OperationRecord, now: Instant) -> [RequestID] {
         var requests: [RequestID] = []
         update(record.id) { status in
@@ -336,7 +342,8 @@ struct Operations: RecordOwner, Sendable {
         update(id) { $0.pendingCommands.remove(command, about: subject) }
     }
 
-    /// Records a command about a subject. Returns an old attempt whose outcome no longer counts.
+    /// Records that the operation sent a command about `subject`. Returns the ID of an earlier attempt whose outcome no
+    /// longer counts, if any.
     mutating func didSend(
         _ command: UInt64, about subject: PendingCommands.Subject, of id: OperationID
     ) -> UInt64? {
@@ -353,7 +360,8 @@ struct Operations: RecordOwner, Sendable {
         return ended
     }
 
-    /// Discards the machine, as a failover would. Returns the commands whose outcomes no longer count.
+    /// Discards the operation's state machine, so that its stored step starts over as after a failover. Returns the IDs
+    /// of the commands whose outcomes no longer count.
     mutating func restartStep(of id: OperationID) -> [UInt64] {
         var ended: [UInt64] = []
         update(id) { ($0.machine, ended) = (nil, $0.pendingCommands.removeAll()) }
@@ -379,14 +387,14 @@ struct Operations: RecordOwner, Sendable {
 
     mutating func forgetRates() { rates = CopyRates() }
 
-    /// Records progress of the operation's copy.
+    /// Updates the operation's `CopyProgress` with `body`, and records the resulting speed for later time estimates.
     mutating func copy(_ id: OperationID, now: Instant, _ body: (inout CopyProgress) -> Void) {
         records.update(id) { status in
             status.copied.restoringShards = status.restoreProgress?.copyingCount ?? 0
             body(&status.copied)
             let speed = status.copied.speed(now: now) ?? status.lastCopy?.pace
             status.lastCopy = (status.copied.bytes, speed)
-            // A single arrival says too little about other copies.
+            // A single progress report says too little about the speed of other copies.
             guard status.copied.bytesPerSecond(now: now) != nil else { return }
             switch (status.record.restore, status.record.work) {
             case (.some, _): rates.restore = speed
@@ -396,7 +404,7 @@ struct Operations: RecordOwner, Sendable {
         }
     }
 
-    /// Schedules the operation to be advanced before this step ends.
+    /// Schedules the operation to be advanced before the controller finishes handling the current event.
     mutating func wake(_ id: OperationID) { woken.append(id) }
 
     mutating func takeWoken() -> [OperationID] {

@@ -1,7 +1,7 @@
 import QuorumCore
 import ShardCore
 
-/// What operations read of groups of quorum tables, whose shards have owners instead of a leader.
+/// The state of quorum groups that operations read. The shards of such groups have owners instead of a leader.
 protocol QuorumGroupState: ClusterState {
     var owners: Owners { get }
 }

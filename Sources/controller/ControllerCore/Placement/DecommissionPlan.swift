@@ -11,7 +11,8 @@ public struct DecommissionPlan: Sendable {
     public private(set) var warning: String?
     private var placer: ReplicaPlacer
 
-    /// Throws `.refused` if a node is unknown, a group has no quorum, or a replica has no target.
+    /// Plans new places for all replicas of the named nodes. Throws `.refused` if a node is unknown, a group has no
+    /// quorum, or a replica has no target.
     public init(_ names: [String], in cluster: ClusterRecords, now: Instant) throws(DatabaseError) {
         guard !names.isEmpty else {
             throw DatabaseError(.invalidRequest, "specify at least one node to decommission")

@@ -13,7 +13,7 @@ public struct FailureDomain: Hashable, Sendable {
     public var description: String { "\(kind.rawValue) \(name)" }
 }
 
-/// Where a node runs. An empty name is unknown, and shared with no other node.
+/// The zone and host in which a node runs. An empty name means unknown, and counts as shared with no other node.
 struct Location: Hashable, Sendable {
     var zone = ""
     var host = ""
@@ -40,7 +40,8 @@ struct Location: Hashable, Sendable {
 }
 
 extension Location {
-    /// Returns the largest reduction of `overlap` that a replica here achieves by replacing one of `members`.
+    /// Returns the largest reduction in the group's `overlap` score that a replica at this location achieves by
+    /// replacing one of the replicas at `members`.
     func overlapRemoved(among members: [Location]) -> Int {
         members.indices.map { index in
             var others = members
@@ -49,8 +50,8 @@ extension Location {
         }.max() ?? 0
     }
 
-    /// Takes the host from the stored address, so that it is known for a node that is down, and to a new
-    /// controller. A loopback address gives no host, because such a cluster has only one machine.
+    /// Creates a node's location. The host comes from the stored address, so that it is known for a node that is down,
+    /// and to a new controller. A loopback address gives no host, because such a cluster has only one machine.
     init(of node: Node) {
         self.init(zone: node.zone)
         if let address = try? SocketAddress.parse(node.rpcAddress), !address.isLoopback,

@@ -1,7 +1,7 @@
 import KVBase
 import ShardCore
 
-/// A zone or host, and the groups that would lose their quorum with it.
+/// A zone or host, and the groups that would lose their quorum if it failed.
 public struct DomainRisk: Hashable, Sendable {
     public var domain: FailureDomain
     /// Whether the cluster has nodes in enough domains for a safe layout, counting those that are down or drained.
@@ -24,7 +24,7 @@ public struct DomainRisk: Hashable, Sendable {
 public struct FailureDomains: Sendable {
     public typealias Layout = (group: GroupID, nodes: [NodeID])
 
-    /// The nodes divided by one kind of domain. A node without a domain is a part by itself.
+    /// The nodes grouped by zone, or by host. A node whose zone or host is unknown forms a part by itself.
     private struct Partition: Sendable {
         var parts: [(domain: FailureDomain?, nodes: Int)] = []
         /// Maps each node to its index in `parts`. Its iteration order is never used.
@@ -83,7 +83,8 @@ public struct FailureDomains: Sendable {
         return zones.parts[zone].domain == nil ? zones.parts.count + host + 1 : zone + 1
     }
 
-    /// Returns the zones, and then the hosts, whose loss would stop some of these groups, placed as given.
+    /// Returns the zones, and then the hosts, whose loss would leave some of these groups without a quorum if the
+    /// groups were placed on the nodes in `layouts`.
     public func risks(of layouts: [Layout]) -> [DomainRisk] {
         var risks: [DomainRisk] = []
         // For look-up only.
@@ -106,7 +107,8 @@ public struct FailureDomains: Sendable {
         risks(of: groups.elements.map { ($0.record.id, $0.record.placements.map(\.node)) })
     }
 
-    /// The risks of the groups that `plans` change, once all are carried out.
+    /// Returns the zones and hosts whose loss would leave a group that `plans` change without a quorum, once all the
+    /// plans are carried out.
     public func risks(after plans: [Replacement], in groups: Groups) -> [DomainRisk] {
         var layouts = SortedRecords<GroupID, Layout>()
         for plan in plans {

@@ -1,7 +1,7 @@
 import KVBase
 import ShardCore
 
-/// What an on-demand backup can read of the cluster.
+/// The cluster state that an on-demand backup reads.
 protocol BackupCluster {
     var settings: ControllerSettings { get }
     var backedUpLogs: [BackedUpLog] { get }
@@ -12,11 +12,11 @@ protocol BackupCluster {
     func isBackedUp(_ log: GroupID, through entry: GroupBackup.Entry) -> Bool
 }
 
-/// An on-demand backup of the metadata or the data, or the verification of one. The controller's runtime does the work.
-/// The operation repeats it after a failover, and records the outcome.
+/// An on-demand backup of the metadata or the data, or a verification of either backup. The controller's runtime does
+/// the work as a job. The operation starts the job again after a failover, and records its outcome.
 struct BackupOperation: OperationMachine {
     enum Step: Sendable {
-        /// A data backup waits until it has all writes that were acknowledged before the operation began.
+        /// Waits until the data backup has all writes that were acknowledged before the operation began.
         case flushLogs
         case startJob
         case awaitJob
@@ -66,7 +66,8 @@ struct BackupOperation: OperationMachine {
         return actions + [.effect(job)]
     }
 
-    /// Appends a marker to each log, and continues once the backup has all of them.
+    /// Asks each log to append a watermark entry, and moves on to `startJob` once the data backup has all the
+    /// watermarks.
     private mutating func flushLogs(in cluster: some BackupCluster, now: Instant)
         -> [OperationAction]
     {

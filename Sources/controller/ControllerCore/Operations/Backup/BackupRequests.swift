@@ -29,8 +29,8 @@ enum BackupRequests {
 
     // MARK: Logs
 
-    /// Has every group log a watermark, so that the data backup soon covers the present. Nothing reports the end:
-    /// the caller polls the backup.
+    /// Asks every group to log a watermark entry, so that the data backup soon includes all writes up to now.
+    /// Completion is not reported: the caller polls the backup.
     static func markLogs(_ cluster: inout ClusterRecords, _ outbox: inout Outbox) {
         guard outbox.isActive, cluster.formatVersion >= .dataBackup, cluster.hasDataBackup else {
             return

@@ -98,7 +98,8 @@ enum DeletionSweeper {
         cluster.operations.wake(record.id)
     }
 
-    /// Allows the deletion of the replicas that an unsafe quorum recovery dropped from the group, and that were kept.
+    /// Allows the deletion of the replicas that an unsafe quorum recovery dropped from the group but kept on disk.
+    /// Throws if there are none.
     static func release(
         strandedOf id: GroupID, _ request: RequestID, _ cluster: ClusterRecords,
         _ outbox: inout Outbox

@@ -1,10 +1,10 @@
-// What the cleanup after operations reads of the cluster.
+// The cluster state that the cleanup after operations reads.
 
 import KVBase
 import ShardCore
 
 extension ClusterRecords: FormerShardCluster {
-    /// Returns when a former copy may be deleted, in milliseconds since 1970.
+    /// Returns when the copy that a moved shard left in its source group may be deleted, in milliseconds since 1970.
     public func releaseTime(of record: FormerShard) -> UInt64 {
         record.since + (record.departure == .handedOver ? 0 : runtime[.releaseAfter] / 1_000_000)
     }

@@ -33,19 +33,20 @@ public struct FormerShardRelease: Sendable {
     public private(set) var note = ""
     /// Whether the replicas of a shard that now has the copy's keys were found to differ from each other.
     public private(set) var isDisputed = false
-    /// The group that took the shard, and an index of its log that is not before the end of the move.
+    /// The group that the shard moved to, and an index in that group's log at or after the end of the move. It is nil
+    /// until known.
     private var moveEnd: (group: GroupID, index: LogIndex)?
     /// The shards that had the copy's keys when the verification began. They are verified in order.
     private var owners: [Shard] = []
     private var verifiedCount = 0
     /// What the verifications found, for the event log.
     private var findings: [String] = []
-    /// Whether the newest command is the one that deletes the former copy, rather than a `verify`.
+    /// Whether the latest command sent deletes the former copy, rather than verifies a shard.
     private var isReleasing = false
     /// The ID of the newest command, or 0 if none is in flight.
     private var command: UInt64 = 0
     private var sendAgainAt = Instant.origin
-    /// Whether `verify` has succeeded, so that digests will arrive.
+    /// Whether the `verify` command for the current shard has succeeded, so that its replicas will report digests.
     private var isConfirmed = false
     /// Only digests that were computed above this log index count.
     private var verifiedAbove: LogIndex?
@@ -64,8 +65,9 @@ public struct FormerShardRelease: Sendable {
 
     // MARK: Progress
 
-    /// Returns the next action. `budget` is the number of expired copies that may still be worked on in this sweep. A
-    /// copy that blocks a move (`isInTheWay`) ignores the budget and `release.after`, but is still verified.
+    /// Returns the next action towards deleting the copy, or nil if it must wait. `budget` is the number of expired
+    /// copies that may still be worked on in this sweep. A copy that blocks a move (`isInTheWay`) ignores the budget
+    /// and `release.after`, but is still verified.
     mutating func sweep(
         isInTheWay: Bool, budget: inout UInt64, in cluster: some FormerShardCluster, now: Instant
     ) -> Action? {
@@ -230,7 +232,8 @@ public struct FormerShardRelease: Sendable {
 
     // MARK: Commands
 
-    /// Records the ID of a command that was sent. Returns that of the previous one, whose outcome no longer counts.
+    /// Records the ID of a command that was sent, and when to repeat it. Returns the previous command's ID, or 0; that
+    /// command's outcome no longer counts.
     mutating func didSend(_ id: UInt64, repeatAt time: Instant) -> UInt64 {
         defer { (command, sendAgainAt) = (id, time) }
         return command

@@ -9,7 +9,7 @@ public struct PendingDeletions: Sendable {
     private(set) var ends = SortedRecords<ReplicaID, LogEnd>()
     /// The former copies of moved shards, by the operation that moved each.
     public private(set) var former = SortedRecords<OperationID, FormerShardRelease>()
-    /// When each of the two sweeps is next due.
+    /// When the sweep of retired replicas is next due. `formerSweepAt` is the same for former copies of shards.
     var retiredSweepAt: Instant = .origin
     var formerSweepAt: Instant = .origin
 
@@ -24,7 +24,7 @@ public struct PendingDeletions: Sendable {
 
     mutating func add(_ replica: RetiredReplica) { retired.set(replica, for: replica.replica) }
 
-    /// Forgets a replica that has been deleted, or never will be.
+    /// Stops tracking a retired replica that has been deleted, or never will be, and returns its record.
     @discardableResult
     mutating func remove(_ replica: ReplicaID) -> RetiredReplica? {
         ends.remove(replica)

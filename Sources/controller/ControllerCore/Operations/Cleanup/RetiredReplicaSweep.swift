@@ -62,10 +62,11 @@ struct RetiredReplicaSweep<Cluster: ClusterState> {
 }
 
 extension RetiredReplica {
-    /// Retires a reported replica that its group has replaced, or fails if the group may still want it.
+    /// Creates a retirement record for a reported replica that its Raft group has already replaced. Returns nil if the
+    /// group may still need the replica.
     ///
-    /// A disk that is restored from a copy has replicas that were deleted, and two of them would be a majority
-    /// of their old group. The result is not stored, because the next controller sees the same reports.
+    /// A disk that is restored from a copy brings back deleted replicas, and two of them could form a majority of their
+    /// old group. The record is not stored, because the next controller sees the same reports.
     init?(
         returned report: ReplicaReport, on node: NodeID, ids: IDAllocators,
         in cluster: some ClusterState

@@ -1,23 +1,26 @@
 import KVBase
 import ShardCore
 
-/// Empties nodes that are to leave the cluster, by starting a `NodeDrain` for one at a time as a *part* of itself.
+/// Empties nodes that are to leave the cluster, by starting a `NodeDrain` for one node at a time as a *part* (child
+/// operation) of itself.
 ///
-/// Its first transaction sets the weights of all the nodes to 0, so that none receives the replicas of another.
-/// It fails if a drain stays refused. In the stored step `forming`, before the first drain, that restores the weights.
-/// In `moving` it does not, because the emptied nodes would fill again.
+/// Its first transaction sets the weights of all the nodes to 0, so that none receives the replicas of another. It
+/// fails if a drain stays refused. A failure in the stored step `forming`, before the first drain, restores the
+/// weights. A failure in `moving` does not, because the emptied nodes would fill again.
 struct Decommission: OperationMachine {
     /// What is to be done next. It follows from the cluster's state, so a new controller finds the same step.
     private enum Step {
         case startDrain(NodeStatus)
-        /// The node is being emptied, by a part of this operation or by an operator's own drain or replacement.
+        /// Waits while the node is emptied, by a child drain of this operation or by an operator's own drain or
+        /// replacement.
         case awaitDrain(NodeStatus)
-        /// All nodes are empty, but a copy that started earlier may still give one a replica.
+        /// Waits because, although all nodes are empty, a copy that started earlier may still add a replica to one of
+        /// them.
         case awaitArrival(DatabaseError)
         case complete
     }
 
-    /// When the current series of refusals of a drain began.
+    /// Since when every attempt to start the next drain has been refused, or nil if the last attempt was not.
     private var refusedSince: Instant?
 
     /// Returns the actions that begin the decommission of nodes that have passed the checks of `DecommissionPlan`.
@@ -77,7 +80,7 @@ struct Decommission: OperationMachine {
         }
     }
 
-    /// Only stores the cancellation. The running drain notices that, and cancels itself.
+    /// Stores the cancellation and nothing else. The running child drain notices it, and cancels itself.
     func cancel(_ operation: OperationSnapshot, in cluster: some DecommissionCluster, now: Instant)
         -> [OperationAction]
     {
@@ -126,8 +129,9 @@ struct Decommission: OperationMachine {
         }
     }
 
-    /// Ends the operation, and lets its nodes receive replicas again. Replicas that have moved stay where they
-    /// are, and so does a weight or a hold that an operator has set in the meantime.
+    /// Ends the operation, and lets its nodes receive replicas again by restoring their weights and spare status.
+    /// Replicas that have moved stay where they are. A weight that an operator has set, or a drain that an operator has
+    /// started, in the meantime stays in effect.
     private static func rollBack(
         _ record: OperationRecord, as step: OperationRecord.Step, _ cause: String,
         in cluster: some DecommissionCluster
@@ -138,7 +142,7 @@ struct Decommission: OperationMachine {
             if node.weight == 0, before.weight > 0 {
                 change.weights.append((before.id, before.weight))
             }
-            // A part with many parts of its own may have left the history.
+            // A child drain with many children of its own may have been dropped from the operation history.
             let drain = cluster.operations.elements.last { $0.empties(before.id) }?.record
             let isHeldByOperator =
                 drain.map { $0.parent != record.id && $0.id > record.id } ?? false

@@ -3,8 +3,8 @@ import ShardCore
 
 /// Checks a request to decommission nodes, and starts a `Decommission` unless one already covers them.
 enum DecommissionAdmission {
-    /// Starts decommissioning the named nodes. If a running decommission includes them all, the response names that one
-    /// instead, so a client can repeat its request.
+    /// Starts decommissioning the named nodes. If a running decommission already includes them all, responds with its
+    /// operation ID instead, so a client can repeat its request.
     static func start(
         of names: [String], _ request: RequestID, _ cluster: inout ClusterRecords,
         _ outbox: inout Outbox

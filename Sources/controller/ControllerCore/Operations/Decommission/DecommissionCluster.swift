@@ -5,7 +5,8 @@ import ShardCore
 typealias DecommissionCluster = NodeDrainCluster
 
 extension NodeDrainCluster {
-    /// Returns the node, or nil once its removal has begun, because a later write would bring its records back.
+    /// Returns the node's status, or nil if the node is unknown or being removed. Writing the records of a node that is
+    /// being removed would recreate them.
     func member(_ id: NodeID) -> NodeStatus? { nodes[id].flatMap { $0.isBeingRemoved ? nil : $0 } }
 
     /// Returns whether the node has replicas or hints, or a drain that has not ended.
@@ -20,6 +21,6 @@ extension NodeDrainCluster {
 }
 
 extension ClusterRecords {
-    /// Returns how many nodes of a decommission need no drain any more.
+    /// Returns how many nodes of a decommission operation are already drained or removed.
     public func emptiedNodeCount(of record: OperationRecord) -> Int { emptiedCount(of: record) }
 }

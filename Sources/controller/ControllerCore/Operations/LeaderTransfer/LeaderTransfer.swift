@@ -91,7 +91,8 @@ struct LeaderTransfer: OperationMachine {
 
     // MARK: Proposals
 
-    /// Returns a transfer that waits for `kvctl ops apply`. A group has at most one.
+    /// Returns a proposed leadership transfer, which waits for `kvctl ops apply`. Returns nil if the group already has
+    /// such a proposal, too many are waiting, or the transfer would be refused.
     static func propose(
         of id: GroupID, to node: NodeID, by rule: RuleName, because reason: String,
         in cluster: some ClusterState

@@ -1,11 +1,11 @@
 import KVBase
 import ShardCore
 
-/// Moves all replicas off a node: to wherever there is space (`drain`), or to one spare (`replaceNode`).
-/// It has one stored step, in which it starts a `ReplicaReplacement` for each group as a *part* of itself.
-/// It ends when the node holds nothing. The node receives no replicas until an operator ends the drain.
+/// Moves all replicas off a node: to wherever there is space (`drain`), or to one spare (`replaceNode`). It has one
+/// stored step, in which it starts a `ReplicaReplacement` for each group as a *part* (child operation) of itself. It
+/// ends when the node holds nothing. The node receives no replicas until an operator ends the drain.
 struct NodeDrain: OperationMachine {
-    /// One pass over the node's groups, which starts at most one part per target disk.
+    /// The state of one pass over the node's groups, which starts at most one replica replacement per target disk.
     private struct Pass {
         var groups: ArraySlice<GroupID>
         var placer: ReplicaPlacer
@@ -14,8 +14,8 @@ struct NodeDrain: OperationMachine {
         var obstacle = ""
     }
 
-    /// A pass yields after each part that it starts, because the choice of the next node depends on that
-    /// part. It resumes within the same event.
+    /// The pass in progress, if any. A pass is suspended after each replacement that it starts, because the choice of
+    /// the next target depends on that replacement. It resumes within the same event.
     private var pass: Pass?
 
     mutating func advance(
@@ -86,7 +86,7 @@ struct NodeDrain: OperationMachine {
         return [.note(pass.busyDisks.isEmpty ? pass.obstacle : "")]
     }
 
-    /// Chooses a node for the replica of one group, or throws why that group has to wait.
+    /// Plans the replacement of the drained node's replica of group `id`, or throws why that group has to wait.
     private static func planPart(
         in id: GroupID, of record: OperationRecord, among placer: ReplicaPlacer,
         _ cluster: some NodeDrainCluster

@@ -1,4 +1,4 @@
-// What a node drain can read of the cluster, and the controller's requests about drains.
+// The cluster state that a node drain reads, and the controller's requests about drains.
 
 import KVBase
 import ShardCore
@@ -6,9 +6,9 @@ import ShardCore
 protocol NodeDrainCluster: ClusterState {
     /// The damaged replicas that repairs are about to replace. Repairs go before drains.
     var pendingRepairs: [(group: GroupID, node: NodeID)] { get }
-    /// The disks on which repairs start as soon as another copy has ended.
+    /// The target disks of the repairs that are waiting for another copy to end.
     var disksAwaitedByRepairs: [Placement] { get }
-    /// Returns an error that describes a replica on its way to the node, or nil if there is none.
+    /// Returns an error that describes a replica that is being added to the node, or nil if there is none.
     func arrival(at node: NodeStatus) -> DatabaseError?
     /// Returns whether the node stores hints for the owners of a quorum table.
     func hasHintReplica(_ node: NodeID) -> Bool

@@ -1,8 +1,8 @@
 import KVBase
 import ShardCore
 
-/// Checks that every replica of a node has somewhere to go, and starts a `NodeDrain` if so. The drain
-/// chooses each target again when its turn comes.
+/// Checks that every replica of a node has somewhere to go, and starts a `NodeDrain` if so. The drain chooses each
+/// replica's target again when it starts to move that replica.
 struct NodeDrainPlanner<Cluster: NodeDrainCluster> {
     let cluster: Cluster
     let now: Instant

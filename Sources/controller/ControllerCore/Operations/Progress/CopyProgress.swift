@@ -1,10 +1,11 @@
 import KVBase
 import ShardCore
 
-/// Tracks the progress and rate of one copy. The progress never decreases: a restarted snapshot
-/// shows none until it passes its earlier position.
+/// Tracks the progress and rate of one copy. The progress never decreases: a restarted snapshot shows none until it
+/// passes its earlier position.
 ///
-/// Bytes arrive in slices, so time is measured from one arrival to the next. Pauses and outages are left out.
+/// Progress is reported in slices, so time is measured from one *arrival*, a report of more bytes, to the next. Pauses
+/// and outages are left out.
 public struct CopyProgress: Sendable {
     private struct Span {
         var time = Nanoseconds.zero
@@ -26,7 +27,7 @@ public struct CopyProgress: Sendable {
     private(set) var runningTime = Nanoseconds.zero
     /// The last totals from the current leader, which counts from zero when it takes over.
     private var counted = (bytes: UInt64(0), records: UInt64(0))
-    /// When bytes last arrived. It is nil before the first arrival, and after an interruption.
+    /// When the copy last reported more bytes. It is nil before the first such report, and after an interruption.
     private var advancedAt: Instant?
     /// The earlier of the two consecutive spans over which the rate is measured; `newer` is the other. Both grow with
     /// the copy, because a few seconds say little about the next hours.
@@ -34,10 +35,10 @@ public struct CopyProgress: Sendable {
     private var newer = Span()
     /// When the copy began. It is nil if that is unknown, and after an interruption.
     private var began: Instant?
-    /// The time between the last two arrivals.
+    /// The time between the last two reports of progress.
     private var interval = Nanoseconds.zero
-    /// The span from `began` to the first arrival. Later slices queue up behind the first, so their
-    /// intervals alone would overstate the rate.
+    /// The time and bytes from the start of the copy to its first report of progress. Later slices queue up behind the
+    /// first, so their intervals alone would overstate the rate.
     private var first = Span()
     private var throttledAt: Instant?
     private let kind: OperationRecord.Kind
@@ -57,7 +58,7 @@ public struct CopyProgress: Sendable {
         return advancedAt - throttledAt <= Self.throttleMemory
     }
 
-    /// The first slice takes about this many times as long as a later one.
+    /// The estimated ratio of the time to copy the first slice to the time to copy a later one.
     private var firstSliceCost: UInt64 {
         switch kind {
         // It waits for a checkpoint, and its pull overlaps with no ingestion.
@@ -102,7 +103,7 @@ public struct CopyProgress: Sendable {
         count(bytes: report.storedBytes, records: report.records, now: now)
     }
 
-    /// Excludes the time until the next arrival from the rate.
+    /// Records an interruption, so that the time until the next report of progress is excluded from the rate.
     mutating func interrupt() { (advancedAt, began) = (nil, nil) }
 
     /// Records the totals of a copy that counts records as well as bytes.
@@ -118,7 +119,8 @@ public struct CopyProgress: Sendable {
         return product.high < records ? records.dividingFullWidth(product).quotient : nil
     }
 
-    /// Like `bytesPerSecond`, but available from the first arrival on.
+    /// Returns the copy's speed, or nil if the copy has stalled or was not observed for long enough. Unlike
+    /// `bytesPerSecond`, it includes an estimate from the first report of progress, and so is available sooner.
     func speed(now: Instant) -> CopySpeed? {
         let start = Span(
             time: Nanoseconds(first.time.count / firstSliceCost), bytes: first.bytes + bytesInFlight
@@ -130,7 +132,8 @@ public struct CopyProgress: Sendable {
         }
     }
 
-    /// How long the copy has probably worked since the last arrival. If the next one is overdue, it may have stalled.
+    /// Returns how long the copy has probably worked since it last reported progress. The result is capped at the
+    /// previous interval between reports, because an overdue copy may have stalled.
     func unreportedTime(now: Instant) -> Nanoseconds { min(now - (advancedAt ?? now), interval) }
 
     /// Returns the measured rate, or nil if the copy has stalled or was not observed for long enough.

@@ -8,7 +8,8 @@ struct CopyRates: Sendable {
     static let millisecondsToJoin: UInt64 = 200
     /// The overhead of verifying one record, as an equivalent number of bytes.
     private static let recordCost: UInt64 = 192
-    /// The assumed speed of an unthrottled verification until one was timed, in units of `cost`.
+    /// The assumed speed of an unthrottled verification until one was timed. Its bytes include `recordCost` for each
+    /// record.
     private static let defaultVerification = CopySpeed(bytesPerSecond: 128 << 20)
     /// The usual duration of a verification, in percent of the duration of its copy. It is about a third at full speed,
     /// and half when both are throttled for client latency or by `copy.rate`.
@@ -18,7 +19,8 @@ struct CopyRates: Sendable {
     var move: CopySpeed?
     var snapshot: CopySpeed?
     var restore: CopySpeed?
-    /// The speed of the newest unthrottled verification, in units of `cost`.
+    /// The speed of the latest unthrottled verification, or nil if none was timed. Its bytes include `recordCost` for
+    /// each record.
     private var verification: CopySpeed?
     /// The duration of the newest unthrottled verification, in percent of the duration of its copy.
     private var verificationPercent = CopyRates.usualVerificationPercent
@@ -62,12 +64,12 @@ struct CopyRates: Sendable {
             Self.defaultVerification.milliseconds(for: cost), speed.milliseconds(for: bytes) / 3)
     }
 
-    /// Estimates the last step of a restore, which backs up `bytes` of the new table. An unthrottled restore
-    /// takes three times as long as that step, and up to eight times as long as reading the records. Any
-    /// further time was spent waiting for the scheduler, and the backup will wait as long.
+    /// Estimates the duration of the last step of a restore, which backs up `bytes` of the new table.
     ///
-    /// Finished shards are backed up while the `uncopied` bytes are restored. That work delays the
-    /// copy, and does not shorten the fixed wait at the end.
+    /// An unthrottled restore's copy takes about three times as long as this step, and up to eight times as long as
+    /// reading the records. Any further time was spent waiting for the scheduler, and the backup will wait as long.
+    /// Finished shards are backed up while the remaining `uncopied` bytes are restored. That work delays the copy, and
+    /// does not shorten the fixed wait at the end.
     func milliseconds(toBackUp bytes: UInt64, copiedAt speed: CopySpeed?, uncopied: UInt64 = 0)
         -> UInt64
     {
@@ -86,7 +88,8 @@ struct CopyRates: Sendable {
 
     // MARK: Plans; nil until a copy was timed
 
-    /// Estimates the time to copy and verify a shard. `limit` is `copy.rate`, if it is set for the cluster.
+    /// Estimates the time to copy and verify a shard, or returns nil if no speed is known. `limit` is `copy.rate` in
+    /// bytes per second, if it is set for the cluster.
     func seconds(toMove bytes: UInt64, limit: UInt64? = nil) -> UInt64? {
         guard bytes > 0 else { return 0 }
         var speed = move
@@ -98,7 +101,7 @@ struct CopyRates: Sendable {
             move.milliseconds(for: bytes) + milliseconds(toVerify: bytes, copiedAt: move))
     }
 
-    /// Estimates the time to restore, verify and back up a table.
+    /// Estimates the time to restore, verify and back up a table. Returns nil until a restore or shard move was timed.
     func seconds(toRestore bytes: UInt64) -> UInt64? {
         guard bytes > 0 else { return 0 }
         guard let speed = restore ?? move else { return nil }
@@ -107,7 +110,8 @@ struct CopyRates: Sendable {
                 + milliseconds(toBackUp: bytes, copiedAt: speed))
     }
 
-    /// Estimates the time to copy new replicas, one at a time on each disk and `parallelMax` at a time in all.
+    /// Estimates the time to copy new replicas, one at a time on each disk and `parallelMax` at a time in all. Returns
+    /// nil until a replica's copy was timed.
     func seconds(toCopyReplicas plans: [Replacement], parallelMax: UInt64) -> UInt64? {
         let byDisk = Dictionary(plans.map { ($0.new, $0.bytes) }, uniquingKeysWith: +).values
         let longest = max(byDisk.max() ?? 0, byDisk.reduce(0, +) / parallelMax)

@@ -15,8 +15,8 @@ public struct TimeEstimate: Equatable, Sendable {
 }
 
 extension TimeEstimate {
-    /// Estimates the rest of a running copy of `total` bytes. `following` returns the milliseconds that the later
-    /// phases take at the copy's speed.
+    /// Estimates the remaining time of an operation that is copying `total` bytes. `following` returns the milliseconds
+    /// that the later phases take, given the copy's speed.
     init(_ copy: CopyProgress, total: UInt64, now: Instant, following: (CopySpeed) -> UInt64) {
         guard let speed = copy.speed(now: now) else { return }
         bytesPerSecond = speed.bytesPerSecond
@@ -28,8 +28,8 @@ extension TimeEstimate {
         milliseconds = rest - min(rest, unreported) + following(speed)
     }
 
-    /// Estimates the rest of a phase after the copy, which is expected to take `phase` milliseconds in all, plus
-    /// `following` milliseconds for later phases.
+    /// Estimates the remaining time of an operation that has spent `elapsed` in a phase after its copy. That phase is
+    /// expected to take `phase` milliseconds in all, and the later phases `following` milliseconds.
     init(phase: UInt64, elapsed: Nanoseconds, following: UInt64 = 0) {
         milliseconds = phase - min(phase, elapsed.millisecondsRoundedUp) + following
     }

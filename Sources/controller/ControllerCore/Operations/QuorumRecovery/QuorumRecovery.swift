@@ -1,9 +1,9 @@
 import KVBase
 import ShardCore
 
-/// What an unsafe quorum recovery can read of the cluster.
+/// The cluster state that an unsafe quorum recovery reads.
 protocol QuorumRecoveryCluster: OwnerRecoveryCluster {
-    /// Returns the live nodes whose replicas of the group do not stand for election.
+    /// Returns the live nodes whose replicas of the group do not stand for election, because they lack log entries.
     func lackingNodes(of group: GroupStatus) -> [NodeID]
 }
 
@@ -49,7 +49,8 @@ struct QuorumRecovery: OperationMachine {
         return adoptMembers(kept, operation.record, group, survivors, in: cluster)
     }
 
-    /// Tells the chosen replica to lead the survivors, unless the majority turns out to be alive.
+    /// Tells the chosen replica to lead a group of only the surviving replicas. Waits or fails instead if the group's
+    /// majority may still be alive.
     private func reformGroup(
         _ operation: OperationSnapshot, _ group: GroupStatus, _ survivors: SurvivingReplicas,
         in cluster: some QuorumRecoveryCluster
@@ -80,7 +81,8 @@ struct QuorumRecovery: OperationMachine {
         ]
     }
 
-    /// Stores the voters that the new leader reports, and retires the other replicas.
+    /// Ends the recovery by storing `kept`, the voters that the new leader reports, as the group's replicas, and
+    /// retiring the others. The operation fails if no replica was dropped.
     private func adoptMembers(
         _ kept: [Placement], _ record: OperationRecord, _ group: GroupStatus,
         _ survivors: SurvivingReplicas, in cluster: some QuorumRecoveryCluster

@@ -1,4 +1,4 @@
-// What an unsafe quorum recovery reads of the cluster.
+// The cluster state that an unsafe quorum recovery reads.
 
 import KVBase
 

@@ -15,7 +15,8 @@ public struct QuorumRecoveryPlan: Sendable {
 
         var end: LogEnd { LogEnd(term: lastTerm, index: lastIndex ?? .none) }
 
-        /// Whether the log of `left` ends before that of `right`. Among equal logs, the lowest replica ID sorts last.
+        /// Whether the log of `left` ends before the log of `right`. Among equal logs, the lowest replica ID sorts
+        /// last.
         static func isShorter(_ left: Replica, _ right: Replica) -> Bool {
             (left.end, right.member.replica) < (right.end, left.member.replica)
         }
@@ -41,7 +42,8 @@ public struct QuorumRecoveryPlan: Sendable {
 }
 
 extension QuorumRecoveryPlan {
-    /// Chooses the replica on the wanted node, or else the survivor with the longest log.
+    /// Plans the recovery of the group from its replica on the node named `wanted`, or else from the survivor with the
+    /// longest log. Throws if the recovery is unnecessary or impossible.
     init(for group: GroupStatus, from wanted: String?, in cluster: some QuorumRecoveryCluster)
         throws(DatabaseError)
     {

@@ -37,8 +37,8 @@ enum RecoveryAdmission {
         OperationStore.begin(new, request: request, &cluster, &outbox)
     }
 
-    /// Makes operations repeat their current steps, as under a new controller, because the recovery of the group may
-    /// lose commands that it has confirmed.
+    /// Makes the operations that may depend on the group repeat their current steps, as under a new controller, because
+    /// the recovery may lose commands that the group has already confirmed.
     private static func forgetConfirmations(
         of group: GroupID, _ cluster: inout ClusterRecords, _ outbox: inout Outbox
     ) {

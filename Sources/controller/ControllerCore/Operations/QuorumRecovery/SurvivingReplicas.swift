@@ -1,8 +1,8 @@
 import KVBase
 import ShardCore
 
-/// Which replicas of a group survive, and the signs that its majority is not lost after all. Both the plan of an unsafe
-/// quorum recovery and its step check these, because nodes may return in between.
+/// Determines which replicas of a group survive, and finds signs that its majority is not lost after all. An unsafe
+/// quorum recovery checks this both when it is planned and when it runs, because nodes may return in between.
 struct SurvivingReplicas {
     /// All replicas, in the order of the group's placements.
     let replicas: [QuorumRecoveryPlan.Replica]

@@ -1,6 +1,6 @@
 import KVBase
 
-/// What a rebalance can read of the cluster.
+/// The cluster state that a rebalance reads.
 protocol RebalanceCluster: ClusterState {
     var balance: ClusterBalance { get }
     /// When this controller became active.
@@ -16,16 +16,16 @@ protocol RebalanceCluster: ClusterState {
         -> RebalanceStep?
     /// Returns the remaining steps, as far as they can be foreseen.
     func forecastRebalance(_ limits: RebalanceLimits, now: Instant) -> RebalancePlan
-    /// Returns why some group cannot be rebalanced now.
+    /// Returns why some group cannot be rebalanced now, or nil if there is no obstacle.
     func obstacleToRebalance() -> String?
 }
 
-/// `kvctl cluster rebalance` takes the balancer's steps without their waiting times, until none is left. Each step is an
-/// operation of its own, a *part*. So the stored parts are the whole state: it alternates between waiting for the
-/// last part and `startNextPart`.
+/// The operation behind `kvctl cluster rebalance`, which takes the balancer's steps without their waiting times until
+/// none is left. Each step is a child operation, a *part*. The stored parts are the whole state: the rebalance
+/// alternates between waiting for the last part and `startNextPart`.
 ///
-/// It terminates because a replica moves only to a node that remains the emptier one, no leader or shard moves twice,
-/// and the steps for load are limited in number.
+/// It terminates because a replica moves only to a node that remains emptier than the node it leaves, no leader or
+/// shard moves twice, and the steps for load are limited in number.
 struct Rebalance: OperationMachine {
     static let stepsMax = 100
     /// How long to wait for load statistics after a step. Leaders report about once a second, and their counts cover

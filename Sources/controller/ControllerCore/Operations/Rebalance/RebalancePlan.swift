@@ -48,7 +48,8 @@ public struct ClusterBalance: Hashable, Sendable {
 public struct RebalancePlan: Sendable {
     /// The steps in order. Each assumes that the earlier ones went as forecast.
     public var steps: [RebalanceStep]
-    /// Whether more steps may be needed than a plan can hold.
+    /// Whether more steps may follow than the plan lists, because it reached its maximum length or a later step could
+    /// not be planned yet.
     public var isCut: Bool
     public var before: ClusterBalance
     public var after: ClusterBalance
@@ -58,9 +59,9 @@ public struct RebalancePlan: Sendable {
 
 /// The replicas, leaders and shards that the search for the next step must not move.
 struct RebalanceLimits {
-    /// Groups whose replicas stay.
+    /// The groups whose replicas must not move.
     var groups: [GroupID] = []
-    /// Groups whose leaders stay.
+    /// The groups whose leaders must not move.
     var leaders: [GroupID] = []
     var shards: [ShardID] = []
     /// Shards that moved after this time stay where they are. In milliseconds since 1970.

@@ -6,8 +6,8 @@ import ShardCore
 public struct RebalancePlanner {
     var cluster: ClusterRecords
 
-    /// The goals in the order in which they are worked on. Replicas go first, because a node can lead only the
-    /// groups that it holds.
+    /// The balancing goals in the order in which a rebalance pursues them. Replica counts come first, because a node
+    /// can lead only the groups that it holds.
     private static let requestedGoals: [GoalName] = [
         .replicaCount, .cost, .groupBytes, .leaderCount,
     ]
@@ -180,7 +180,8 @@ public struct RebalancePlanner {
 }
 
 extension KeySpread {
-    /// Returns the distribution of the keys below `cut`, rescaled to be that of the lower shard after a split there.
+    /// Returns the distribution that the lower shard would have after a split at `cut`: the part below `cut`, rescaled
+    /// to the whole.
     fileprivate func part(below cut: Bytes) -> KeySpread {
         guard let total = below(cut), total > 0 else { return KeySpread() }
         let kept = marks.filter { compareBytes($0.key, cut) < 0 }.map {

@@ -2,7 +2,7 @@ import KVBase
 import ShardCore
 import ValueCore
 
-/// Makes the groups and the map agree on the shards after an unsafe quorum recovery (docs/internals/repair.md).
+/// Makes the groups and the cluster map agree on the shards after an unsafe quorum recovery (docs/internals/repair.md).
 /// One operation serves all recoveries, because a shard that one group lacks may be in another.
 ///
 /// The only stored step is `moving`. It repeats a round until nothing is left to do: `listShards` in all groups, make a
@@ -13,7 +13,7 @@ struct Reconciliation: OperationMachine {
         var group: GroupID
         var changes: UInt64
         var term: Term
-        /// The number of commands without an outcome.
+        /// The number of commands sent to the group whose outcomes have not arrived.
         var awaited = 1
         /// The reported shards. This is nil until the group has responded, and again once it was
         /// sent commands that change them.
@@ -30,7 +30,8 @@ struct Reconciliation: OperationMachine {
     private var planAgainAt = Instant.origin
     /// The groups that hold no outdated shard that could disturb other operations.
     private(set) var settled: Set<GroupID> = []
-    /// The shards that their groups were found to hold as the map says, since the last recovery.
+    /// The shards that were found in the group to which the cluster map assigns them, at the map's epoch or a later
+    /// one, since the last recovery.
     private(set) var sound: Set<ShardID> = []
     /// The tables that were already logged as possibly lacking records.
     private var incomplete: Set<TableID> = []
@@ -39,8 +40,9 @@ struct Reconciliation: OperationMachine {
     private var awaitedClaims: [TableID] = []
     private var claimAgainAt = Instant.origin
 
-    /// Returns the operation that will check a recovered group, and the action that starts or extends it. Returns nil
-    /// while an earlier one is being stored, because that may be its end.
+    /// Returns the ID of the reconciliation that will check the group of `recovery`, and the action that starts or
+    /// extends that reconciliation. Returns nil while a running reconciliation's record is being stored, because it may
+    /// be ending.
     static func follow(_ recovery: OperationRecord, among operations: Operations)
         -> (OperationID, OperationAction)?
     {
@@ -133,7 +135,8 @@ struct Reconciliation: OperationMachine {
         return listings.elements.map { .forgetCommands(about: .group($0.group)) } + requests
     }
 
-    /// Logs each incomplete table once, and adds it to the record's outcome.
+    /// Logs, once per table, that the tables of these shards may lack records, and adds their names to the record's
+    /// outcome.
     private mutating func reportLosses(
         _ shards: [Shard], in record: inout OperationRecord, tables: Tables
     ) -> [OperationAction] {
@@ -211,8 +214,8 @@ struct Reconciliation: OperationMachine {
         return actions
     }
 
-    /// Returns the tables whose names must be claimed in `_keys` again. Returns nil while `_keys`
-    /// does not exist, because no name has a claim then.
+    /// Returns the tables whose names must be reserved in `_keys` again. Returns nil unless the `_keys` table is
+    /// active, because no name has a reservation then.
     private func unclaimedTables(in tables: Tables, before firstNewTable: TableID) -> [Table]? {
         guard let keys = tables.id(named: Table.keyspace), tables.isActive(keys) else { return nil }
         return tables.named.filter {
@@ -263,7 +266,7 @@ struct Reconciliation: OperationMachine {
         var actions: [OperationAction] = []
         if cluster.formatVersion >= .hashConversion {
             actions = [.expectClaim(of: error?.table, underNameOf: table)]
-            // The claim met that of another table, which the next attempt replaces.
+            // Another table still reserves the name. The next attempt replaces that reservation.
             if error?.table != nil { return actions }
         }
         if let error {
@@ -302,7 +305,8 @@ struct Reconciliation: OperationMachine {
 // MARK: What other operations wait for
 
 extension Operations {
-    /// Whether commands about the group's shards must wait, because they could meet outdated shards.
+    /// Whether commands about the group's shards must wait, because the group may hold outdated shards after an unsafe
+    /// quorum recovery.
     func awaitsReconciliation(_ group: GroupID) -> Bool {
         open.contains { status in
             switch status.record.kind {
@@ -313,8 +317,8 @@ extension Operations {
         }
     }
 
-    /// Returns the running quorum recovery or reconciliation that may have lost the handover of
-    /// this shard. The former group would then have the only records.
+    /// Returns the running quorum recovery or reconciliation that may have lost the handover that left `former` behind,
+    /// or nil. In that case the source group's copy would hold the only records.
     func recovery(endangering former: FormerShard, in shards: Shards) -> OperationID? {
         guard quorumRecovery != nil else { return nil }
         let owners = shards.elements.filter {

@@ -1,7 +1,7 @@
 import KVBase
 import ShardCore
 
-/// What a reconciliation can read of the cluster.
+/// The cluster state that a reconciliation reads.
 protocol ReconciliationCluster: ClusterState {
     var ids: IDAllocators { get }
     /// When the metadata was last restored, in milliseconds since 1970; 0 for never.
@@ -10,7 +10,8 @@ protocol ReconciliationCluster: ClusterState {
 
     /// Returns the live node that uploads the group's data backup.
     func backupUploader(of group: GroupID) -> NodeID?
-    /// Returns the commands that claim the names of these tables, for those whose group in `_keys` is serving.
+    /// Returns the commands that reserve these tables' names in `_keys`. A table is left out if the group that stores
+    /// its name has no serving leader.
     func nameClaims(for tables: [Table]) -> [NameClaim]
 }
 

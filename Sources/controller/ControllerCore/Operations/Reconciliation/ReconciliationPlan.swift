@@ -1,11 +1,11 @@
 import KVBase
 import ShardCore
 
-/// The commands and the metadata change for one round of a `Reconciliation`. They bring the groups
-/// and the map closer after an unsafe quorum recovery has lost commands to a group.
+/// The commands and the metadata change for one round of a `Reconciliation`. They bring the groups and the cluster map
+/// closer to agreement after an unsafe quorum recovery has lost commands to a group.
 ///
-/// It rests on two invariants: the epoch of a key only rises, and a group is never behind the map unless it
-/// was recovered. Each plan is rebuilt from the shards that the groups report, and advances each by one step.
+/// The plan relies on two invariants: the epoch of a key only rises, and a group is never behind the map unless it was
+/// recovered. Each plan is rebuilt from the shards that the groups report, and advances each shard by one step.
 struct ReconciliationPlan {
     /// A key range of a shard, and the group that has the newest records for it.
     struct Piece {
@@ -15,9 +15,9 @@ struct ReconciliationPlan {
 
     /// A metadata change that must be stored before anything else is done.
     enum Change {
-        /// Ends an operation that cannot continue with the shard.
+        /// Fails an operation that cannot continue with this shard, and raises the shard's epoch.
         case end(OperationID, Shard)
-        /// Replaces the shard with these pieces, at this epoch.
+        /// Replaces the shard in the cluster map with one shard per `Piece`, each at this epoch.
         case place(Shard, [Piece], Epoch)
     }
 
@@ -45,7 +45,7 @@ struct ReconciliationPlan {
     private(set) var contested: [Shard] = []
     /// The groups that still hold outdated shards, which could disturb the commands of other operations.
     private(set) var unsettled: Set<GroupID> = []
-    /// Why reconciliation is unfinished even if there is nothing to do now.
+    /// What the reconciliation is waiting for even if this plan has nothing to do, or nil if it waits for nothing.
     private(set) var wait: String?
 
     private let cluster: any ReconciliationCluster
@@ -62,7 +62,7 @@ struct ReconciliationPlan {
     /// to have the shard.
     private var needed: Set<CopyID> = []
 
-    /// `groups` lists the shards of each serving group, as reported since they last changed in the
+    /// Plans one round. `groups` lists the shards of each serving group, as reported since they last changed in the
     /// map. Tables from `firstNewTable` on were created after the quorum recovery.
     init(
         _ cluster: some ReconciliationCluster, _ groups: [(id: GroupID, shards: [ShardInventory])],
@@ -95,7 +95,7 @@ struct ReconciliationPlan {
             if table.state == .active {
                 repair(shard, table.partitioning)
             } else if table.id < firstNewTable {
-                // The command may have been confirmed by those that are lost.
+                // The command that creates the shard may have been confirmed only by replicas that are lost.
                 wait = "table \(table.name) is still being created"
             }
         }
@@ -174,8 +174,9 @@ struct ReconciliationPlan {
         return one.inventory.sourceGroup != nil && !one.shard.range.without(newer).isEmpty
     }
 
-    /// If `one` is an unfinished copy of a move, plans the next command that completes it, because it has the newest
-    /// writes. Returns false if it is not being copied, or if no group has the remaining records.
+    /// If `one` is the unfinished target copy of a move, plans the next command that completes the move, because that
+    /// copy has the newest writes. Returns true if the move can still be completed, and false if `one` is not being
+    /// copied or no group has the remaining records.
     private mutating func finishCopy(of one: Held) -> Bool {
         guard case .importing(let source) = one.inventory.ownership else { return false }
         let (id, epoch) = (one.shard.id, one.shard.epoch)
@@ -237,7 +238,8 @@ struct ReconciliationPlan {
 
     // MARK: Moves under way
 
-    /// Ensures that the other group of a moving shard holds it fenced, at the previous epoch.
+    /// If `one` is the target copy of a running move, plans the commands that make the source group hold the shard
+    /// fenced, at the previous epoch.
     private mutating func completePair(of one: Held) {
         guard let partner = one.inventory.sourceGroup, cluster.tables.isActive(one.shard.table)
         else {
@@ -296,7 +298,7 @@ struct ReconciliationPlan {
         guard table.state == .active, !isInUse(one) else { return }
         let owners = mapped[shard.table]?.filter { $0.range.overlaps(shard.range) } ?? []
         let later = owners.count { sound.contains($0.id) && $0.epoch > shard.epoch }
-        // Those shards may be moved to this group, while the outdated copy must stay for the other keys.
+        // The newer shards may be moved to this group, while the outdated copy must stay for its other keys.
         if later > 0 { unsettled.insert(one.group) }
         guard later == owners.count else { return }
         guard !one.isLive else { return freeze(one) }

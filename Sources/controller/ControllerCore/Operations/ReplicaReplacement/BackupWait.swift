@@ -1,14 +1,14 @@
 import KVBase
 import ShardCore
 
-/// Delays the swap of a replacement while the old replica is the last one with changes that the data backup lacks.
+/// Delays the final swap of a replica replacement while only the old replica has changes that the data backup lacks.
 ///
-/// A replica that begins with a snapshot has only the changes after it. Removing the last one that has the earlier
+/// A replica that begins with a snapshot has only the changes after it. Removing the last replica that has the earlier
 /// changes would leave a gap in the backup. The wait ends once the backup has reached the snapshot of another replica.
 struct BackupWait: Sendable {
     enum Verdict {
         case proceed
-        /// The swap must wait, for the reason that the operation's note is to show.
+        /// The swap must wait. The text gives the reason, for the operation's note.
         case wait(String)
         /// The swap proceeds at the cost of a gap, which this text reports.
         case giveUp(String)
@@ -27,7 +27,8 @@ struct BackupWait: Sendable {
         firstMatch = hasLog ? firstMatch ?? learner.match : nil
     }
 
-    /// Decides on the swap. Call it once the new replica has caught up.
+    /// Decides whether the new replica may replace the old one now, or must wait for the data backup. Call this once
+    /// the new replica has caught up.
     mutating func review(
         _ record: OperationRecord, in cluster: some ReplacementCluster, now: Instant
     ) -> Verdict {
@@ -111,7 +112,8 @@ struct BackupWait: Sendable {
             || group.reports.contains { $0?.state == .failed }
     }
 
-    /// Whether a replica has all changes that are not uploaded. Its node cannot report a lack before the snapshot.
+    /// Whether the replica has all changes that the data backup still lacks. It is false until the replica has a log,
+    /// because its node cannot report missing changes before the snapshot is installed.
     private static func hasAllChanges(
         _ report: ReplicaReport?, on node: NodeID, in cluster: some ClusterState
     ) -> Bool {

@@ -1,8 +1,10 @@
 import KVBase
 
-/// Decides how long a replacement waits for its new replica to come back, and when that has caught up.
+/// Decides how long a replacement waits for the new replica's node to come back, and when the new replica has caught
+/// up.
 struct NewReplicaWatch: Sendable {
-    /// How long to wait for a node that has no alternative. It is long enough for a reboot.
+    /// The minimum wait for the new replica's node if no other node could take the replica. It is long enough for a
+    /// reboot.
     private static let lastResortPatience = Nanoseconds.seconds(60)
     static let patienceMax = Nanoseconds.seconds(86_400)
     private static let goalAgeMax = Nanoseconds.seconds(2)
@@ -29,8 +31,9 @@ struct NewReplicaWatch: Sendable {
         return now < end ? end - now : nil
     }
 
-    /// Whether the new replica, whose log ends at `match`, has all that its leader had up to 2 seconds ago. Counting
-    /// entries is not enough: each may stand for a slice of a moved shard that the replica still has to pull.
+    /// Whether the new replica, whose log ends at `match`, has all the entries that its leader had up to 2 seconds ago.
+    /// A small lag in entries is not enough: each entry may stand for a slice of a moved shard that the replica still
+    /// has to pull.
     mutating func keepsUp(match: LogIndex, leaderLast: LogIndex, now: Instant) -> Bool {
         if let goal, now - goal.at <= Self.goalAgeMax {
             return match >= min(goal.index, leaderLast)

@@ -65,7 +65,8 @@ struct OwnerReplacement {
         return progress + [proceed(to: .swapping, others: nil) { $0.switched() }]
     }
 
-    /// Ends the operation once enough replicas have stored that reads use the new one.
+    /// Completes the replacement, which retires the old owner, once enough replicas have stored the placement in which
+    /// reads use the new owner.
     private func dropOldOwner(in cluster: some ReplacementCluster) -> [OperationAction] {
         guard !shards.contains(where: \.placement.isSettled) else {
             let outcome = "group \(record.group) has since undergone unsafe quorum recovery"
@@ -102,7 +103,7 @@ struct OwnerReplacement {
         return .advance(change)
     }
 
-    /// Returns why the new replica cannot receive everything now. The text is empty if it can.
+    /// Returns why the records cannot be copied to the new replica now, or an empty string if they can.
     private func obstacleToCopy(in cluster: some QuorumGroupState) -> String {
         guard !cluster.hasReadQuorum(group) else { return "" }
         let lost = group.record.placements.filter { !cluster.isLive(node: $0.node) }

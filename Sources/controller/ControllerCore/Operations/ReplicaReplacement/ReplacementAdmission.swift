@@ -42,7 +42,7 @@ enum ReplacementAdmission {
             reason: reason, group: plan.group, old: plan.old, new: plan.new)
     }
 
-    /// Starts a proposed replacement. If the proposed node cannot take the replica now, another one does.
+    /// Starts a proposed replacement. If the proposed node cannot take the replica now, another node is chosen.
     static func apply(_ record: OperationRecord, in cluster: some ReplacementCluster, now: Instant)
         throws(DatabaseError) -> [OperationAction]
     {

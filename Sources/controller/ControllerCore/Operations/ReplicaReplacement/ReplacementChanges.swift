@@ -1,14 +1,15 @@
 import KVBase
 import ShardCore
 
-/// Builds the metadata changes that end a `ReplicaReplacement`, or send it to another node, together with
+/// Builds the metadata changes that end a `ReplicaReplacement` or redirect it to another target node, together with
 /// their entries in the event log.
 struct ReplacementChanges {
     private let record: OperationRecord
 
     init(_ record: OperationRecord) { self.record = record }
 
-    /// Publishes the new replica as a voter or owner, and retires the old one.
+    /// Returns the actions that end the operation by publishing the new replica as a voter or owner, and retiring the
+    /// old one. Returns none while the group's record is being stored.
     func complete(
         _ group: GroupStatus, owners: [OwnerRecord] = [], in cluster: some ReplacementCluster
     ) -> [OperationAction] {
@@ -137,8 +138,8 @@ struct ReplacementChanges {
         return (OperationChange(record: next, nodes: [node], usesIDs: true), ids)
     }
 
-    /// Ends the operation without a swap, and retires the new replica. After a quorum recovery, `logEnd` is
-    /// where the recovered log ends. The new replica is kept if it has more than that.
+    /// Ends the operation without replacing the old replica, and retires the new one. After a quorum recovery, `logEnd`
+    /// is where the recovered log ends, and the new replica is kept on disk if its log extends beyond that.
     func end(
         as step: OperationRecord.Step, _ outcome: String, keptBeyond logEnd: LogEnd? = nil,
         in cluster: some ClusterState
@@ -163,7 +164,8 @@ struct ReplacementChanges {
             reason: "operation \(record.id): \(reason)")
     }
 
-    /// Returns the new replica's node as a spare again, if it was one and neither holds nor expects other replicas.
+    /// Returns the record of the new replica's node, marked as a spare again, if it was a spare and neither holds nor
+    /// expects other replicas. Otherwise the result is empty.
     private func returnedSpare(in cluster: some ClusterState) -> [Node] {
         let isUsed = cluster.operations.open.contains {
             $0.record.id != record.id && $0.record.kind.bringsReplica && !$0.isProposed

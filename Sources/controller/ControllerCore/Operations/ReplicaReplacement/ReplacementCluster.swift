@@ -15,9 +15,10 @@ protocol ReplacementCluster: QuorumGroupState {
     func isLagging(_ replica: ReplicaID) -> Bool
     /// Returns whether the replica at this index is active and up to date, on a healthy node and disk.
     func isGood(_ index: Int, in group: GroupStatus) -> Bool
-    /// Returns why the replica that a repair would replace can stay, or nil.
+    /// Returns why the repair `record` is unnecessary and the old replica can stay, or nil if the repair is still
+    /// needed.
     func reasonToAbandon(of record: OperationRecord, in group: GroupStatus) -> String?
-    /// Returns whether another operation is stalled, in which case it does not block this one.
+    /// Returns whether the operation is paused or stalled, in which case it does not block other operations.
     func isHeldUp(_ status: OperationStatus) -> Bool
     func checkServes(_ group: GroupStatus) throws(DatabaseError)
 
@@ -55,7 +56,8 @@ extension ClusterRecords: ReplacementCluster {
 typealias LeaderView = (node: NodeID, report: ReplicaReport)
 
 extension ClusterState {
-    /// Returns the leader of the group that the operation changes. The new replica may lead already.
+    /// Returns the live, serving leader of the group that the operation changes, or nil if there is none. The leader
+    /// may already be the new replica.
     func leaderView(of record: OperationRecord) -> LeaderView? {
         guard let group = groups[record.group] else { return nil }
         var best: LeaderView?
@@ -78,7 +80,8 @@ extension ClusterState {
         return isConfirmed || groups.joiningReplicas[record.new.replica] != nil
     }
 
-    /// Returns why a new replica will never be ready, or nil.
+    /// Returns why the new replica cannot become ready: its node is down or has lost it, or it has failed. Returns nil
+    /// otherwise.
     func failure(ofNewReplica new: Placement) -> String? {
         let node = nodes[new.node]
         if node?.health == .down { return "\(name(new.node)) is down" }

@@ -12,7 +12,7 @@ import ShardCore
 /// `ReplacementAdmission` starts the operation, and `ReplacementChanges` builds what ends or redirects it.
 struct ReplicaReplacement: OperationMachine {
     enum Step: Sendable {
-        /// The chosen node creates an empty replica, once the operation has its turn.
+        /// The chosen node creates an empty replica, once the concurrency limits allow it.
         case createReplica
         /// The group accepts the new replica as a learner.
         case addLearner
@@ -39,7 +39,7 @@ struct ReplicaReplacement: OperationMachine {
     /// When the new replica is next told which members to copy from.
     private var sendSourcesAt = Instant.origin
 
-    /// Starts or resumes a stored step. Fails if that step is not part of a replacement.
+    /// Creates the machine that starts or resumes a stored step. Returns nil if that step is not part of a replacement.
     init?(at stored: OperationRecord.Step) {
         switch stored {
         case .proposed, .creating: step = .createReplica
@@ -161,8 +161,8 @@ struct ReplicaReplacement: OperationMachine {
         return operation.mayHaveSent ? [create] : [.note(""), create]
     }
 
-    /// Returns why the new replica must wait. Each disk receives one new replica at a time, and the
-    /// cluster `replacements.max`. Older operations go first.
+    /// Returns why the new replica cannot be created yet, or nil if it can. Each disk receives one new replica at a
+    /// time, and the whole cluster at most `replacements.max`. Older operations go first.
     private static func obstacleToCreation(
         _ record: OperationRecord, _ cluster: some ReplacementCluster, _ now: Instant
     ) -> String? {
@@ -204,8 +204,8 @@ struct ReplicaReplacement: OperationMachine {
         return [.sendToNode(.addLearner(record.group, record.new), leader.node)]
     }
 
-    /// Tells the new replica which healthy members to copy from. The replica that it replaces is left out, because it
-    /// may have wrong records.
+    /// Tells the new replica which healthy members to copy from. The old replica is left out, because it may have wrong
+    /// records.
     private mutating func sendSources(
         _ record: OperationRecord, _ group: GroupStatus, _ cluster: some ReplacementCluster,
         _ now: Instant
@@ -224,7 +224,8 @@ struct ReplicaReplacement: OperationMachine {
         return [.command(command, to: record.new.node, .hold)]
     }
 
-    /// Waits until the learner has nearly everything, and tries another node if the copy stalls.
+    /// Waits until the learner has nearly caught up with the leader, and then proceeds to the swap of voters. Tries
+    /// another node if the copy stalls.
     private mutating func catchUp(
         _ operation: OperationSnapshot, _ group: GroupStatus, _ leader: LeaderView?,
         _ cluster: some ReplacementCluster, _ now: Instant
@@ -346,7 +347,8 @@ struct ReplicaReplacement: OperationMachine {
         return [.measure(.idle), .wait(until: now + cluster.settings.commandTimeout), .note(note)]
     }
 
-    /// Returns how long the copy ran before its node fell silent. The stored time covers earlier controllers.
+    /// Returns how long the copy ran before the new replica's node fell silent. The time under earlier controllers is
+    /// estimated from the record's `changedAt`.
     private func copyTime(_ operation: OperationSnapshot, silence: Nanoseconds, _ wallClock: UInt64)
         -> Nanoseconds
     {

@@ -1,8 +1,8 @@
 import KVBase
 import ShardCore
 
-/// Runs the machines of operations. It is the same for every kind: it gives a machine its snapshot, passes the
-/// returned actions to `ActionExecutor`, and lets pauses and cancellations go first.
+/// Runs the state machines of all kinds of operations. It gives each machine an `OperationSnapshot`, passes the
+/// returned actions to `ActionExecutor`, and handles pending pauses and cancellations first.
 enum OperationRunner {
     /// Takes an operation as far as it can go now. Nothing happens while its record is being stored.
     static func advance(_ id: OperationID, _ cluster: inout ClusterRecords, _ outbox: inout Outbox)
@@ -82,7 +82,8 @@ enum OperationRunner {
         ActionExecutor.perform(actions, of: id, &cluster, &outbox)
     }
 
-    /// Delivers an event that only one type of machine understands. Other machines ignore it.
+    /// Runs `step` on the operation's machine and carries out the returned actions, if the machine is of this type. A
+    /// machine of another type is not called.
     static func run<Machine: OperationMachine>(
         _ id: OperationID, as type: Machine.Type, _ cluster: inout ClusterRecords,
         _ outbox: inout Outbox,
@@ -95,8 +96,9 @@ enum OperationRunner {
         }
     }
 
-    /// Delivers the outcome of a `request`. There is one for each shard, group or table, so the machine is moved
-    /// out of its status during the call; otherwise each outcome would copy its collections.
+    /// Delivers the outcome of an `OperationAction.request` to the operation's machine, and carries out the returned
+    /// actions. A step gets an outcome for each shard, group or table, so the machine is moved out of its status during
+    /// the call; otherwise each outcome would copy the machine's collections.
     static func deliver(
         _ outcome: CommandOutcome, about subject: PendingCommands.Subject, to id: OperationID,
         _ cluster: inout ClusterRecords, _ outbox: inout Outbox
@@ -113,7 +115,8 @@ enum OperationRunner {
         ActionExecutor.perform(actions ?? [], of: id, &cluster, &outbox)
     }
 
-    /// Stores the newest of the waiting requests to pause or resume.
+    /// Pauses or resumes the operation as the newest pending request asks, and answers all pending requests once that
+    /// is stored.
     private static func storePause(
         _ status: OperationStatus, _ cluster: inout ClusterRecords, _ outbox: inout Outbox
     ) {
@@ -172,7 +175,8 @@ enum OperationRunner {
         }
     }
 
-    /// Lets the operations that wait for a group continue at once, because its leader has changed or begun to serve.
+    /// Lets the shard operations that involve the group continue at once, and makes paused operations repeat their
+    /// pause commands. Call this when the group's leader has changed or begun to serve.
     static func wakeOperations(on group: GroupID, _ cluster: inout ClusterRecords) {
         for status in cluster.operations.open {
             // A new leader does not know that a copy is paused.

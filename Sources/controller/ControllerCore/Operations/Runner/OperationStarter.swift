@@ -37,7 +37,7 @@ enum OperationStarter {
         }
     }
 
-    /// Cancels a running operation, or undoes a finished move by a new one.
+    /// Cancels a running operation, or undoes a finished shard move by starting a move back.
     static func reverse(
         _ id: OperationID, _ request: RequestID, _ cluster: inout ClusterRecords,
         _ outbox: inout Outbox
@@ -51,7 +51,8 @@ enum OperationStarter {
         start(plan, reason: "reverses operation \(id)", request: request, &cluster, &outbox)
     }
 
-    /// Carries out `OperationAction.beginRebalanceStep`.
+    /// Starts one step of the rebalance `id` as a child operation: a replica replacement, a shard operation or a
+    /// leadership transfer.
     static func beginPart(
         _ step: RebalanceStep, of id: OperationID, _ cluster: inout ClusterRecords,
         _ outbox: inout Outbox

@@ -34,7 +34,8 @@ enum OperationStore {
         begin(new.change, request: request, new.description, &cluster, &outbox)
     }
 
-    /// Stores the next state of an operation. Nothing is done for it before that is durable.
+    /// Stores the next state of an operation, together with the rest of `change`. The operation does not advance until
+    /// that is durable.
     static func save(
         _ change: OperationChange, _ cluster: inout ClusterRecords, _ outbox: inout Outbox
     ) {
@@ -67,7 +68,8 @@ enum OperationStore {
         outbox.store(transaction, then: .operation(change))
     }
 
-    /// Ends an operation. If `event` is nil, the event log gets a generic one.
+    /// Ends an operation in the final step `step`, and logs `outcome`. If `event` is nil, a generic event for that step
+    /// is logged.
     static func finish(
         _ change: OperationChange, as step: OperationRecord.Step, _ outcome: String,
         event: ClusterEvent? = nil, _ cluster: inout ClusterRecords, _ outbox: inout Outbox
@@ -136,7 +138,7 @@ enum OperationStore {
         }
     }
 
-    /// Adopts stored shards, and publishes them in the map.
+    /// Applies stored shard changes to the controller's memory, and publishes them in the cluster map.
     private static func adopt(
         _ changed: [Shard], removed: [Shard], _ cluster: inout ClusterRecords,
         _ outbox: inout Outbox

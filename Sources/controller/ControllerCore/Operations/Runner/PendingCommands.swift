@@ -6,7 +6,7 @@ struct PendingCommands: Sendable {
     enum Subject: Hashable, Sendable {
         case shard(ShardID)
         case group(GroupID)
-        /// The table's claim to its name in `_keys`.
+        /// The reservation of the table's name in `_keys`.
         case name(TableID)
         /// The epoch of the table's shards in one group.
         case epoch(TableID, in: GroupID)
@@ -15,7 +15,7 @@ struct PendingCommands: Sendable {
     /// The outcomes of this many attempts per subject are accepted, because a slow group may confirm an earlier one.
     private static let attemptsKept = 8
 
-    /// The newest command of each subject is last. The order of the subjects has no effect.
+    /// The IDs of the pending commands about each subject, the newest last. The order of the subjects has no effect.
     private var commands: [Subject: [UInt64]] = [:]
 
     /// Records a command that was sent. Returns the ID of an old attempt whose outcome no longer counts, if any.

@@ -58,7 +58,8 @@ enum StepCommands {
 
     // MARK: Commands to a group's log
 
-    /// Sends the command to the group's leader if it is due. Clients are waiting for an urgent one.
+    /// Sends the command to the group's leader if it is due and the group is ready for it. An urgent command is
+    /// repeated sooner, because clients are waiting.
     static func sendToLeader(
         _ status: OperationStatus, _ group: GroupID, _ shardCommand: ShardCommand,
         isUrgent: Bool = false, _ cluster: inout ClusterRecords, _ outbox: inout Outbox
@@ -88,7 +89,7 @@ enum StepCommands {
         }
     }
 
-    /// Ignores the outcomes of the shard commands sent so far, and allows the next one at once.
+    /// Ignores the outcomes of the shard commands sent so far, and allows the next command to be sent at once.
     static func discardCommands(
         of id: OperationID, _ cluster: inout ClusterRecords, _ outbox: inout Outbox
     ) {

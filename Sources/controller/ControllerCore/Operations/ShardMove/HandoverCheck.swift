@@ -1,8 +1,9 @@
 import KVBase
 import ShardCore
 
-/// The `checkDisks` step of a `ShardMove`. A handover copies nothing, so the frozen records must be
-/// on a majority of the disks before the target takes them. Otherwise, losing a minority could lose them.
+/// The `checkDisks` step of a `ShardMove`, which waits until enough nodes confirm that they hold the fenced shard's
+/// records. A handover copies nothing, so those records must be on a majority of the disks before the target takes
+/// them. Otherwise, losing a minority could lose them.
 struct HandoverCheck: Sendable {
     enum Verdict: Equatable {
         case pending(ask: [NodeID])
@@ -10,7 +11,8 @@ struct HandoverCheck: Sendable {
         case failed(String)
     }
 
-    /// How long to wait for the other live nodes although a majority is ready. Any left behind need a snapshot.
+    /// How long to wait for the remaining live nodes although a majority is ready. A node that is not ready by then
+    /// will need a snapshot.
     private static let minorityPatience = Nanoseconds.seconds(1)
     /// How long to wait for a majority of the nodes. Clients are waiting, so after that the shard is copied instead.
     private static let majorityPatience = Nanoseconds.seconds(2)
@@ -18,7 +20,7 @@ struct HandoverCheck: Sendable {
     private var startedAt: Instant?
     private var ready: Set<NodeID> = []
     private var refused: Set<NodeID> = []
-    /// When the requests without a response were sent. Its iteration order is never used.
+    /// When each node that has not responded yet was last asked. Its iteration order is never used.
     private var askedAt: [NodeID: Instant] = [:]
     private var lastError: String?
 

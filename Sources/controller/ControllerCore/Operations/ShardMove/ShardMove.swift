@@ -43,7 +43,7 @@ struct ShardMove: OperationMachine {
         /// The target becomes the sole owner.
         case finishTarget
 
-        /// In a handover, the nodes confirm that their disks hold the frozen records.
+        /// In a handover, the nodes confirm that their disks hold all records of the fenced shard.
         case checkDisks
         /// In a handover, the target becomes the sole owner of the records that the source left on their shared disks.
         case takeOver
@@ -71,7 +71,7 @@ struct ShardMove: OperationMachine {
     /// Whether the step's command has succeeded. It may be a while until the next `advance`, because the
     /// controller does not run an operation whose record is being stored.
     private var isConfirmed = false
-    /// The highest sequencer that the source applied before its fence.
+    /// The highest sequencer that the source group applied before it was fenced.
     private var floor = Sequencer.zero
     private var verification = ShardMoveVerification()
     private var diskCheck = HandoverCheck()
@@ -82,7 +82,7 @@ struct ShardMove: OperationMachine {
     /// Whether the stored step is `declining`, in which the move is being aborted.
     private var isAborting: Bool { firstStep == .declineTarget }
 
-    /// Starts or resumes a stored step. Fails if that step is not part of a move.
+    /// Creates the machine that starts or resumes a stored step. Returns nil if that step is not part of a move.
     init?(at stored: OperationRecord.Step) {
         switch stored {
         case .switching: firstStep = .fenceSource

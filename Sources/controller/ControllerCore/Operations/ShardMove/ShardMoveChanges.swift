@@ -9,7 +9,7 @@ struct ShardMoveChanges {
     /// The moving shard, as it is stored now.
     let shard: Shard
 
-    /// Fails if the operation moves no shard, or if that shard no longer exists.
+    /// Returns nil if the operation moves no shard, or if that shard no longer exists.
     init?(_ record: OperationRecord, in cluster: some ShardMoveCluster) {
         guard let work = record.work, let shard = cluster.shard(work.moving) else { return nil }
         (self.record, self.work, self.shard) = (record, work, shard)
@@ -30,7 +30,8 @@ struct ShardMoveChanges {
         return original
     }
 
-    /// Publishes the target as the group that serves the shard.
+    /// Returns the actions that publish the target as the group that serves the shard, and move the operation to
+    /// `copying`.
     func publishActivation(at formatVersion: FormatVersion) -> [OperationAction] {
         var change = OperationChange(record: record, shards: [shardInTarget])
         change.record.step = .copying
@@ -45,8 +46,8 @@ struct ShardMoveChanges {
         return .log(text, event, group: work.target, shard: shard.id)
     }
 
-    /// Continues with another stored step. An empty `outcome` keeps the previous one, and `copiedBytes` replaces the
-    /// estimated size of the move.
+    /// Returns the action that moves the operation to the stored step `step`. An empty `outcome` keeps the record's
+    /// previous outcome, and `copiedBytes` replaces the estimated size of the move.
     func advance(to step: OperationRecord.Step, _ outcome: String = "", copiedBytes: UInt64? = nil)
         -> OperationAction
     {
@@ -72,8 +73,8 @@ struct ShardMoveChanges {
         ]
     }
 
-    /// Makes the target the sole owner. The operation does not wait for the source's former copy, which
-    /// is released later by a `FormerShardRelease`.
+    /// Stores the target as the shard's sole owner, and ends the operation or continues with its merge. The operation
+    /// does not wait for the source's former copy, which is deleted later by a `FormerShardRelease`.
     func complete(isPaused: Bool, in cluster: some ShardMoveCluster, now: Instant)
         -> [OperationAction]
     {

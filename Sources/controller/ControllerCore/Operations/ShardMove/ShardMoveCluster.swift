@@ -8,7 +8,7 @@ protocol ShardLookup {
     func isEmpty(_ group: GroupID) -> Bool
 }
 
-/// What a shard move can read of the cluster. A move receives this as an argument, and never keeps it.
+/// The cluster state that a shard move reads. A move receives it as an argument, and never keeps it.
 protocol ShardMoveCluster: ShardLookup {
     var settings: ControllerSettings { get }
     var formatVersion: FormatVersion { get }
@@ -36,7 +36,7 @@ protocol ShardMoveCluster: ShardLookup {
     func copyReport(of shard: ShardID) -> CopyReport?
     /// Compares the digests that the group's replicas computed above a log index.
     func compare(_ shard: Shard, in group: GroupID, above: LogIndex) -> DigestComparison
-    /// Returns how long to wait for the digests of the first request.
+    /// Returns how long to wait for the shard's digests after the first request, before requesting them again.
     func digestPatience(for shard: Shard) -> Nanoseconds
 }
 

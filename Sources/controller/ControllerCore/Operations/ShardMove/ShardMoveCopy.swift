@@ -1,8 +1,8 @@
 import KVBase
 import ShardCore
 
-/// The `copy` step of a `ShardMove`. The target's leader drives the copy, so this step only follows
-/// its reports, and holds it while the operation is paused.
+/// The `copy` step of a `ShardMove`. The target's leader drives the copy, so this step only follows the leader's
+/// reports, and keeps the copy paused while the operation is paused.
 enum ShardMoveCopy {
     static func advance(
         _ operation: OperationSnapshot, _ changes: ShardMoveChanges,

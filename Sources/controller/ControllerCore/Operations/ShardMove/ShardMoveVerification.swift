@@ -4,12 +4,12 @@ import ShardCore
 /// The `verify` step of a `ShardMove`. It asks the target's replicas for digests of the shard, and lets
 /// the move finish only if they agree.
 struct ShardMoveVerification: Sendable {
-    /// Whether the target's log has accepted the current request for digests.
+    /// Whether the target group has confirmed the current request for digests.
     private var isRequested = false
     /// Only digests above this log index count. It is nil before the first request.
     private var minimumIndex: LogIndex?
-    /// How many requests for digests have been waited for. A new request cancels the digests in progress, so each wait
-    /// is twice as long as the one before.
+    /// The number of waits for digests that have begun, one per request. A new request cancels the digests in progress,
+    /// so each wait is twice as long as the one before.
     private var waits: UInt64 = 0
     private var requestAgainAt = Instant.origin
     private var wasPaused = false
@@ -56,8 +56,8 @@ struct ShardMoveVerification: Sendable {
         }
     }
 
-    /// Cancels the digests of a paused verification, which restarts on resume. To continue, it
-    /// would have to hold engine views throughout the pause.
+    /// Cancels the digests in progress while the operation is paused; the verification restarts on resume. Keeping them
+    /// would hold engine views open throughout the pause.
     private mutating func cancelDigests(
         _ changes: ShardMoveChanges, in cluster: some ShardMoveCluster
     ) -> [OperationAction] {

@@ -84,7 +84,8 @@ enum ShardAdmission {
 
     // MARK: Proposals
 
-    /// Ends earlier proposals about the shard, and the oldest others if there would be too many.
+    /// Cancels the earlier proposals about the shard, and also the oldest other shard proposals if one more would
+    /// exceed `proposalsMax`.
     private static func supersedeProposals(about shard: ShardID, in cluster: some ClusterState)
         -> [OperationAction]
     {
@@ -134,7 +135,8 @@ enum ShardAdmission {
         ]
     }
 
-    /// Returns what has changed since the work was planned, or nil.
+    /// Returns a description of the change to the table or shards that has made the planned work outdated, or nil if
+    /// the plan is still valid.
     static func outdatedAssumption(of work: ShardWork, in cluster: some ClusterState) -> String? {
         guard cluster.tables.isActive(work.table) else { return "its table was dropped" }
         for (id, epoch) in [(work.shard, work.epoch), (work.neighbour, work.neighbourEpoch)]

@@ -14,12 +14,12 @@ enum ShardOperation {
     }
 }
 
-/// What the phases before and after a move can read of the cluster.
+/// The cluster state that the preparation, split and merge phases of a `ShardOperation` read.
 protocol ShardOperationCluster: ClusterState, ShardLookup {
     var pendingDeletions: PendingDeletions { get }
     /// Returns what the operation has to wait for before it begins, such as a leader or a concurrency limit.
     func obstacle(to record: OperationRecord, _ work: ShardWork) -> String?
-    /// Returns why a planned handover cannot begin now. It is nil for any other work.
+    /// Returns why a planned handover cannot begin now, or nil if it can or the work is not a handover.
     func objection(toHandover work: ShardWork) -> String?
     /// Returns why a handover that has failed may not be repeated as a copy, or nil.
     func objection(toFallbackCopy record: OperationRecord, _ work: ShardWork, now: Instant)
@@ -31,8 +31,8 @@ extension ClusterRecords: ShardOperationCluster {
         work.isHandover ? HandoverPolicy(self, from: work.source).objection(to: work.target) : nil
     }
 
-    /// Returns why a failed handover may not be repeated as a copy, or nil. It was admitted because it copies nothing,
-    /// so the copy must still pass the checks of a planned one.
+    /// Returns why a failed handover may not be repeated as a copy, or nil if it may. The handover was admitted because
+    /// it copies nothing, so the copy must first pass the checks for a planned copy, such as free space.
     func objection(toFallbackCopy record: OperationRecord, _ work: ShardWork, now: Instant)
         -> String?
     {

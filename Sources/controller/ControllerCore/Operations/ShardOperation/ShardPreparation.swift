@@ -1,8 +1,9 @@
 import KVBase
 import ShardCore
 
-/// The stored step `forming` of a `ShardOperation`. It waits until both groups serve and the operation has
-/// its turn, and then begins the first phase that is left. A paused operation returns here between phases.
+/// The stored step `forming` of a `ShardOperation`. It waits until the source and target groups serve and the
+/// concurrency limits allow the operation, and then begins the first remaining phase: split, move or merge. A paused
+/// operation returns here between phases.
 struct ShardPreparation: OperationMachine {
     /// How long a planned handover waits for its groups to be ready, before it becomes a copy.
     private static let handoverPatience = Nanoseconds.seconds(5)
@@ -25,7 +26,7 @@ struct ShardPreparation: OperationMachine {
             return [.end(record, as: .failed, Self.failure(toForm: target, in: cluster))]
         }
         if let obstacle = cluster.obstacle(to: record, work) {
-            // Waiting for its turn does not use up a handover's patience.
+            // Time spent waiting for the concurrency limits does not count towards `handoverPatience`.
             return work.isHandover && target?.record.state == .active
                 ? [.measure(.idle), .note(obstacle)] : [.note(obstacle)]
         }

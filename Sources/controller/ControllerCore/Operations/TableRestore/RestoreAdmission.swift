@@ -20,7 +20,7 @@ enum RestoreAdmission {
                 joining: RestoredColocation(wanted, cluster.tables, cluster.shards), in: &change,
                 &cluster)
         } catch {
-            // The cluster is as empty as it was.
+            // Give the table ID back, so that the failed restore does not use it up.
             cluster.ids.table = nextTable
             guard wanted.keepsID else { throw error }
             let lacksNodes = error.code == .refused && cluster.formatVersion >= .dataBackup
@@ -64,7 +64,8 @@ enum RestoreAdmission {
             "runs a restore drill on table \(table.name)", &cluster, &outbox)
     }
 
-    /// Places a hidden table and stores it with the operation's change. The operation fails if it cannot be placed.
+    /// Assigns the shards of a hidden (restoring) table to groups, and stores the table with the operation's change.
+    /// The operation fails if the shards cannot be placed.
     static func storeHiddenTable(
         _ table: Table, _ ranges: [KeyRange], with change: OperationChange,
         _ cluster: inout ClusterRecords, _ outbox: inout Outbox
@@ -80,7 +81,8 @@ enum RestoreAdmission {
         }
     }
 
-    /// Adds a hidden table and its shards to the change that begins to fill it.
+    /// Chooses groups for the shards of a table that is to be restored, and adds the hidden table and its shards to
+    /// `change`. It also reserves the table's name.
     private static func hide(
         _ table: Table, _ ranges: [KeyRange], joining set: RestoredColocation? = nil,
         in change: inout OperationChange, _ cluster: inout ClusterRecords

@@ -1,13 +1,15 @@
 import KVBase
 import ShardCore
 
-/// The start of a drill, which proves that a table could be restored. The replicas of each live shard digest it at one
-/// log position, and the backup must have the same records for that time. Clients may change the table meanwhile.
+/// The first phase of a restore drill, which proves that a table could be restored. The replicas of each live shard
+/// compute its digest at one log position, and the backup must have the same records for that time. Clients may change
+/// the table meanwhile.
 enum RestoreDrill {
     /// The limit on concurrent digests, of which a replica computes only a few at a time.
     private static let digests = RestoreProgress.Limit(perGroup: 4, total: 64)
 
-    /// Returns the named table, or without a name the one whose last drill was longest ago.
+    /// Returns the table for a drill: the named one, or without a name the table whose last drill was longest ago.
+    /// Quorum tables cannot be drilled.
     static func table(named name: String?, in tables: Tables, after operations: Operations)
         throws(DatabaseError) -> Table
     {
@@ -34,7 +36,8 @@ enum RestoreDrill {
         return table
     }
 
-    /// Digests the live shards. A shard that is split, merged or moved meanwhile is digested again.
+    /// Collects the digests of the live table's shards, and starts the restore once it has them all. A shard that is
+    /// split, merged or moved meanwhile is digested again.
     static func advance(
         _ operation: OperationSnapshot, _ work: RestoreRecord, _ state: inout RestoreProgress?,
         in cluster: some TableRestoreCluster, now: Instant

@@ -10,7 +10,8 @@ struct RestorePlacement {
     let splitBytes: UInt64
     let capacity: (GroupID) -> GroupCapacity?
 
-    /// Returns the groups for the table: one candidate if it should stay together and fits, and otherwise all.
+    /// Returns the groups for the table's shards: a single group if the table should stay in one and fits there, and
+    /// otherwise all `candidates`.
     func groups(
         among candidates: [GroupID], tableBytes: UInt64, joining set: RestoredColocation?,
         servesTransactions: Bool
@@ -23,8 +24,8 @@ struct RestorePlacement {
         return [group]
     }
 
-    /// Returns the group in which the table joins its colocated tables, or nil if it need not, or no group has room.
-    /// The records are then restored wherever they fit, and a set that stays apart is reported as a finding.
+    /// Returns the group in which the table joins its colocated tables, or nil if it need not join them or no group has
+    /// room. With nil, the records are restored wherever they fit, and a set that stays apart is reported as a finding.
     private func group(
         for set: RestoredColocation, tableBytes: UInt64, among candidates: [GroupID]
     ) -> GroupID? {
@@ -39,7 +40,7 @@ struct RestorePlacement {
         }
         let preferred = candidates.first { $0 == set.preferredGroup }
         guard set.needsOneGroup else {
-            // A small table still joins a partner, which costs the spread ones nothing.
+            // A small table still joins a colocated table, at no cost to the tables that are spread over groups.
             guard let preferred, tableBytes <= splitBytes,
                 hasSpace(preferred, for: tableBytes)
             else { return nil }

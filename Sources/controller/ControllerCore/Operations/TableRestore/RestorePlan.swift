@@ -2,7 +2,7 @@ import KVBase
 import QuorumCore
 import ShardCore
 
-/// A request to restore a table that has passed its checks.
+/// A validated request to restore a table.
 struct RestorePlan {
     /// The table with its new name and ID.
     let table: Table
@@ -73,7 +73,8 @@ struct RestorePlan {
         (self.table, self.ids, self.work) = (table, ids, work)
     }
 
-    /// Returns the existing table that the restore replaces, or nil if the name is free. Throws if it must stay.
+    /// Returns the existing table that the restore replaces, or nil if the name is free. Throws if the name belongs to
+    /// a table that may not be replaced.
     private static func table(
         replacedBy wanted: RestoreRequest, _ tables: Tables, _ operations: Operations
     ) throws(DatabaseError) -> Table? {
@@ -92,8 +93,8 @@ struct RestorePlan {
         throw DatabaseError(.tableExists, "table \(wanted.name) already exists: \(remedy)")
     }
 
-    /// Whether a restored table may use this ID. IDs normally only increase, but no client has seen
-    /// one that belonged to an aborted restore or to a drill.
+    /// Whether a restored table may use this ID: it was never allocated, or was used only by aborted restores or
+    /// drills. IDs normally only increase, but no client has seen such an ID.
     private static func isFree(_ id: TableID, in cluster: some TableRestoreCluster) -> Bool {
         guard !cluster.tables.has(id) else { return false }
         let attempts = cluster.operations.elements.map(\.record).filter { $0.restore?.table == id }
@@ -103,7 +104,8 @@ struct RestorePlan {
 }
 
 extension OperationRecord {
-    /// Whether the operation has ended with a table that clients could use.
+    /// Whether the operation is a restore that has produced a table that clients could use, possibly with damaged
+    /// collections.
     fileprivate var hasRestoredTable: Bool {
         kind == .restoreTable && (step == .done || restore?.damage.findings.isEmpty == false)
     }

@@ -24,7 +24,8 @@ struct RestoreProgress: Sendable {
         /// When to send the phase's command again. It is `origin` until the command was first sent.
         var sendAgainAt = Instant.origin
         var isConfirmed = false
-        /// Only digests of this epoch above this log index count.
+        /// The shard's epoch and the leader's applied index when digests were requested. Only digests of this epoch
+        /// above this index count.
         var verified: (epoch: Epoch, above: LogIndex)?
         /// The owner that was last told to read a quorum shard from the backup.
         var reader: ReplicaID?
@@ -46,11 +47,12 @@ struct RestoreProgress: Sendable {
     /// The shards whose work has not begun, in reverse order.
     var waiting: [Part]
     private(set) var running = SortedRecords<ShardID, Part>()
-    /// What a drill has found in the live shards, with the epochs that they had then.
+    /// The digest and recovery point that a drill has recorded for each live shard, with the shard's epoch at that
+    /// time.
     var restorePoints = SortedRecords<ShardID, (epoch: Epoch, proof: ShardRestorePoint)>()
     /// The number of restored records, or nil if a previous controller counted some of them.
     var records: UInt64?
-    /// The size of the complete shards.
+    /// The total size of the shards that have been restored completely.
     var bytes: UInt64 = 0
 
     init(_ parts: [Part], countsRecords: Bool = false) {
@@ -78,7 +80,7 @@ struct RestoreProgress: Sendable {
 
     var parts: [Part] { Array(running.elements) }
 
-    /// The number of shards that receive slices now.
+    /// The number of shards whose records are being copied from the backup now.
     var copyingCount: Int { running.elements.count { $0.phase == .copying } }
 
     var isDone: Bool { waiting.isEmpty && running.isEmpty }
@@ -124,7 +126,7 @@ struct RestoreProgress: Sendable {
 
     // MARK: Phases
 
-    /// Begins as many waiting parts as the limit allows.
+    /// Starts work on as many waiting shards as `limit` allows.
     mutating func admit(_ limit: Limit, in shards: Shards, now: Instant) {
         guard !waiting.isEmpty, running.count < limit.total else { return }
         // For look-up only.
@@ -190,8 +192,8 @@ struct RestoreProgress: Sendable {
         return send(.shard(shard.group, command), for: shard, in: cluster, now: now)
     }
 
-    /// Waits for the shard's digests, and requests them again after a timeout. That cancels the digests in progress, so
-    /// each timeout doubles the next one: a large shard needs minutes.
+    /// Waits for the shard's digests, and requests them again after a timeout. A new request cancels the digests in
+    /// progress, so each timeout is twice as long as the last: a large shard needs minutes.
     mutating func awaitDigests(
         of shard: Shard, note: String, in cluster: some TableRestoreCluster, now: Instant
     ) -> [OperationAction] {
@@ -202,8 +204,9 @@ struct RestoreProgress: Sendable {
         return [.note(note)] + enter(.verifying, shard.id, now: now)
     }
 
-    /// Stops the background work during a pause. It cancels verifications, which restart afterwards, and holds the
-    /// copies that a previous controller started.
+    /// Returns the actions that stop background work while the operation is paused. They cancel verifications, which
+    /// restart afterwards, and pause the copies that a previous controller started. `isDue` means that the pause
+    /// commands must be repeated.
     mutating func hold(isDue: Bool, in cluster: some TableRestoreCluster, now: Instant)
         -> [OperationAction]
     {

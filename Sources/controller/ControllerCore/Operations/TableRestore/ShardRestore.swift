@@ -1,11 +1,12 @@
 import KVBase
 import ShardCore
 
-/// Takes one hidden shard through the phases of `RestoreProgress.Part`. A value lives for one call of `advance`.
+/// Takes one shard of a table that is being restored through the phases of `RestoreProgress.Part`. A value lives for
+/// one call of `advance`.
 struct ShardRestore {
     enum State {
         case inProgress
-        /// The shard has all its records, and is to be stored like this.
+        /// The shard has all its records. The value is the shard's metadata to store.
         case complete(Shard)
         case failed(String)
         /// The shard has damaged collections. The operation must store these findings before the shard continues.
@@ -153,7 +154,8 @@ struct ShardRestore {
         return .inProgress
     }
 
-    /// Tells the node which backup to read. Returns why it cannot read it; `storageFailed` is permanent.
+    /// Tells the node which backup to read. Returns the error that keeps the node from reading it, if any; a
+    /// `storageFailed` error is permanent.
     private mutating func assignSource(to node: NodeID, in cluster: some TableRestoreCluster)
         -> DatabaseError?
     {

@@ -13,24 +13,26 @@ struct TableRestore: OperationMachine {
         case digestLiveTable
         /// The groups fill and verify the hidden shards; see `ShardRestore`.
         case restoreShards
-        /// The table claims its name and appears in the map.
+        /// The table's name is reserved in `_keys`, and the table appears in the cluster map.
         case publishTable
         /// The operation waits until the new table is backed up. Restored records bypass the change
         /// log, so nodes must upload them first.
         case awaitBackup
-        /// After a failure or a cancellation, the groups promise to refuse commands that are still in flight.
+        /// After a failure or a cancellation, the groups promise to refuse the restore's commands that are still in
+        /// flight.
         case declineShards
     }
 
     private static let copies = RestoreProgress.Limit(perGroup: 2, total: 16)
-    /// The limit on concurrent declines. It is high, because declining a shard costs almost nothing.
+    /// The limit on concurrent `decline` commands, which make groups refuse the shards of an aborted restore. It is
+    /// high, because such a command costs almost nothing.
     private static let declines = RestoreProgress.Limit(perGroup: 256, total: 256)
 
     let step: Step
     /// The state of the step's shards. It is nil until the step has listed them, and in steps that work on none.
     private(set) var progress: RestoreProgress?
 
-    /// Starts or resumes a stored step. Fails if that step is not part of a restore.
+    /// Creates the machine that starts or resumes a stored step. Returns nil if that step is not part of a restore.
     init?(at stored: OperationRecord.Step) {
         switch stored {
         case .reading: step = .digestLiveTable
@@ -245,8 +247,9 @@ struct TableRestore: OperationMachine {
         }
     }
 
-    /// Aborts a restore that has complete shards in a group whose unsafe quorum recovery begins. The group may lose
-    /// them, and no step would check them again. Returns nothing for other operations.
+    /// Returns the actions that abort a restore if it has completed shards in `group`, whose unsafe quorum recovery is
+    /// beginning. The group may lose those shards, and no step would check them again. Returns no actions for other
+    /// operations.
     static func interrupt(
         _ status: OperationStatus, forRecoveryOf group: GroupID,
         in cluster: some TableRestoreCluster
@@ -314,8 +317,8 @@ struct TableRestore: OperationMachine {
 }
 
 extension RestoreRecord {
-    /// The final step of an operation that has restored all records. It fails if collections are
-    /// damaged, but its table stays.
+    /// The final step of an operation that has restored all records: `failed` if collections are damaged, and otherwise
+    /// `done`. A restored table stays in either case.
     fileprivate var lastStep: OperationRecord.Step { damage.findings.isEmpty ? .done : .failed }
 
     fileprivate var damageRemark: String {

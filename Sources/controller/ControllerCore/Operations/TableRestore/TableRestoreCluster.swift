@@ -1,14 +1,15 @@
 import KVBase
 import ShardCore
 
-/// What a table restore or a drill can read of the cluster.
+/// The cluster state that a table restore or a drill reads.
 protocol TableRestoreCluster: QuorumGroupState {
     var ids: IDAllocators { get }
     var restoreSources: RestoreSources { get }
 
     /// Compares the digests that the group's replicas computed above a log index.
     func compare(_ shard: Shard, in group: GroupID, above: LogIndex) -> DigestComparison
-    /// Returns nil unless the shard belongs to a quorum table and its group exists.
+    /// Returns the replicas that can take part in restoring a shard of a quorum table. Returns nil for a shard of any
+    /// other table, or if its group does not exist.
     func restoreReplicas(of shard: Shard, _ table: Table) -> QuorumRestoreReplicas?
     /// Returns how many pages of these groups the data backup still lacks.
     func pagesAwaitingBackup(in groups: Set<GroupID>) -> UInt64

@@ -24,9 +24,10 @@ struct TableSwap: OperationMachine {
 
     let step: Step
     private let swap: SwapRecord
-    /// Whether the step has stored its shards and listed its commands.
+    /// Whether the step has stored the shards' new epochs, if it needs to, and listed the commands to send.
     private(set) var hasStarted = false
-    /// The epochs and names that are not confirmed yet.
+    /// The epoch raises and name reservations that groups have not confirmed yet, each with the time at which its
+    /// command is next due.
     private var pending: [(subject: PendingCommands.Subject, dueAt: Instant)] = []
     /// The shards of quorum tables whose replicas must confirm their new placements, which `OwnerNotifier` sends them.
     private var quorumShards: [ShardID] = []
@@ -116,7 +117,7 @@ struct TableSwap: OperationMachine {
         return batch
     }
 
-    /// Returns what the step still waits for.
+    /// Returns a description of the confirmation that the step still waits for, or nil if the step is complete.
     private func obstacle(in cluster: some TableSwapCluster) -> String? {
         let tables = cluster.tables
         for (subject, _) in pending {
@@ -189,7 +190,7 @@ struct TableSwap: OperationMachine {
         var actions: [OperationAction] = []
         if case .name(let table) = subject {
             actions = [.expectClaim(of: outcome.error?.table, underNameOf: table)]
-            // The claim met that of another table, which the next attempt replaces.
+            // Another table still reserves the name. The next attempt replaces that reservation.
             if outcome.error?.table != nil { return actions }
         }
         // A value under the name can only come from a quorum recovery, which reports it. Retrying would not end.

@@ -1,14 +1,15 @@
 import KVBase
 import ShardCore
 
-/// What a table swap can read of the cluster.
+/// The cluster state that a table swap reads.
 protocol TableSwapCluster: QuorumGroupState {
-    /// Whether a change of a reconciliation is on its way to the metadata store.
+    /// Whether a change made by a `Reconciliation` is being written to the metadata store.
     var isStoringReconciliation: Bool { get }
 
     /// Returns milliseconds since 1970, or 0 if the time is unknown.
     func wallClock(_ now: Instant) -> UInt64
-    /// Returns the commands that claim the names of these tables, for those whose group in `_keys` is serving.
+    /// Returns the commands that reserve these tables' names in `_keys`. A table is left out if the group that stores
+    /// its name has no serving leader.
     func nameClaims(for tables: [Table]) -> [NameClaim]
 }
 

@@ -1,7 +1,7 @@
 import KVBase
 import ShardCore
 
-/// What a verification needs to know of a shard now.
+/// The current state of a shard and its replicas, as a `TableVerification` needs it.
 struct VerifiedShard {
     struct Replica: Hashable, Sendable {
         var id: ReplicaID
@@ -26,20 +26,20 @@ struct VerifiedShard {
     /// Another operation that changes the shard or needs digests of it. A replica computes only one
     /// digest of a shard at a time.
     var competitor: OperationID?
-    /// How long to wait for the digests of the first request.
+    /// How long to wait for the shard's digests after the first request, before requesting them again.
     var patience: Nanoseconds
     /// Whether the table holds a Redis database, so that its collections are checked. Other tables
     /// may be partial copies of one.
     var isOfDatabase = true
 }
 
-/// What a verification can read of the cluster.
+/// The cluster state that a table verification reads.
 protocol VerifiedCluster {
     /// The shards of all active tables except quorum tables, in any order.
     var verifiableShards: [Shard] { get }
     var quorumTableCount: Int { get }
 
-    /// Returns nil unless the shard is one of `verifiableShards`.
+    /// Returns the shard's current state, or nil unless it is one of `verifiableShards`.
     func verifiedShard(_ id: ShardID) -> VerifiedShard?
 }
 
@@ -59,7 +59,7 @@ struct TableVerification: OperationMachine {
 
         let shard: Shard
         let replicas: [VerifiedShard.Replica]
-        /// Only digests above this index count.
+        /// The log index that was applied when this attempt began. Only digests above it count.
         let appliedIndex: LogIndex
         let startedAt: Instant
         var step = Step.requested
@@ -72,13 +72,13 @@ struct TableVerification: OperationMachine {
         case finished(VerificationRecord.ShardResult)
     }
 
-    /// Only this many shards at the front of the queue are verified out of order. Their results wait in memory.
+    /// The number of shards at the front of the queue that may be verified out of order. Their results wait in memory.
     private static let windowShards = 64
     private static let confirmationTimeout = Nanoseconds.seconds(2)
     private static let storeInterval = Nanoseconds.seconds(2)
 
     private(set) var record: VerificationRecord
-    /// What the first unfinished shard waits for.
+    /// What the first unfinished shard is waiting for, as text for operators, or empty.
     private(set) var note = ""
     /// The remaining shards in the order of tables and keys, as of the last time that they were listed.
     private var queue: ArraySlice<ShardID>?
@@ -123,7 +123,8 @@ struct TableVerification: OperationMachine {
         return actions + [.note(note)]
     }
 
-    /// Records that a leader accepted a request. A refused request is repeated after its timeout.
+    /// Records that a leader accepted the request for a shard's digests. A refused request is repeated after its
+    /// timeout.
     mutating func commandEnded(
         _ outcome: CommandOutcome, about subject: PendingCommands.Subject,
         _ operation: OperationSnapshot, in cluster: some VerifiedCluster, now: Instant
@@ -198,7 +199,8 @@ struct TableVerification: OperationMachine {
 
     // MARK: Order
 
-    /// Adds the results at the front of the queue to the record.
+    /// Adds the results of the finished shards at the front of the queue to `record`, in order, and removes those
+    /// shards from the queue.
     private mutating func recordResults(in cluster: some VerifiedCluster) {
         if queue == nil { listShards(in: cluster) }
         while let id = queue?.first {
