@@ -108,7 +108,7 @@ enum RuleScheduler {
         }
     }
 
-    /// Logs why a rule takes no action, unless that was logged recently.
+    /// Logs why a rule takes no action, unless the same refusal was logged recently.
     private static func refuse(
         _ rule: RuleName, _ subject: Refusals.Subject, _ text: String,
         _ cluster: inout ClusterRecords, _ outbox: inout Outbox
@@ -116,7 +116,7 @@ enum RuleScheduler {
         logOnce(rule, subject, "\(rule.rawValue) takes no action: \(text)", &cluster, &outbox)
     }
 
-    /// Logs a refusal, unless it is a repetition.
+    /// Writes a rule's message about `subject` to the event log, unless it repeats a message that was logged recently.
     static func logOnce(
         _ rule: RuleName, _ subject: Refusals.Subject, _ text: String, nodes: [NodeID] = [],
         _ cluster: inout ClusterRecords, _ outbox: inout Outbox

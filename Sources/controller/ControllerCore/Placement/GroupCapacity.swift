@@ -4,13 +4,15 @@ import ShardCore
 /// Compares a group's size with its disks. A replica must fit on one disk, and creating one needs
 /// more space than its records.
 public struct GroupCapacity: Sendable {
-    /// The smallest disk for which a capacity is computed. Smaller ones barely fit any replica, so moves cannot help.
+    /// The smallest disk size for which a capacity is computed. A smaller disk barely fits any replica, so moving
+    /// shards away cannot help.
     private static let diskBytesMin = 2 * ReplicaPlacer.bytesNeeded(for: 0)
 
     public let group: GroupID
-    /// The size of the shards that the group owns. Former copies are deleted automatically.
+    /// The total size of the shards that the group owns. Copies of shards that moved away do not count, because they
+    /// are deleted automatically.
     let bytes: UInt64
-    /// The largest group that would fit on an empty disk as large as the largest of this group's disks.
+    /// The size of the largest replica that would fit on an empty disk as large as this group's largest disk.
     private let bytesMax: UInt64
 
     init?(group: GroupID, bytes: UInt64, diskBytes: UInt64, reservedPercent: UInt64) {
@@ -49,7 +51,7 @@ extension ClusterRecords {
             reservedPercent: runtime[.disksReserved])
     }
 
-    /// Groups that are too large to be replaced, or nearly so.
+    /// The groups that are too large, or nearly too large, for a replacement replica to fit on a disk of the same size.
     public var largeGroups: [GroupCapacity] {
         groups.elements.compactMap { capacity(of: $0.record.id) }.filter(\.isLarge)
     }

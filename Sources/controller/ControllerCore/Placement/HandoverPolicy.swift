@@ -5,7 +5,8 @@ import ShardCore
 struct HandoverPolicy {
     private let cluster: ClusterRecords
     private let source: GroupID
-    /// Why no move out of the source can be a handover, whatever its target.
+    /// The reason why no move out of the source group can be a handover, whatever its target, or nil if handovers are
+    /// allowed.
     private let generalObjection: String?
 
     init(_ cluster: ClusterRecords, from source: GroupID, forcesCopy: Bool = false) {
@@ -33,7 +34,7 @@ struct HandoverPolicy {
             ?? MoveMethod(.handover, because: "both groups have their replicas on the same disks")
     }
 
-    /// Returns why a move to the group must copy now, or nil.
+    /// Returns why a move to the `target` group must copy the data, or nil if it can be a handover now.
     func objection(to target: GroupID) -> String? {
         guard let group = cluster.groups[target] else { return "there is no group \(target)" }
         if let objection = objection(toNewGroupOn: group.record.placements) { return objection }
@@ -81,8 +82,9 @@ struct HandoverPolicy {
 
     // MARK: Targets
 
-    /// Whether a copy to these disks would achieve something that a handover cannot: it reaches
-    /// another node, or a disk that is emptier than the source's by a tenth of its size.
+    /// Returns whether copying to `placements` would spread the data, which a handover cannot do. That is the case if
+    /// the nodes differ from the source group's, or if a target disk has more free space than the source's disk on the
+    /// same node, by over a tenth of the target disk's size.
     func spreadsData(to placements: [Placement]) -> Bool {
         guard hasSourceNodes(placements) else { return true }
         return sourceDisks.contains { old in
@@ -95,8 +97,9 @@ struct HandoverPolicy {
         }
     }
 
-    /// Plans a new group on the source's disks, or returns nil if a move to it would not be a handover. Its leader is
-    /// `wanted`, or by default on a node other than the source's leader.
+    /// Plans a new group on the source group's disks. Returns nil if a move to the new group would not be a handover,
+    /// or if a disk cannot take another replica. The leader is on `wanted`, or by default on a node that does not lead
+    /// the source group.
     func newGroup(ledBy wanted: NodeID? = nil, in placer: ReplicaPlacer) -> TargetChoice? {
         let placements = sourceDisks.map { Placement(replica: .none, node: $0.node, disk: $0.disk) }
         guard cluster.groups[source]?.lacking == 0, objection(toNewGroupOn: placements) == nil

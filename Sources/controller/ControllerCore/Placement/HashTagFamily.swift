@@ -5,8 +5,9 @@ import KVBase
 enum HashTagFamily {
     private static let end = UInt8(ascii: "}")
 
-    /// Returns a split key near `key` that divides no family: before the key's family, or after it
-    /// if the range begins with it. Returns nil if the range has no other family.
+    /// Returns a split key near `key` that does not separate keys with the same hash tag. If `key` has a tag, the
+    /// result lies before all keys with that tag, or after them if `range` begins with them. Returns nil if `range`
+    /// contains only such keys.
     static func cut(near key: Bytes, in range: KeyRange) -> Bytes? {
         guard let index = key.firstIndex(of: end) else { return key }
         let first = Bytes(key[...index])

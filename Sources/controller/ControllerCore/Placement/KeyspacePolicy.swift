@@ -13,7 +13,7 @@ public struct KeyspacePolicy {
     private static let reason =
         "\(Table.keyspace) is kept together for multi-key commands (split.keys is off)"
 
-    /// The restrictions that apply once `_keys` is split, even within one group.
+    /// Warning text that lists the restrictions on Redis commands once `_keys` is split, even within one group.
     private static let restrictionsOfSplit =
         "scripts, blocking pops and other commands or transactions on collections fail unless all their keys "
         + "are in one shard; each list, set, sorted set and stream is limited to 1 MiB and rewritten by every change; "
@@ -37,10 +37,11 @@ public struct KeyspacePolicy {
     /// The shards of `_keys`. Walks over all shards of the cluster.
     public var shards: [Shard] { table == nil ? [] : all.elements.filter { $0.table == table } }
 
-    /// Whether a rule may cut the shard and move a half.
+    /// Returns whether an automatic rule may split the shard and move one half to another group.
     func allowsSplit(of shard: Shard) -> Bool { !keepsTogether(shard.table) }
 
-    /// Whether a rule may cut the shard if both halves stay. A transaction may span the shards of a group.
+    /// Returns whether an automatic rule may split the shard if both halves stay in its group. This is allowed more
+    /// often than `allowsSplit`, because a transaction may span the shards of one group.
     func allowsCut(of shard: Shard) -> Bool { !isKeptWhole(shard.table) }
 
     /// Returns the reason why rules do not split the table, for a table for which `allowsSplit` is false.
@@ -67,13 +68,14 @@ public struct KeyspacePolicy {
 
     func allowsMove(of shard: Shard) -> Bool { allowsSplit(of: shard) || !hasSibling(shard) }
 
-    /// Returns why a rule may not carry out the work, which would separate keys that must stay together, or nil.
+    /// Returns why an automatic rule may not carry out the split or move, or nil if it may. It may not separate keys
+    /// that must stay together.
     func objection(to work: ShardWork) -> String? {
         guard keepsTogether(work.table), separatesKeys(work) else { return nil }
         return reason(keeping: work.table)
     }
 
-    /// What stops working if an operator carries out the plan.
+    /// Returns warnings about the commands and transactions that will fail if an operator carries out the plan.
     public func warnings(for plan: ShardPlan) -> [String] {
         guard separatesKeys(plan.work) else { return [] }
         return [keyspaceWarning(for: plan), colocationWarning(for: plan)].compactMap(\.self)
@@ -119,7 +121,8 @@ public struct KeyspacePolicy {
         work.cut != nil || all[work.moving].map(hasSibling) == true
     }
 
-    /// Whether transactions may need the shard together with another one.
+    /// Returns whether transactions may use the shard together with another shard, of the same table or of a colocated
+    /// table.
     private func hasSibling(_ shard: Shard) -> Bool {
         if sharesTransactions(shard) || colocated.awaitsReunion(shard.table) { return true }
         return shard.range != .all

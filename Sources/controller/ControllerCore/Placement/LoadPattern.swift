@@ -8,7 +8,7 @@ public enum LoadPattern: Hashable, Sendable {
     case oneKey(Bytes, percent: UInt8)
     /// Keys are written in order, as by time, so all new writes fall on one side of any split.
     case writesInOrder
-    /// Keys are read in their order.
+    /// Keys are read in key order, so all current reads fall on one side of any split.
     case readsInOrder
 }
 
@@ -20,25 +20,27 @@ extension ShardLoad {
         if hottestPercent > Self.hotKeyPercent, let hottest {
             return .oneKey(hottest, percent: hottestPercent)
         }
-        // The keys were sampled, none has most of the requests, and still no key halves what comes.
+        // The keys were sampled and none gets most requests, yet no key halves the load: the access is sequential.
         guard partitioning == .range, median == nil, !spread.marks.isEmpty else { return nil }
         return writes >= reads ? .writesInOrder : .readsInOrder
     }
 }
 
-/// A busy shard that no cut would relieve.
+/// A busy shard whose load no split would relieve, with the access pattern that causes this.
 public struct ShardPattern: Hashable, Sendable {
     public var shard: Shard
     public var load: ShardLoad
     public var pattern: LoadPattern
-    /// Whether other shards of its group get at least a tenth of the group's requests, so that a move would help.
+    /// Whether the other shards of the shard's group get at least a tenth of the group's requests, so that moving the
+    /// shard would help. Always false for a quorum table.
     public var hasCompany: Bool
 }
 
 extension ClusterRecords {
     private static let patternsMax = 8
 
-    /// The busiest shards that no split would relieve, among those with at least a tenth of `split.rate`.
+    /// The busiest shards that no split would relieve, at most `patternsMax`. Only shards with at least a tenth of
+    /// `split.rate` are considered.
     public var patterns: [ShardPattern] {
         let least = max(settings.splitLoadMin, runtime[.splitRate] / 10)
         let found = loads.shards.elements.compactMap { load -> ShardPattern? in

@@ -6,7 +6,7 @@ import ShardCore
 struct MoveLimits {
     let cluster: ClusterRecords
 
-    /// Returns what the operation must wait for before it begins, or nil.
+    /// Returns a description of what the split, move or merge must wait for, or nil if it can begin.
     func obstacle(to record: OperationRecord, _ work: ShardWork) -> String? {
         guard let owner = cluster.shards[work.shard] else {
             return "there is no shard \(work.shard)"
@@ -49,8 +49,10 @@ struct MoveLimits {
         return busyDiskOrNode(for: work, beside: moving.compactMap(\.record.work))
     }
 
-    /// Returns another operation that must finish first because it or `work` is a handover out of the same source. A
-    /// replica that installs a snapshot keeps the frozen records of only one shard for the target's replica on its
+    /// Returns another operation that moves a shard out of the same source group and must finish first, or nil if there
+    /// is none. Two such moves conflict if either is a handover.
+    ///
+    /// A replica that installs a snapshot keeps the frozen records of only one shard for the target's replica on its
     /// disk, so a handover excludes other moves out of its source, from its fence until its release.
     private func rivalHandover(of id: OperationID, _ work: ShardWork) -> OperationID? {
         let unreleased = cluster.pendingDeletions.former.elements.first {
@@ -66,7 +68,8 @@ struct MoveLimits {
         }?.record.id
     }
 
-    /// Names a disk or node that has reached its limit of concurrent moves, if there is one.
+    /// Returns a message that names a disk or node which `work` needs and which has reached its limit of concurrent
+    /// moves, or nil if there is none. `moving` lists the moves in progress.
     private func busyDiskOrNode(for work: ShardWork, beside moving: [ShardWork]) -> String? {
         let others = moving.map(placements)
         for placement in placements(of: work) {
@@ -88,7 +91,8 @@ struct MoveLimits {
         return nil
     }
 
-    /// Returns the disks that a move reads from (that of the source's leader) and writes to.
+    /// Returns the disks that a move uses: the source leader's disk, which it reads, and the disks of the target group,
+    /// which it writes.
     private func placements(of work: ShardWork) -> [Placement] {
         let reader = cluster.groups[work.source]?.record.placements.first {
             $0.node == cluster.serving(work.source)

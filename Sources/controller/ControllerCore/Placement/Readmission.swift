@@ -4,11 +4,11 @@ import ShardCore
 /// Decides whether a node may get its name back after a process with other data directories took it. A start on empty
 /// directories may mean a lost disk, or just a wrong path, so the new node's claim to the name is reversible.
 struct Readmission {
-    /// The registration of the displaced node, with the name that it asks for.
+    /// The registration of the node that lost its name and now asks for it back.
     let returning: NodeRegistration
     /// Whether the returning node is still a member of some group.
     let bringsData: Bool
-    /// The node that has the name now.
+    /// The node that currently has the disputed name.
     let holder: NodeStatus
     let isHolderRunning: Bool
     /// Whether some group would have no live majority without `holder`.

@@ -9,7 +9,7 @@ struct RepairLimits: Sendable {
     enum Speed: Sendable { case full, oneAtATime, stopped }
 
     private(set) var speed = Speed.full
-    /// Describes the largest share of lost nodes, as in `40 % of the nodes are silent`.
+    /// Why repair is slowed or stopped, such as `40 % of the nodes are lost`. Empty at full speed.
     private(set) var reason = ""
 
     /// Stops repair if more than `lostMax` percent of the nodes, disks or zones are lost, and

@@ -1,7 +1,7 @@
 import KVBase
 import ShardCore
 
-/// A replica that is to move or to be added, and where to.
+/// A plan to replace or add one replica of a group, with the node and disk that receive the new replica.
 public struct Replacement: Sendable {
     public var group: GroupID
     /// The replica that is replaced, or `.nowhere` if one is added.
@@ -13,7 +13,7 @@ public struct Replacement: Sendable {
     public var bytes: UInt64
     /// The free space of the chosen disk, or nil if it was not reported.
     public var freeBytes: UInt64?
-    /// The nodes that were rejected, and why.
+    /// The nodes that were rejected as targets for the new replica, and why.
     public var skipped: [(node: NodeID, reason: String)]
 
     public var isAddition: Bool { old == .nowhere }

@@ -5,7 +5,9 @@ import ShardCore
 public struct ReplacementPlanner {
     let cluster: ClusterRecords
 
-    /// Plans a replacement, or refuses it. `isNamed` means that an operator named the new node.
+    /// Plans the replacement of group `id`'s replica on the node `name`, or throws if that is not possible. `wanted`
+    /// names the new node, or is nil to choose one. `isNamed` means that an operator gave `wanted`, which allows using
+    /// the disk's reserved space.
     public func planReplacement(
         of name: String, in id: GroupID, with wanted: String?, isNamed: Bool = true, now: Instant
     ) throws(DatabaseError) -> Replacement {
@@ -14,8 +16,9 @@ public struct ReplacementPlanner {
             among: cluster.placer(now: now))
     }
 
-    /// Plans a replacement among the candidates in `placer`, or refuses it. `last` is the plan for the same node's
-    /// previous group, whose spare is preferred.
+    /// Plans the replacement of group `id`'s replica on the node `name`, choosing among the nodes in `placer`, or
+    /// throws if that is not possible. `last` is the plan for the previous replica of the same node; if it chose a
+    /// spare, that spare is preferred.
     func planReplacement(
         of name: String, in id: GroupID, with wanted: String?, isNamed: Bool = true,
         after last: Replacement?, among placer: ReplicaPlacer
@@ -95,7 +98,9 @@ public struct ReplacementPlanner {
         return (replicas, .none)
     }
 
-    /// Plans or refuses the addition of a replica. `isNamed` means that an operator chose the node.
+    /// Plans the addition of a replica to an under-replicated group, or throws if that is not possible. `wanted` names
+    /// the new node, or is nil to choose one. `isNamed` means that an operator gave `wanted`, which allows using the
+    /// disk's reserved space.
     public func planAddition(
         to id: GroupID, on wanted: String?, isNamed: Bool = true, now: Instant
     ) throws(DatabaseError) -> Replacement {
@@ -119,9 +124,9 @@ public struct ReplacementPlanner {
         ).get()
     }
 
-    /// Chooses the node that replaces `old`; `.nowhere` adds a replica. If no other node qualifies,
-    /// a missing or stopped replica is recreated where it was. If already known, `heir` is the
-    /// spare that takes over from the same node, and `bytes` is the group's size.
+    /// Chooses the node and disk for the replica that replaces `old`, or for an added replica if `old` is `.nowhere`.
+    /// If no other node qualifies, a missing or failed replica is recreated on its own node. Callers that already know
+    /// them may pass `heir`, the spare that takes over the old node's other replicas, and `bytes`, the group's size.
     func choose(
         _ id: GroupID, replacing old: Placement, _ preference: ReplicaPlacer.Preference,
         with only: NodeID = .none, _ space: ReplicaPlacer.SpaceRequirement = .beyondReserve,
@@ -167,7 +172,7 @@ public struct ReplacementPlanner {
                 freeBytes: placer.freeBytes(at: placement), skipped: skipped))
     }
 
-    /// Whether the replica is unusable although its node is up.
+    /// Returns whether the replica is missing or has failed although its node is up.
     private func isVacant(_ old: Placement, in group: GroupStatus) -> Bool {
         guard let node = cluster.nodes[old.node], node.isLive, node.hasReported,
             let index = group.placementIndex(replica: old.replica)
@@ -175,8 +180,8 @@ public struct ReplacementPlanner {
         return group.reports[index].map { $0.state == .failed } ?? true
     }
 
-    /// Returns how the operation ranks spares. They are preferred for replacing a node, and avoided for an added
-    /// replica or one that a drain or rebalance moves.
+    /// Returns the placement preference for the operation's new replica. Spares are preferred when replacing a node or
+    /// a replica, but avoided for an added replica and for a replica that a drain or rebalance moves.
     func preference(of record: OperationRecord) -> ReplicaPlacer.Preference {
         switch record.kind {
         case .replaceNode: .standIn
@@ -194,7 +199,8 @@ public struct ReplacementPlanner {
             || !plan.isAddition && plan.node == successor(of: plan.old.node, avoiding: avoided)
     }
 
-    /// The former spare that last took over a replica of `node`, unless `node` has been refilled since.
+    /// Returns the former spare that last took over a replica from `node`. Returns `.none` if there is no such spare,
+    /// or if `node` has received a replacement replica since.
     private func successor(of node: NodeID, avoiding avoided: [NodeID] = []) -> NodeID {
         let last = cluster.operations.elements.last {
             guard $0.record.kind == .replaceReplica else { return false }

@@ -11,17 +11,17 @@ struct ReplicaPlacer: Sendable {
         /// Replaces a lost node. Prefers the former spare that already took over from it, then any
         /// spare, so that one spare replaces one node.
         case standIn
-        /// For moved or added replicas: a spare is the last resort.
+        /// Used for moved or added replicas. Spares rank below other nodes.
         case share
         /// For a new group: spares rank like other nodes, but `sparesKept` of them stay unused.
         case newGroup(sparesKept: Int)
     }
 
-    /// What a disk must have free.
+    /// How much free space a disk needs to receive a replica.
     enum SpaceRequirement: Sendable {
-        /// Enough for the copy, and `disks.reserved` after it.
+        /// The disk must fit the copy and still have `disks.reserved` free afterwards.
         case beyondReserve
-        /// Just enough for the copy: the target was chosen explicitly.
+        /// The disk must only fit the copy, and may use its reserved space. Used when the target was chosen explicitly.
         case enough
         /// No minimum, so that a cluster can start on full disks. Disks with space are preferred.
         case any
@@ -59,9 +59,10 @@ struct ReplicaPlacer: Sendable {
         var host = ""
         var weight = NodeStatus.defaultWeight
         var isSpare = false
-        /// Why the node accepts no replica of any group, or nil.
+        /// Why the node cannot receive a new replica of any group, or nil if it can.
         var objection: String?
-        /// Whether `objection` is waived for a replica that would otherwise be missing, or share a failure domain.
+        /// Whether the node may be chosen despite `objection`, if the replica would otherwise be missing or would share
+        /// a failure domain with another replica.
         var isLastResort = false
         /// Whether the node is degraded or has a lagging replica. A copy to it may never finish, so it ranks last.
         var isSlow = false
@@ -70,7 +71,8 @@ struct ReplicaPlacer: Sendable {
         /// The groups whose former replica on this node is not deleted yet.
         var former: [GroupID] = []
         var disks: [Disk]
-        /// The number of replicas that own no data, such as hint stores. They do not count toward the node's share.
+        /// How many of the node's replicas own no data, such as hint stores. They do not count toward the node's fair
+        /// share of replicas.
         var extras = 0
 
         var replicas: Int { disks.reduce(0) { $0 + $1.replicas } }
@@ -85,15 +87,16 @@ struct ReplicaPlacer: Sendable {
         var preference: Preference
         /// The nodes of the group's other replicas.
         var beside: [NodeID] = []
-        /// The nodes of the group's hint stores. They cannot hold the replica, but no quorum
-        /// depends on their failure domains.
+        /// The nodes of the group's hint stores. These nodes cannot receive the new replica, but it may share their
+        /// zones and hosts, because no quorum depends on hint stores.
         var hintStores: [NodeID] = []
-        /// The node whose replica is replaced, and the spare that took over from that node before.
+        /// The node whose replica is replaced, or `.none`. `heir` is the spare that has already taken over other
+        /// replicas from this node.
         var from = NodeID.none
         var heir = NodeID.none
-        /// If set, no other node is considered.
+        /// The only node to consider, or `.none` to consider all nodes.
         var only = NodeID.none
-        /// Nodes that were tried and failed.
+        /// Nodes that must not be chosen, for example because an earlier attempt on them failed.
         var avoided: [NodeID] = []
         var space = SpaceRequirement.beyondReserve
         /// Whether the new group only serves to balance load, so that it can wait for healthy nodes.
@@ -109,7 +112,7 @@ struct ReplicaPlacer: Sendable {
         var isSlow: Bool
         /// Whether the disk has no free space beyond the reserve.
         var isTight: Bool
-        /// The node's `Location.overlap` with the group's other replicas.
+        /// How much the node shares zones and hosts with the group's other replicas, as scored by `Location.overlap`.
         var neighbours: Int
         var isLastResort: Bool
         var preference: Int
@@ -125,10 +128,10 @@ struct ReplicaPlacer: Sendable {
     }
 
     private(set) var sites = SortedRecords<NodeID, Site>()
-    /// The part of each disk that copies leave free, in percent.
+    /// The percentage of each disk that must stay free after a copy (`disks.reserved`).
     private let reservedPercent: UInt64
-    /// The nodes that are treated as holding no hint store of the group, because that store or a cancelled copy is
-    /// about to be removed. A quorum group lists a new replica among its hint stores.
+    /// The nodes that may receive the replica although the group lists a hint store on them, because that store or a
+    /// cancelled copy is about to be removed. A quorum group lists a new replica among its hint stores.
     private var vacated: [NodeID] = []
 
     init(_ sites: [Site], reservedPercent: UInt64) {
@@ -154,7 +157,8 @@ struct ReplicaPlacer: Sendable {
         sites.update(placement.node) { $0.extras += 1 }
     }
 
-    /// Counts bytes that are being copied to an existing replica.
+    /// Counts `bytes` that are still to be copied to the disk against its free space, and against every disk of the
+    /// node on the same file system.
     mutating func expect(_ bytes: UInt64, at placement: Placement) {
         updateDisks(sharingSpaceWith: placement) { $0.awaitedBytes += bytes }
     }
@@ -187,7 +191,7 @@ struct ReplicaPlacer: Sendable {
         sites.update(node) { ($0.objection, $0.isLastResort) = (reason, false) }
     }
 
-    /// Rules out the node's other disks as targets.
+    /// Rules out all of the node's disks as targets, except the disks whose indices are in `allowed`.
     mutating func restrict(_ node: NodeID, toDisks allowed: [Int]) {
         sites.update(node) { site in
             for index in site.disks.indices where !allowed.contains(index) {
@@ -262,8 +266,9 @@ struct ReplicaPlacer: Sendable {
         sites.elements.filter { $0.isSpare && $0.objection == nil }.map(\.node)
     }
 
-    /// Returns a placer for non-urgent moves: spares stay unused, and so do nodes that exceed their weighted share of
-    /// replicas by one or more. The extra one lets groups swap nodes to resolve zone conflicts.
+    /// Returns a placer for non-urgent moves. It rules out spares, and nodes that exceed their weighted share of
+    /// replicas by one or more. Allowing a node to go one replica over its share lets groups swap nodes to resolve zone
+    /// conflicts.
     func withinShares() -> ReplicaPlacer {
         let usual = sites.elements.filter { !$0.isSpare && $0.objection == nil }
         let replicas = usual.reduce(0) { $0 + $1.replicas - $1.extras }
@@ -282,7 +287,8 @@ struct ReplicaPlacer: Sendable {
         return placer
     }
 
-    /// Returns a placer that never uses degraded nodes, from which repair would move a working replica away again.
+    /// Returns a placer that does not use degraded nodes even as a last resort, because repair would move the new
+    /// replica away again.
     func withoutDegraded() -> ReplicaPlacer {
         var placer = self
         for site in sites.elements where site.isSlow || site.isReplacementDue {
@@ -302,7 +308,8 @@ struct ReplicaPlacer: Sendable {
         return placer
     }
 
-    /// Returns a placer that assumes that these hint stores were removed. It is valid only for their group.
+    /// Returns a placer that allows the nodes of the given hint stores as targets, as if the stores had been removed.
+    /// It is valid only for the group of these stores.
     func withoutHintStores(_ stores: [Placement]) -> ReplicaPlacer {
         var placer = self
         placer.vacated += stores.map(\.node)

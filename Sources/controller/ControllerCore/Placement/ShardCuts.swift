@@ -1,4 +1,4 @@
-// Where a shard can be split, and how much of its load and bytes each cut leaves below it.
+// Finds the keys at which a shard can be split, and estimates the shard's load and bytes below each key.
 
 import BalanceCore
 import KVBase
@@ -36,7 +36,8 @@ struct ShardCuts {
         return key.flatMap { shard.range.contains($0) && $0 != first ? $0 : nil }
     }
 
-    /// Returns the candidate split keys for which the reports give a load or size.
+    /// Returns the shard's candidate split keys, with the estimated shares of load and bytes below each, based on the
+    /// shard's load and size reports.
     func profile(_ load: ShardLoad, _ size: ShardReport?) -> KeyProfile {
         var points = load.spread.marks.map { (key: $0.key, below: Int($0.below)) }
         if let middle = unsampledMiddle(size), points.isEmpty {
@@ -64,8 +65,8 @@ struct ShardCuts {
             isSequential: pattern == .writesInOrder || pattern == .readsInOrder)
     }
 
-    /// Returns a key that halves a shard whose requests give no sample: the middle of a HASH shard,
-    /// or the median by size if keys are too long to be sampled.
+    /// Returns a key that halves the shard, for use when no request keys were sampled: the middle virtual range of a
+    /// HASH shard, or else the median key by size if that key is too long to be sampled. Returns nil otherwise.
     func unsampledMiddle(_ size: ShardReport?) -> Bytes? {
         middleVirtualRange
             ?? size?.middle.flatMap { $0.count > ShardLoad.sampledKeyBytesMax ? $0 : nil }
@@ -101,8 +102,9 @@ struct ShardCuts {
         return ShardCuts(shard: rest, table: table).cut(near: key + [0])
     }
 
-    /// Estimates the thousandths of the shard's bytes below `cuts[index]`. Cuts between the same two quantiles
-    /// (`marks`) are spaced evenly, so no piece is estimated as empty.
+    /// Estimates the share of the shard's bytes below `cuts[index]`, in thousandths. Split keys between the same two
+    /// quantiles (`marks`) are assumed to be evenly spaced, so that no range between two split keys is estimated as
+    /// empty.
     private func bytesBelow(_ index: Int, of cuts: [KeyProfile.Cut], _ marks: [KeySpread.Mark])
         -> Int
     {
@@ -120,7 +122,8 @@ struct ShardCuts {
         return Int(low.below) + (Int(high.below) - Int(low.below)) * rank / max(1, rank + later)
     }
 
-    /// The first key of a virtual range, if the shard has ranges on both sides of it.
+    /// Returns the first key of the given virtual range as a split key, or nil if a split there would leave one half of
+    /// the shard without a virtual range.
     private func boundary(_ range: Int) -> Bytes? {
         guard let bounds = virtualRanges, range > bounds.lowerBound, range < bounds.upperBound
         else { return nil }

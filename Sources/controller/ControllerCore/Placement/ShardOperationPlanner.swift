@@ -18,7 +18,7 @@ public struct ShardOperationPlanner {
         try checkSpace(for: KeyRange(start: cut, end: shard.range.end), in: shard.group)
         let size = cluster.shards.size(of: shard.id)
         let middle = cluster.shards.reports[shard.id]?.middle
-        // The half with less to copy; of equal or unknown ones the upper.
+        // By default, move the half with less to copy, or the upper half if the sizes are equal or unknown.
         let movesLower = split.movesLower ?? middle.map { compareBytes(cut, $0) < 0 } ?? false
         var plan = ShardPlan(
             kind: .split,
@@ -57,7 +57,7 @@ public struct ShardOperationPlanner {
                 plan.work.bytes = plan.bytes ?? 0
                 chooseMethod(of: &plan, to: choice, forcesCopy: split.forcesCopy)
             } catch {
-                // Asked for by name, it is refused; left to the controller, the halves stay together.
+                // Fail if the caller chose the target. If the controller was to choose, split without moving a half.
                 guard target == .any else { throw error }
                 (plan.bytes, plan.records, plan.operations) = (0, 0, 0)
                 plan.grounds += "; both halves stay in group \(shard.group): \(error.message)"
@@ -304,7 +304,8 @@ public struct ShardOperationPlanner {
         plan.work.method = storable(method)
     }
 
-    /// Returns the method to store in the operation: nil while handovers are off, to keep the older record format.
+    /// Returns the move method to store in the operation record. Returns nil if handovers are disabled or the format
+    /// version is too low for them, so that the record keeps its older format.
     func storable(_ method: MoveMethod) -> MoveMethod? {
         cluster.formatVersion >= .handovers && cluster.settings.allowsHandovers ? method : nil
     }
@@ -340,14 +341,15 @@ public struct ShardOperationPlanner {
         try cluster.checkMajority(of: group)
     }
 
-    /// Refuses a shard whose bounds are too large for groups or the metadata store.
+    /// Throws if the start and end keys of `range` are too large for a group or the metadata store to hold.
     private func checkBounds(_ range: KeyRange) throws(DatabaseError) {
         let objection = range.sizeError(
             at: cluster.formatVersion, recordBytesMax: cluster.settings.recordBytesMax)
         if let objection { throw objection }
     }
 
-    /// Refuses a group that has reached its limit on shards, or on the size of their bounds.
+    /// Throws if adding a shard with `range` would exceed the group's limit on the number of shards, or on the total
+    /// size of their boundary keys.
     private func checkSpace(
         for range: KeyRange, in group: GroupID
     ) throws(DatabaseError) {

@@ -3,7 +3,7 @@ import ShardCore
 
 /// The load and size of a group, as last reported or as forecast.
 public struct GroupForecast: Hashable, Sendable {
-    /// `.none` stands for a group that the plan would form.
+    /// The group, or `.none` for a new group that the plan would create.
     public var group: GroupID
     /// Requests per second.
     public var operations: UInt64
@@ -21,7 +21,7 @@ public struct GroupForecast: Hashable, Sendable {
 /// The load and size of a node.
 public struct NodeForecast: Hashable, Sendable {
     public var node: NodeID
-    /// Requests per second of groups that it leads, or is likely to lead.
+    /// The requests per second of the groups that the node leads, or is likely to lead.
     public var operations: UInt64
     /// The size of the records in the node's replicas.
     public var bytes: UInt64
@@ -33,7 +33,7 @@ public struct NodeForecast: Hashable, Sendable {
     }
 }
 
-/// A group that does not take the shard, and why.
+/// A group that was rejected as the target of a shard move, and why.
 public struct SkippedGroup: Hashable, Sendable {
     public var group: GroupID
     public var reason: String
@@ -50,14 +50,17 @@ public struct ShardPlan: Hashable, Sendable {
     public var kind: OperationRecord.Kind
     /// The shards and groups involved. The IDs of a new shard and a new group are `.none` until the operation starts.
     public var work: ShardWork
-    /// Whether the upper half of a split moves. It is the new shard, whose ID is not known yet.
+    /// Whether the split moves its upper half to another group. That half is the new shard, which has no ID yet, so
+    /// `work.moving` cannot name it.
     public var movesUpper: Bool
     public var table: Table
-    /// The record of `work.shard`. The plan is valid only for its epoch and group.
+    /// The shard that `work.shard` names, as it was when the plan was made. The plan is valid only while the shard
+    /// keeps this epoch and group.
     public var shard: Shard
-    /// For a merge, the record of the neighbour, on which the plan also depends.
+    /// For a merge, the right-hand neighbour of `shard` as it was when the plan was made. The plan also depends on its
+    /// epoch and group.
     public var neighbour: Shard?
-    /// The nodes and disks of the group to form, or empty if none is formed.
+    /// The nodes and disks of the new target group, or empty if the plan creates no group.
     public var formsOn: [Placement]
     /// The bytes that move, as last measured or estimated, or nil if unknown.
     public var bytes: UInt64?
@@ -66,7 +69,7 @@ public struct ShardPlan: Hashable, Sendable {
     public var operations: UInt64?
     public var groupsBefore: [GroupForecast]
     public var groupsAfter: [GroupForecast]
-    /// The total load of the nodes that host the plan's groups.
+    /// The load and size of each node that hosts one of the plan's groups, before the operation.
     public var nodesBefore: [NodeForecast]
     public var nodesAfter: [NodeForecast]
     public var skipped: [SkippedGroup]
@@ -77,7 +80,7 @@ public struct ShardPlan: Hashable, Sendable {
     public internal(set) var method: MoveMethod?
     public internal(set) var forcesCopy = false
 
-    /// Whether the first of `formsOn` is to lead the new group.
+    /// Whether the node of the first placement in `formsOn` must lead the new group.
     var choosesLeader = false
 
     /// Whether some shard changes its group.

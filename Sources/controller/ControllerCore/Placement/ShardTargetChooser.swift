@@ -4,7 +4,7 @@ import ShardCore
 
 /// The target group for a shard, and the groups that were rejected.
 struct TargetChoice {
-    /// `.none` if a new group is to be formed on `formsOn`.
+    /// The target group, or `.none` if a new group is to be created on `formsOn`.
     var group: GroupID
     var formsOn: [Placement] = []
     var skipped: [SkippedGroup] = []
@@ -67,7 +67,8 @@ struct ShardTargetChooser {
         return TargetChoice(group: .none, formsOn: chosen, choosesLeader: named?.isEmpty == false)
     }
 
-    /// Why the target's disks cannot take the copy that replaces a handover, or nil.
+    /// Returns why the target group's disks lack the space to copy the shard when a handover falls back to a copy, or
+    /// nil if they have enough.
     func lackOfSpace(toCopy work: ShardWork, _ space: ReplicaPlacer.SpaceRequirement, now: Instant)
         -> String?
     {
@@ -213,7 +214,7 @@ struct ShardTargetChooser {
                         grounds:
                             "group \(sameDisks.group) is on the same disks, so it needs no copy")
                 }
-                // A group for every whole shard that moves would make too many groups.
+                // Create a group only for a split; one for every move of a whole shard would make too many groups.
                 if isForRelief,
                     var formed = try? chooseNew(
                         for: table, on: nil, bytes: bytes, handover, in: placer),
@@ -250,7 +251,7 @@ struct ShardTargetChooser {
                     : " (\(reasons.joined(separator: ", ")))") + ", and \(lack.message)")
     }
 
-    /// Returns why the group is not chosen automatically, or nil.
+    /// Returns why the group cannot be chosen automatically as the target for a shard of `bytes`, or nil if it can.
     private func objection(
         to group: GroupStatus, bytes: UInt64, _ handover: HandoverPolicy, in placer: ReplicaPlacer
     ) -> String? {
@@ -293,7 +294,8 @@ struct ShardTargetChooser {
         return chosen
     }
 
-    /// Chooses nodes and disks for a shard's new group. Spares are used only if enough remain.
+    /// Chooses nodes and disks for a shard's new group, or throws if too few nodes have room. Leaves unused the spares
+    /// that are reserved for repairs.
     private func placementsOfNewGroup(
         for table: Table, bytes: UInt64, isOptional: Bool = false, in placer: ReplicaPlacer
     ) throws(DatabaseError) -> [Placement] {

@@ -2,7 +2,8 @@
 /// at different times, so even those of one file system differ slightly, and rounding their
 /// fullness would let that noise decide.
 struct Shortlist<Rank: Comparable, Candidate> {
-    /// A disk that is fuller than the emptiest by less than this many thousandths is as good.
+    /// The fullness, in thousandths, by which a disk may exceed the emptiest disk and still count as equally empty
+    /// (exclusive).
     private static var tolerance: UInt64 { 125 }
     /// Disks whose fullness differs by at most this many thousandths count as equal, even at the edge of `tolerance`.
     private static var noise: UInt64 { 2 }

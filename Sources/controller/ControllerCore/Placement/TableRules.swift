@@ -1,4 +1,4 @@
-// What a new table may be, and how its key space is cut.
+// Validates requests to create a table, and divides a new table's key space into shards.
 
 import KVBase
 import ShardCore
@@ -104,7 +104,7 @@ enum TableRules {
         Bytes(name.utf8).withUnsafeBytes { Limits.isValidTableName($0) }
     }
 
-    /// The routed ranges of the shards, in order; they tile the key space.
+    /// Returns the routed key ranges of a new table's shards, in order. Together they cover the whole key space.
     static func ranges(of partitioning: Partitioning, splits: [Bytes]) -> [KeyRange] {
         switch partitioning {
         case .hash(let count, _): (0..<count).map { partitioning.routedRange(ofVirtualRange: $0) }

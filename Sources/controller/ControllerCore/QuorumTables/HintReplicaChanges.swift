@@ -11,7 +11,7 @@ enum HintReplicaChanges {
         switch change {
         case .add(var placement):
             placement.replica = IDAllocators.take(&cluster.ids.replica)
-            // Not `next.setReplicas`: it has yet to be created.
+            // Do not use `next.setReplicas`, because the replica has yet to be created.
             next.others.append(placement)
             store(next, without: nil, reason, &cluster, &outbox)
         case .remove(let placement):
@@ -21,8 +21,8 @@ enum HintReplicaChanges {
         }
     }
 
-    /// Stores the group's record, and updates the shards whose lists of hint replicas differ from it. `old` is a hint
-    /// replica to retire, and `reason` the text to log.
+    /// Stores the group record `next`, together with the placements of shards whose hint replicas no longer match it.
+    /// `old` is a hint replica to retire, and `reason` is the text to log.
     private static func store(
         _ next: GroupRecord, without old: Placement?, _ reason: String?,
         _ cluster: inout ClusterRecords, _ outbox: inout Outbox

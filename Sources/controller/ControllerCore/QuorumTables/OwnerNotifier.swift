@@ -4,8 +4,8 @@ import ShardCore
 /// Sends replicas the placements of their quorum shards until they have stored them: after a table is created or
 /// dropped, and after each change of owners.
 enum OwnerNotifier {
-    /// The most commands in flight to one node. It is high because a shard's new placement serves
-    /// no requests until its replicas have logged theirs.
+    /// The maximum number of commands in flight to one node. It is high because a shard's new placement serves no
+    /// requests until its replicas have logged their commands.
     private static let commandsMax = 1_024
 
     static func sendDueCommands(_ cluster: inout ClusterRecords, _ outbox: inout Outbox) {
@@ -24,7 +24,7 @@ enum OwnerNotifier {
                 guard let group = cluster.groups[status.group],
                     let placement = group.placement(of: member.replica)
                 else {
-                    // It was replaced, and is deleted as a whole.
+                    // The replica was replaced and is deleted as a whole, so it needs no command.
                     cluster.owners.settle(member.replica, of: id)
                     continue
                 }
@@ -36,7 +36,7 @@ enum OwnerNotifier {
                     isAway = true
                 }
             }
-            // Routers learn of a placement when its replicas do, and those all at once.
+            // Send a new placement to all available replicas and to the routers at once, or not yet at all.
             let isNew = !status.isShown && !status.isDropped
             if isNew, there.contains(where: { inFlight[$0.node, default: 0] >= commandsMax }) {
                 continue
@@ -101,7 +101,8 @@ enum OwnerNotifier {
         }
     }
 
-    /// Applies stored placements.
+    /// Applies shard placements that have become durable to the in-memory state, which schedules sending them to their
+    /// replicas.
     static func adopt(_ records: [OwnerRecord], _ cluster: inout ClusterRecords) {
         for record in records {
             if let shard = cluster.shards[record.shard] {

@@ -10,13 +10,15 @@ public struct OwnerStatus: Sendable {
         public let replica: ReplicaID
         /// Whether the replica has stored the placement, or has deleted the shard of a dropped table.
         public fileprivate(set) var isSettled = false
-        /// Whether the command was refused because the replica or its disk has failed.
+        /// Whether the replica refused the last command to store the placement or delete the shard, because the replica
+        /// or its disk has failed.
         var isRefused = false
-        /// Its latest report, which may concern an earlier placement.
+        /// The replica's latest report on the shard, which may concern an earlier placement.
         public fileprivate(set) var report: RangeReport?
-        /// Since when it has held hints for owners, as far as this controller knows.
+        /// When this controller first saw the replica hold hints for the shard's owners, or nil if it holds none.
         public fileprivate(set) var hintsSince: Instant?
-        /// The id of the command that sends it the placement, or 0.
+        /// The ID of the command in flight that tells the replica to store the placement or delete the shard, or 0 if
+        /// there is none.
         var command: UInt64 = 0
         var sendAgainAt = Instant.origin
     }
@@ -48,7 +50,7 @@ public struct OwnerStatus: Sendable {
             .map(\.replica)
     }
 
-    /// The number of hints that wait on hint replicas for their owners.
+    /// The number of hints that the shard's hint replicas hold and have yet to deliver to its owners.
     public var hintCount: UInt64 { members.reduce(0) { $0 + UInt64($1.report?.hintCount ?? 0) } }
 
     /// The earliest time since which one of the shard's hint replicas has held hints, or nil if none holds any.
@@ -59,7 +61,8 @@ public struct OwnerStatus: Sendable {
         members.compactMap { $0.report?.oldestDelete }.filter { $0 != 0 }.min()
     }
 
-    /// The replicas whose responses are awaited before tombstones can be purged.
+    /// The replicas that the shard's members report as unreachable. Tombstones cannot be purged until these replicas
+    /// respond.
     public var silent: [ReplicaID] {
         let silent = members.flatMap { $0.report?.unreachable ?? [] }
         // This is usually empty, and metrics call it for each shard.
@@ -76,8 +79,8 @@ public struct Owners: RecordOwner, Sendable {
     /// The shards of each group, in order. Keys are only looked up.
     private var shards: [GroupID: [ShardID]] = [:]
 
-    /// Applies a stored placement, which each of its replicas must store too. `isShown` means that
-    /// routers already get it with the whole map.
+    /// Records a durable shard placement, and schedules sending it to each of its replicas. `isShown` means that
+    /// routers already receive it with the full cluster map, so it need not be published.
     mutating func applyStored(_ record: OwnerRecord, in group: GroupID, isShown: Bool = false) {
         var status = OwnerStatus(record, in: group)
         status.isShown = isShown
@@ -96,7 +99,8 @@ public struct Owners: RecordOwner, Sendable {
         unsettled.set(record.shard, for: record.shard)
     }
 
-    /// Records that the drop of the shard's table is durable.
+    /// Marks the shard's table as dropped, once the drop is durable, and schedules telling each replica to delete the
+    /// shard.
     mutating func drop(_ shard: ShardID) {
         let exists = records.update(shard) { status in
             status.isDropped = true
@@ -113,14 +117,15 @@ public struct Owners: RecordOwner, Sendable {
         markSettled(shard)
     }
 
-    /// Shards in a group that are not dropped, in order of id.
+    /// Returns the status of each shard in the group, in order of ID, except shards of dropped tables.
     func of(_ group: GroupID) -> [OwnerStatus] {
         (shards[group] ?? []).compactMap { records[$0] }.filter { !$0.isDropped }
     }
 
     // MARK: Telling
 
-    /// Updates the state of a replica that must be sent the placement.
+    /// Applies `body` to the state of one replica of the shard. Does nothing if the replica is not in the shard's
+    /// placement.
     mutating func update(
         _ replica: ReplicaID, of shard: ShardID, _ body: (inout OwnerStatus.Member) -> Void
     ) {
@@ -132,7 +137,7 @@ public struct Owners: RecordOwner, Sendable {
         }
     }
 
-    /// Records that the replica has carried out its command.
+    /// Records that the replica has stored the shard's placement, or has deleted the shard of a dropped table.
     mutating func settle(_ replica: ReplicaID, of shard: ShardID) {
         update(replica, of: shard) { member in
             member.isSettled = true
@@ -141,7 +146,8 @@ public struct Owners: RecordOwner, Sendable {
         }
     }
 
-    /// Schedules the replica's placements to be resent, unless it reports that it has them.
+    /// Schedules resending the placements of all the group's shards to the replica. A later report that the replica has
+    /// a placement cancels that resend.
     mutating func unsettle(_ replica: ReplicaID, in group: GroupID) {
         for shard in of(group).map(\.shard) {
             update(replica, of: shard) { member in
@@ -157,7 +163,7 @@ public struct Owners: RecordOwner, Sendable {
     /// Records that no replica needs a command for the shard any more.
     mutating func markSettled(_ shard: ShardID) { unsettled.remove(shard) }
 
-    /// Suspends the shard, because all replicas that still need a command are unavailable.
+    /// Stops sending commands for the shard until `wake()`, because all replicas that still need one are unavailable.
     mutating func sleep(_ shard: ShardID) {
         unsettled.remove(shard)
         suspended.append(shard)
@@ -168,7 +174,8 @@ public struct Owners: RecordOwner, Sendable {
         suspended = []
     }
 
-    /// Records a replica's report on a shard.
+    /// Records a replica's report on a shard. A report with the current epoch also confirms that the replica has stored
+    /// the placement.
     mutating func observe(_ report: RangeReport, from replica: ReplicaID, now: Instant) {
         guard let status = records[report.shard] else { return }
         update(replica, of: report.shard) { member in

@@ -5,7 +5,8 @@ import ShardCore
 /// part gets what it needs, and the others split the rest equally. A new controller relearns the
 /// demand from one report per router.
 public struct QuotaAllocator: Sendable {
-    /// Routers report twice a second. One that is silent for this long counts as idle.
+    /// How long a router's report stays valid. Routers report twice a second, and a router that is silent for this long
+    /// counts as idle.
     private static let reportLifetime = Nanoseconds.seconds(5)
     /// The part of a quota, in millionths, that is divided equally among all routers, so that an idle one can admit its
     /// first commands.
@@ -13,10 +14,12 @@ public struct QuotaAllocator: Sendable {
 
     private struct Demand {
         var usage: QuotaUsage
-        /// Recent use. It decays by a quarter per report, so a short pause does not forfeit a share.
+        /// The router's recent peak usage. It decays by a quarter per report, so that a short pause does not cost the
+        /// router its share.
         var peak: QuotaAmounts
 
-        /// The router's demand, with an eighth of headroom for noise and growth.
+        /// Returns the rate that the router should get: its reported demand, or its recent peak usage plus an eighth
+        /// for noise and growth, whichever is higher.
         func wanted(_ resource: QuotaResource) -> UInt64 {
             max(usage.demand[resource], peak[resource] + peak[resource] / 8)
         }
@@ -53,7 +56,8 @@ public struct QuotaAllocator: Sendable {
         reports[router] = Report(receivedAt: now, demands: demands)
     }
 
-    /// The shares of each router, in the order of `routers`.
+    /// Divides the quotas among the routers by their reported demand. Returns one list per router, in the order of
+    /// `routers`, with its share of each quota.
     public func divide(_ quotas: [Quota], among routers: [ConnectionID], now: Instant)
         -> [[QuotaShare]]
     {
@@ -84,7 +88,7 @@ public struct QuotaAllocator: Sendable {
         return shares
     }
 
-    /// Returns the subject's rates per second, summed over all routers.
+    /// Returns the user's or table's usage and refusals per second, summed over all routers.
     public func totals(of subject: QuotaSubject, now: Instant) -> (
         used: QuotaAmounts, refused: UInt64
     ) {

@@ -110,7 +110,8 @@ extension Quotas {
 }
 
 extension QuotaResource {
-    /// Parses a limit as operators write it; 0 for `none`.
+    /// Parses a quota limit as an operator writes it: a positive number of requests, a size such as `10MiB`, or `none`,
+    /// which returns 0.
     public func parseLimit(_ text: String) throws(DatabaseError) -> UInt64 {
         if text == "none" { return 0 }
         func refusal(_ cause: String) -> DatabaseError {

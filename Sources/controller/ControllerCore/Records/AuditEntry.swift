@@ -8,7 +8,8 @@ public struct AuditEntry: Hashable, Sendable {
     public enum Event: Hashable, Sendable {
         /// A request arrived with these arguments, as JSON.
         case requested(arguments: String)
-        /// The result of the request with this number. Unless `isDone`, `text` says why it failed.
+        /// The request that was logged as entry number `request` has ended. If `isDone` is false, it failed and `text`
+        /// says why.
         case answered(request: UInt64, isDone: Bool, text: String)
 
         /// This bit is set in the encoded event type if the field `proven` follows.
@@ -112,7 +113,7 @@ public struct AuditEntry: Hashable, Sendable {
 
 /// The range of retained audit entries, and the hash of the newest.
 public struct AuditHead: Hashable, Sendable {
-    /// The oldest entry that is kept; equals `next` when there is none.
+    /// The number of the oldest retained entry. It equals `next` if no entry is retained.
     public var first: UInt64 = 1
     public var next: UInt64 = 1
     /// The hash of the newest entry, or empty if there has never been one.
@@ -147,7 +148,8 @@ public struct AuditHead: Hashable, Sendable {
 }
 
 extension MetadataTransaction {
-    /// Appends a hashed entry after `head`.
+    /// Adds a write of the audit entry to the transaction, and advances `head` past it. The caller must store `head`
+    /// itself.
     public mutating func audit(_ entry: AuditEntry, behind head: inout AuditHead) {
         head.next += 1
         head.chainHash = entry.chainHash

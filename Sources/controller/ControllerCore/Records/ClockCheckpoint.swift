@@ -3,16 +3,18 @@ import KVBase
 /// A reading of the wall clock. It is stored every few seconds while a node is in maintenance, so
 /// that the next active controller can distinguish a clock change from elapsed time.
 struct ClockCheckpoint: Hashable, Sendable {
-    /// A clock that deviates from elapsed time by more milliseconds than this has been set.
+    /// The largest difference, in milliseconds, between the wall clock's advance and the elapsed time. A larger
+    /// difference means that the clock was changed.
     static let stepMax: UInt64 = 60_000
 
-    /// The metadata key. It is among the settings, where controllers of the first release ignore it.
+    /// The checkpoint's key in the metadata store. It has the prefix of settings, so that controllers of the first
+    /// release ignore it.
     static let key = Bytes("setting/clock.shown".utf8)
 
     /// The wall clock in milliseconds since 1970.
     var shown: UInt64
-    /// The term of the controller that stored the checkpoint. It reveals an outdated checkpoint, because a controller
-    /// of the first release becomes active without updating it.
+    /// The term of the controller that stored the checkpoint. It is used to detect an outdated checkpoint, because a
+    /// controller of the first release becomes active without updating the checkpoint.
     var term: Term
 
     init(shown: UInt64, term: Term) {
@@ -20,7 +22,7 @@ struct ClockCheckpoint: Hashable, Sendable {
         self.term = term
     }
 
-    /// Fails if the value is not a checkpoint.
+    /// Decodes a stored checkpoint. Returns nil if the value is not in the form `MILLISECONDS,TERM`.
     init?(_ value: Bytes) {
         let numbers = String(decoding: value, as: UTF8.self).split(separator: ",")
             .compactMap { UInt64($0) }

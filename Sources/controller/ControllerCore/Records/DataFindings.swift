@@ -13,12 +13,13 @@ public struct DataFindings: Hashable, Sendable {
         public var keyText: String { KeyText.text(damage.key) + (damage.isTruncated ? "..." : "") }
     }
 
-    /// The replicas of a shard have different records at one log position.
+    /// A shard whose replicas have different records at the same log position.
     public struct Divergence: Hashable, Sendable {
         public let table: String
         public let shard: ShardID
         public let group: GroupID
-        /// The nodes whose replicas differ from a majority of the group. Without a majority, all that were compared.
+        /// The names of the nodes whose replicas differ from a majority of the group. If no majority agrees, all nodes
+        /// that were compared.
         public let nodes: [String]
         public let hasMajority: Bool
     }
@@ -107,7 +108,8 @@ public struct DataFindings: Hashable, Sendable {
     }
 }
 
-/// The damaged collections in the shards of a restore or drill.
+/// The damaged Redis collections that were found in the shards of a restored table, during a restore or a restore
+/// drill.
 public struct RestoredDamage: Hashable, Sendable {
     public private(set) var findings = DataFindings()
     /// The shards that `findings` covers, so that they are not counted twice if a new controller checks them again.

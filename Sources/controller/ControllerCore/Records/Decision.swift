@@ -5,7 +5,7 @@ import KVBase
 public struct Decision: Hashable, Sendable {
     /// The type of an entry. The raw values are stored, from format version 3 on.
     public enum Kind: UInt8, Sendable {
-        /// What was done or refused, and why.
+        /// The controller did or refused something, and the entry says why.
         case decision = 0
         /// The leaders of some groups changed.
         case leaders = 1
@@ -23,7 +23,7 @@ public struct Decision: Hashable, Sendable {
     /// When the event happened, in milliseconds since 1970.
     public var at: UInt64
     public var nodes: [NodeID]
-    /// The group that the entry is about. Like `operation` and `shard`, it is `.none` if there is none.
+    /// The group that the entry is about, or `.none`. The same applies to `operation` and `shard`.
     public var group: GroupID
     public var operation: OperationID
     public var shard: ShardID
@@ -32,12 +32,13 @@ public struct Decision: Hashable, Sendable {
     // Below format version 3, the following fields always have their defaults.
 
     public var kind = Kind.decision
-    /// All groups concerned, if there are several. Usually empty.
+    /// All groups that the entry is about, if there are several. Usually empty.
     public var groups: [GroupID] = []
-    /// The name of the table, which stays meaningful after a drop. Usually empty.
+    /// The name of the table that the entry is about, usually empty. A name is stored because it stays meaningful after
+    /// the table is dropped.
     public var table = ""
-    /// The number of the audit entry that caused this one or, for `.relief`, of the decision that
-    /// logged the finding. It is usually 0.
+    /// The number of the audit entry that caused this entry or, for `.relief`, the number of the `Decision` that logged
+    /// the finding. It is 0 if there is none, which is usual.
     public var cause: UInt64 = 0
     /// The balancer's prediction for a round of load balancing or, in a later entry with the same check ID, whether it
     /// came true. It is stored from format version 6 on.
@@ -45,13 +46,13 @@ public struct Decision: Hashable, Sendable {
 
     /// The typed event, which is stored from format version 6 on.
     var storedEvent: ClusterEvent?
-    /// The subjects of a finding, alert or resolution, stored from format version 6 on.
+    /// The subjects, such as nodes, that a finding, alert or resolution is about. Stored from format version 6 on.
     public internal(set) var links: EventLinks?
 
-    /// What happened. For an older entry it is decoded from the text on each access.
+    /// The typed event that the entry records. If none was stored, it is parsed from `text` on each access.
     public var event: ClusterEvent { storedEvent ?? LegacyEvents.event(of: self) ?? .plain(.other) }
 
-    /// This bit is set in the encoded kind if a typed event follows the cause.
+    /// The bit that is set in the encoded `kind` byte if the record has a typed event after its `cause` field.
     private static let eventFlag: UInt8 = 0x80
 
     public var fullText: String { check?.appended(to: text) ?? text }

@@ -9,8 +9,8 @@ public struct FormerShard: Hashable, Sendable {
         case copied = 1
         /// The records now belong to the new owner, so there is no copy to keep or to verify against.
         case handedOver = 2
-        /// A metadata restore found the copy, and cannot tell how the shard left. It is kept and
-        /// verified like a copy, and released like a handover.
+        /// A metadata restore found the former copy, and cannot tell whether the shard was copied or handed over. The
+        /// copy is kept and verified as for `copied`, and released as for `handedOver`.
         case unknown = 3
     }
 
@@ -22,7 +22,8 @@ public struct FormerShard: Hashable, Sendable {
     public var range: KeyRange
     /// The group that still holds the records.
     public var group: GroupID
-    /// The shard's epoch in its new group when the move ended. The command that deletes this copy must name it.
+    /// The shard's epoch in its new group when the move ended. The command that deletes the former copy must carry this
+    /// epoch.
     public var epoch: Epoch
     /// When the move ended, in milliseconds since 1970.
     public var since: UInt64

@@ -1,7 +1,8 @@
 import KVBase
 import ShardCore
 
-/// A node that a decommission empties, with the earlier state that a rollback restores.
+/// A node that a decommission is draining, with its earlier weight and its spare and held flags, which a rollback
+/// restores.
 public struct LeavingNode: Hashable, Sendable {
     public let id: NodeID
     let weight: UInt8

@@ -3,7 +3,7 @@ import KVBase
 /// Builds the last transaction in the old store of a metadata migration: the record of where the metadata moved, and
 /// its audit entry. They share one revision, so each store has both or neither.
 public enum MigrationMarker {
-    /// The audit log's description of the request to migrate the metadata.
+    /// The admin request that started the metadata migration, with the details that its audit entry needs.
     public struct Request: Hashable, Sendable {
         public var number: UInt64
         public var caller: String

@@ -2,9 +2,10 @@ import KVBase
 
 /// How a shard's records get to the target group, and why.
 public struct MoveMethod: Hashable, Sendable {
-    /// The raw values are stored, from format version 7 on.
+    /// Whether the records are copied or handed over in place. The raw values are stored, from format version 7 on.
     public enum Kind: UInt8, CaseIterable, Sendable {
-        /// The target copies the records, and serves dual reads meanwhile.
+        /// The target group copies the records. Meanwhile it serves requests, and fetches records that it still lacks
+        /// from the source group (dual reads).
         case copy = 1
         /// Each replica of the target takes over the records that are already on its disk.
         case handover = 2

@@ -7,7 +7,8 @@ public struct OperationID: IntegerIdentity {
     public init(rawValue: UInt32) { self.rawValue = rawValue }
 }
 
-/// The last entry of a log. Any log that reaches it has all writes acknowledged up to there.
+/// The term and index of the last entry of a replica's log. Any log that reaches this entry has all writes that were
+/// acknowledged up to it.
 public struct LogEnd: Hashable, Comparable, Sendable {
     public var term: Term
     public var index: LogIndex
@@ -61,8 +62,7 @@ public struct OperationRecord: Hashable, Sendable {
         case verifyBackup = 11
         /// Records that the metadata was rebuilt from a backup or the nodes. It starts finished.
         case restore = 12
-        /// Recovers a group that permanently lost its majority, from the remaining replicas. Not
-        /// stored below format version 2.
+        /// Recovers a group that permanently lost its majority, from the remaining replicas. Requires format version 2.
         case revive = 13
         /// Waits until all acknowledged writes are in the data backup. This kind and the following
         /// ones are not stored below format version 4.
@@ -71,16 +71,20 @@ public struct OperationRecord: Hashable, Sendable {
         case verifyData = 15
         /// Restores a table from the data backup, alongside the existing tables.
         case restoreTable = 16
-        /// Restores a table, compares it with what the live table held, and drops it again.
+        /// Tests the backup: restores a table, compares it with what the live table held, and drops the restored table
+        /// again.
         case drill = 17
         /// Makes the groups and the map agree on the shards after a quorum recovery. Not stored
         /// below format version 5.
         case reconcile = 18
-        /// Two tables exchange their names: `switching`, then `naming` or `declining`. Format version 6.
+        /// Exchanges the names of two tables. Runs the step `switching`, then `naming` or `declining`. Requires format
+        /// version 6.
         case swapTables = 19
-        /// Compares the replicas of live tables and checks their collections, in the step `verifying`. Format version 7.
+        /// Compares the replicas of live tables and checks their collections, in the step `verifying`. Requires format
+        /// version 7.
         case verifyTables = 20
-        /// Drains nodes that are to leave the cluster, one at a time: `forming`, then `moving`. Format version 7.
+        /// Drains the nodes that are to leave the cluster, one at a time. Runs the step `forming`, then `moving`.
+        /// Requires format version 7.
         case decommission = 21
 
         /// Whether an operation of this kind adds one new replica to a group.
@@ -112,9 +116,9 @@ public struct OperationRecord: Hashable, Sendable {
         case adding = 2
         /// The new replica receives a snapshot, and then the log.
         case catchingUp = 3
-        /// The group exchanges the replicas, or takes the new one in as voter.
+        /// The group makes the new replica a voter, in exchange for the old replica if one is being replaced.
         case swapping = 4
-        /// The new replica is taken out again, after a cancellation or because its node failed.
+        /// The new replica is removed from the group again, after a cancellation or because its node failed.
         case retracting = 5
         case moving = 6
         case done = 10
@@ -126,7 +130,8 @@ public struct OperationRecord: Hashable, Sendable {
         case forming = 21
         /// The group that owns the shard splits it.
         case splitting = 22
-        /// The source is fenced, and the target is activated or takes over. Only here do clients wait.
+        /// The source group stops serving the shard, and the target group starts serving it, for a copy or by handover.
+        /// This is the only step of a move during which clients wait.
         case switching = 23
         /// The operation is being aborted. In a move, the target promises to refuse the shard, and the source serves it
         /// again. Restores and table swaps also roll back in this step.
@@ -135,9 +140,9 @@ public struct OperationRecord: Hashable, Sendable {
         case copying = 25
         /// The target's replicas compute digests of the shard's records, which must agree.
         case verifying = 26
-        /// The target is told that it owns the shard alone.
+        /// The target group is told that it is now the shard's only owner.
         case finishing = 27
-        /// The group merges the two neighbours.
+        /// The group merges the two adjacent shards into one.
         case merging = 29
         /// The backup is written and read back.
         case writing = 30
@@ -153,19 +158,20 @@ public struct OperationRecord: Hashable, Sendable {
     /// Who started the operation: `operator`, or the name of a rule.
     public var origin: String
     public var reason: String
-    /// The operation that started this one as a part of itself, such as a drain or a rebalance, or `.none`.
+    /// The operation that started this operation as one of its steps, such as a drain or a rebalance, or `.none`.
     public var parent: OperationID
     /// The group that the operation changes, or `.none` for operations on a node.
     public var group: GroupID
     /// The replica to replace, if any, or the leader for a transfer. Operations on a node set only
     /// the node.
     public var old: Placement
-    /// The new replica, or the next leader. Its node is `.none` if the controller chooses.
+    /// The new replica, or the next leader for a transfer. Its node is `.none` if the controller is to choose one.
     public var new: Placement
-    /// Whether the node of `new` was a spare before it took over from the node of `old`. It is cleared in a
-    /// finished repair once an operator has decided whether the node of `old` is a spare.
+    /// Whether the new replica's node was a spare before it took over from the old replica's node. After a finished
+    /// repair, this lets the emptied old node become a spare. It is cleared once an operator has decided whether the
+    /// old node is a spare.
     public var wasSpare: Bool
-    /// Nodes that were tried and failed.
+    /// The nodes that failed as targets for the new replica, and that the operation does not choose again.
     public var avoided: [NodeID]
     public var isCancelled: Bool
     /// Whether an operator, rather than the controller, asked for the cancellation.
@@ -181,7 +187,7 @@ public struct OperationRecord: Hashable, Sendable {
     public var startedAt: UInt64
     public var changedAt: UInt64
     public var endedAt: UInt64
-    /// For a quorum recovery, the end of the log from which the group continues.
+    /// For a quorum recovery, the last entry of the surviving log from which the group continues. Nil for other kinds.
     var end: LogEnd?
     /// The state of a `restoreTable` or `drill`. It is nil for other kinds.
     public internal(set) var restore: RestoreRecord?
@@ -313,9 +319,9 @@ public struct RetiredReplica: Hashable, Sendable {
     public var node: NodeID
     /// Why it was retired, for the node's log.
     public var reason: String
-    /// For a replica lost in a quorum recovery or restored from a copy, the end of the log from
-    /// which the group continued. Its later writes may exist nowhere else, so only an operator
-    /// releases it.
+    /// For a replica that was lost in a quorum recovery or restored from a copy, the last log entry from which the
+    /// group continued; otherwise nil. Writes that the replica has after this entry may exist nowhere else, so only an
+    /// operator can allow deleting it.
     var end: LogEnd?
 
     func encode(into writer: inout ByteWriter) {

@@ -1,10 +1,11 @@
 import KVBase
 
-/// Records which process was given a new node ID, until its first heartbeat. A node that missed the response registers
-/// again without an ID, perhaps at another controller, which would otherwise take it for a wiped node.
+/// Records which process was given a new node ID, until that node's first heartbeat. If the node misses the response,
+/// it registers again without an ID, perhaps at another controller. Without this record, it would be mistaken for a
+/// node whose disks were wiped.
 struct PendingAdmission: Hashable, Sendable {
-    /// The key prefix of these records. It is among the settings, where older controllers ignore it, because nodes join
-    /// a cluster at any format version.
+    /// The key prefix of pending admissions. It begins with the prefix of settings so that older controllers ignore the
+    /// records, because nodes can join at any format version.
     private static let prefix = StoreKey.setting("admission.")
 
     let node: NodeID
@@ -44,7 +45,8 @@ struct PendingAdmissions: Sendable {
         return PendingAdmission(node: node, incarnation: incarnation).put
     }
 
-    /// Returns the change that deletes the node's admission, or nil if it has none.
+    /// Forgets the node's pending admission. Returns the metadata change that deletes its record, or nil if the node
+    /// has none.
     mutating func remove(_ node: NodeID) -> MetadataChange? {
         guard incarnations.removeValue(forKey: node) != nil else { return nil }
         return .delete(key: PendingAdmission.key(node))

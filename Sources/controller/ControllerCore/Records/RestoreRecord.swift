@@ -1,7 +1,8 @@
 import KVBase
 import ShardCore
 
-/// A table to restore alongside the existing ones, built from the backup's contents.
+/// A request to restore one table from the data backup, alongside the existing tables. It is built from the backup's
+/// contents.
 public struct RestoreRequest: Hashable, Sendable {
     public var records: ArchivedRecords
     /// The table as it was at the recovery point, with its id in the cluster that was backed up.
@@ -9,14 +10,15 @@ public struct RestoreRequest: Hashable, Sendable {
     public var name: String
     /// The routed keys at which the second and later shards of a RANGE table begin.
     public var cuts: [Bytes]
-    /// Each shard's recovery point, in shard order. Empty if all use that of `records`.
+    /// Each shard's recovery point, in shard order. Empty if all shards use `records.recoveryPoint`.
     public var recoveryPoints: [Sequencer]
     /// The estimated size of the records in the backup.
     public var bytes: UInt64
-    /// Whether the table keeps its ID if that is free, as in the restore of a whole cluster.
+    /// Whether the restored table gets its original ID if no other table has that ID, as in the restore of a whole
+    /// cluster.
     public var keepsID: Bool
-    /// Whether the backup has every acknowledged write. It may not for a sloppy or weak quorum
-    /// table of which too many replicas were missing.
+    /// Whether the backup has every acknowledged write. This can be false for a quorum table with sloppy or weak
+    /// quorums, if too many of its replicas were missing.
     public var hasEveryWrite = true
     /// The size of the keys and values to read, or nil if unknown. `bytes` is the compressed size.
     public var uncompressedBytes: UInt64?
@@ -29,9 +31,10 @@ public struct RestoreRequest: Hashable, Sendable {
     public var location = ""
     public var secrets = RestoreSource.Secrets.empty
     public var skipsGaps = false
-    /// An empty table of the same name, which is dropped as the restore starts.
+    /// An existing empty table with the restored table's name, which is dropped when the restore starts. Nil if there
+    /// is none.
     public var replaces: TableID?
-    /// The names of the tables in the colocated set of `source`, which may include its own.
+    /// The names of the tables that were colocated with `source`. The list may include the name of `source` itself.
     public var setMembers: [String] = []
     /// The total `tableBytes` of the colocated tables that are restored together with this one, including itself.
     public var setBytes: UInt64 = 0
@@ -87,14 +90,16 @@ public struct RestoreRecord: Hashable, Sendable {
     public var records: ArchivedRecords
     /// The name of the table in the backup.
     public var source: String
-    /// The hidden table, or `.none` if a drill has not created it yet.
+    /// The table being restored, which is hidden from the cluster map until it is complete. It is `.none` if a drill
+    /// has not created it yet.
     public var table: TableID
     /// The size of the records, as estimated during planning.
     public var bytes: UInt64
-    /// The restore point of each hidden shard, in order. Empty if they all share one.
+    /// The restore point of each shard of the restored table, in shard order. Empty if all shards use
+    /// `records.recoveryPoint`.
     var restorePoints: [ShardRestorePoint] = []
-    /// The location of the backup to read from, or empty for the cluster's own; see `RestoreSource`. It is stored from
-    /// format version 6 on, but its secrets never are.
+    /// The location of the backup to read from, or empty for the cluster's own backup; see `RestoreSource`. The
+    /// location is stored from format version 6 on, but its credentials and key are never stored.
     var location = ""
     var needsSecrets = false
     var skipsGaps = false

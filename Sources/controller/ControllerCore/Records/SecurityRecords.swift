@@ -4,7 +4,7 @@
 import KVBase
 import SecurityCore
 
-/// The record of a join token, which admits one daemon, identified by its key.
+/// The stored record of a join token. A token admits only one daemon, which is identified by its public key.
 public struct JoinGrant: Hashable, Sendable {
     /// The daemon that used the token.
     public struct Use: Hashable, Sendable {
@@ -14,7 +14,7 @@ public struct JoinGrant: Hashable, Sendable {
         public var at: UInt64
     }
 
-    /// The number that the token contains.
+    /// The number that identifies this record. The join token contains the same number.
     public var number: UInt64
     /// SHA-256 of the token's secret.
     public var secretHash: Bytes
@@ -67,17 +67,19 @@ public struct JoinGrant: Hashable, Sendable {
 /// A daemon or user to whom a certificate was issued.
 public struct CertificateHolder: Hashable, Sendable {
     public var identity: Identity
-    /// SHA-256 of the public key. A user has a key per machine, and this is the newest.
+    /// The SHA-256 hash of the holder's public key. A user has one key per machine, and this is the hash of the newest.
     public var key: Bytes
-    /// The issue time in the newest certificate's serial number. It increases with each one.
+    /// The issue time of the holder's newest certificate, as written in its serial number, in milliseconds since 1970.
+    /// It increases with each certificate.
     public var issuedAt: UInt64
     public var end: UInt64
     /// The number of the CA that signed the certificate.
     public var authority: UInt32
-    /// Certificates issued up to this time are revoked. 0 if none are.
+    /// The holder's certificates that were issued up to this time, in milliseconds since 1970, are revoked. It is 0 if
+    /// none are.
     public var revokedThrough: UInt64 = 0
 
-    /// Whether the newest certificate is revoked, which frees the name.
+    /// Whether the holder's newest certificate is revoked, which frees the holder's name for reuse.
     public var isRevoked: Bool { revokedThrough >= issuedAt }
 
     func isValid(at clock: UInt64) -> Bool { !isRevoked && clock < end }

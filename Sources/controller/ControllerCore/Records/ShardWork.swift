@@ -1,8 +1,8 @@
 import KVBase
 
-/// Where a shard is to go.
+/// Specifies the target group of a shard move, or how to choose it.
 public enum MoveTarget: Hashable, Sendable {
-    /// The controller chooses, and forms a group from spares if none has capacity.
+    /// The controller chooses a group, and forms a new one if no existing group is suitable.
     case any
     /// A new group that is formed for the shard.
     case new
@@ -19,13 +19,14 @@ public struct SplitRequest: Hashable, Sendable {
     public var table: String
     /// The shard to split. Nil selects the one that contains `at`, or else the busiest, or else the largest.
     public var shard: ShardID?
-    /// The routed split key. Nil halves the load, or else the bytes.
+    /// The routed split key. If nil, the controller chooses a key that halves the shard's load, or else its bytes.
     public var at: Bytes?
-    /// Where one half moves, or nil if both stay.
+    /// The target group for one half of the split shard, or nil if both halves stay in their group.
     public var to: MoveTarget?
-    /// Whether the lower half moves. With nil, the half with fewer bytes does.
+    /// Whether the lower half moves to the target group, rather than the upper half. If nil, the half with fewer bytes
+    /// moves.
     var movesLower: Bool?
-    /// Whether the half is copied even if it could be handed over.
+    /// Whether the moving half is copied even if a handover without a copy is possible.
     public var forcesCopy = false
 
     public init(table: String, shard: ShardID? = nil, at: Bytes? = nil, to: MoveTarget? = .any) {
@@ -93,7 +94,7 @@ public struct ShardWork: Hashable, Sendable {
         id != .none && (id == shard || id == upper || id == neighbour || id == moving)
     }
 
-    /// Returns the same work in the opposite direction.
+    /// Returns a copy of the work with `source` and `target` swapped, and `isReversed` set to `isReversal`.
     func exchangingGroups(isReversal: Bool) -> ShardWork {
         var exchanged = self
         (exchanged.source, exchanged.target, exchanged.isReversed) = (target, source, isReversal)

@@ -116,7 +116,7 @@ public enum StoreKey {
         identityPrefix + Bytes("\(identity.kind.rawValue)/\(identity.name)".utf8)
     }
 
-    /// Returns the id at the end of a key.
+    /// Returns the 4-byte big-endian ID at the end of a metadata key.
     public static func number(of key: Bytes) -> UInt32 {
         key.suffix(4).reduce(UInt32(0)) { $0 << 8 | UInt32($1) }
     }
@@ -164,15 +164,15 @@ public struct IDAllocators: Hashable, Sendable {
 /// The stored record of a group, including which of its replicas were created.
 public struct GroupRecord: Hashable, Sendable {
     public var group: Group
-    /// Bit i is set once the replica at index i was created. It is never created again, because a
-    /// replica that lost its data must not return empty under its old id.
+    /// Bit i is set once the replica `members[i]` has been created. A replica is never created twice, because a replica
+    /// that lost its data must not return empty under its old ID.
     var createdMask: UInt8
     /// The number of replicas that the group should have. It may have fewer placements.
     public var wanted: UInt8
     /// In a quorum group, the replicas besides the owners: hint replicas and joining owners.
     var others: [Placement] = []
 
-    /// The owners followed by `others`.
+    /// All replicas of the group: those in `group.placements`, followed by `others`.
     var members: [Placement] { others.isEmpty ? group.placements : group.placements + others }
 
     var isComplete: Bool {
@@ -186,7 +186,8 @@ public struct GroupRecord: Hashable, Sendable {
             .filter { createdMask & (1 << $0.0) != 0 }.map(\.1.replica)
     }
 
-    /// Sets the replicas. Existing ones keep their state, and new ones count as already created.
+    /// Replaces the group's lists of replicas, and updates `createdMask`. Replicas that were already listed keep their
+    /// bit, and new ones are marked as already created.
     mutating func setReplicas(_ placements: [Placement], others: [Placement]) {
         let before = self
         group.placements = placements
@@ -200,7 +201,8 @@ public struct GroupRecord: Hashable, Sendable {
         }
     }
 
-    /// The group as the map shows it, with every replica that may own one of its shards.
+    /// The group as published in the cluster map. Its placements include `others`, because any of these replicas may
+    /// own one of its shards.
     var shown: Group {
         var shown = group
         if !others.isEmpty { shown.placements = members.sorted { $0.replica < $1.replica } }
@@ -242,7 +244,8 @@ public struct GroupRecord: Hashable, Sendable {
     }
 }
 
-/// The newest nomination of a group: no later one may reuse its term.
+/// The controller's latest choice of a leader candidate and term for a group. It is stored so that no later nomination
+/// reuses the term.
 public struct Nomination: Hashable, Sendable {
     public var term: Term
     var nominee: ReplicaID
@@ -263,7 +266,7 @@ public struct Nomination: Hashable, Sendable {
     }
 }
 
-/// Everything durable, decoded from a snapshot of the store.
+/// All of the controller's durable records, decoded from a snapshot of the metadata store.
 public struct DurableState {
     public var cluster: UInt64 = 0
     public var term: Term = .none
@@ -294,7 +297,8 @@ public struct DurableState {
     /// When each node's maintenance ends, in milliseconds since 1970.
     var maintenances: [(NodeID, UInt64)] = []
     var probations: [(NodeID, Probation.Record)] = []
-    /// When each node was stopped cleanly, and when its repair was first postponed; see `StoredTimer`.
+    /// When each cleanly stopped node shut down, in milliseconds since 1970. Likewise, `zoneWaits` holds when each
+    /// node's repair was first postponed. See `StoredTimer`.
     var stops: [(node: NodeID, at: UInt64)] = []
     var zoneWaits: [(node: NodeID, at: UInt64)] = []
     var repairPause: UInt64?

@@ -1,4 +1,4 @@
-// The stored part of a table swap.
+// The stored state of an operation that exchanges the names of two tables.
 
 import KVBase
 import ShardCore
@@ -14,14 +14,14 @@ public struct SwapRecord: Hashable, Sendable {
 
     func includes(_ table: TableID) -> Bool { table == first.id || table == second.id }
 
-    /// Returns the two tables after the swap at `time`, in milliseconds since 1970.
-    /// `isWithPartners` says whether a table shares one group with the rest of its colocated set,
-    /// or is being moved there. The table that takes its name must then join them.
+    /// Returns the two tables with their names exchanged, as renamed at `time`, in milliseconds since 1970.
+    /// `isWithPartners` says whether a table shares one group with the rest of its colocated set, or is being moved
+    /// there. If so, the table that takes its name is marked to be moved to that group.
     func exchanged(at time: UInt64, isWithPartners: (TableID) -> Bool) -> [Table] {
         [(first, second), (second, first)].map { own, other in
             var table = own
             table.name = other.name
-            // It grants a permission, and permissions belong to names.
+            // This flag grants a permission, and permissions belong to names.
             table.isConvertedHash = other.isConvertedHash
             // These options belong to the application, which keeps using the name.
             (table.colocation, table.transactionScope) = (other.colocation, other.transactionScope)
@@ -35,12 +35,12 @@ public struct SwapRecord: Hashable, Sendable {
         }
     }
 
-    /// Whether each table has the other's name.
+    /// Returns whether the swap has happened, that is, whether each of the two tables has the other's name in `tables`.
     func isInEffect(in tables: Tables) -> Bool {
         tables.id(named: first.name) == second.id && tables.id(named: second.name) == first.id
     }
 
-    /// The command that swaps the tables, or swaps them back.
+    /// The `kvctl` command line that swaps the two tables, or swaps them back.
     public var command: String {
         Shell.kvctl("table swap", first.name, second.name)
     }

@@ -19,14 +19,15 @@ public struct VerificationRecord: Hashable, Sendable {
     public let tableName: String?
     /// The highest table ID to verify. Tables that are created after the start have higher IDs.
     let lastTable: TableID
-    /// All tables with lower IDs are verified, and so are this table's routed keys below `nextKey`.
+    /// The table at which the verification continues. All tables with lower IDs are verified, and so are this table's
+    /// routed keys below `nextKey`.
     private(set) var nextTable: TableID
     private var nextKey: Bytes = []
 
     public private(set) var shardCount: UInt64 = 0
     public private(set) var recordCount: UInt64 = 0
     public private(set) var collectionCount: UInt64 = 0
-    /// The number of shards of which some replica was not compared.
+    /// The number of shards that were verified without some replica, because it was down or still receiving its data.
     public private(set) var partialShardCount: UInt64 = 0
     public private(set) var findings = DataFindings()
 
@@ -43,7 +44,8 @@ public struct VerificationRecord: Hashable, Sendable {
             || shard.range.end.map { compareBytes(nextKey, $0) < 0 } ?? true
     }
 
-    /// Whether the shard begins at or before the first key of its table that is still to be verified.
+    /// Returns whether the shard is the next one of its table to verify, because it contains the table's first
+    /// unverified key.
     func isNext(_ shard: Shard) -> Bool {
         let first = shard.table == nextTable ? nextKey : []
         return awaits(shard) && compareBytes(shard.range.start, first) <= 0

@@ -13,7 +13,7 @@ public struct RestoreRehearsal {
     }
 
     private var cluster: ClusterRecords
-    /// Receives the effects, which are never carried out.
+    /// Collects the commands and metadata writes of the rehearsed restores, which are never carried out.
     private var outbox: Outbox
 
     /// Copies the controller and applies `settings`, the runtime settings that will change before the restores start.
@@ -25,7 +25,8 @@ public struct RestoreRehearsal {
         _ = cluster.adopt(settings)
     }
 
-    /// Rehearses the start of a restore, taking earlier requests into account.
+    /// Starts the restore on the copy of the controller's state, and returns the outcome. Restores that were rehearsed
+    /// earlier count as started. The real cluster is not changed.
     public mutating func start(_ request: RestoreRequest) -> Verdict {
         if request.keepsID, let earlier = earlierAttempt(request) {
             return earlier.isFinished ? .restored : .running(earlier.id)

@@ -7,7 +7,8 @@ public struct RestoreSources: Sendable {
     public enum Event: Sendable {
         /// Replaces the secrets of the running restores that read this location.
         case supply(RestoreSource.Secrets, location: String)
-        /// Asks every live node to read `object`, to test its access to the backup. The caller chooses the probe's ID.
+        /// Asks every live node to read `object`, to test its access to the backup. The `UInt64` is an ID for the
+        /// probe, which the caller chooses.
         case probe(UInt64, RestoreSource, object: String)
         case endProbe(UInt64)
     }
@@ -24,7 +25,8 @@ public struct RestoreSources: Sendable {
         case probe(UInt64)
     }
 
-    /// The latest `readFrom` command for a shard, and the latest response.
+    /// The state of the latest `readFrom` command, which tells a node from which backup to restore a shard, and the
+    /// error of the latest response.
     private struct Order: Sendable {
         var node = NodeID.none
         var command: UInt64 = 0
@@ -68,7 +70,8 @@ public struct RestoreSources: Sendable {
     /// Discards the secrets and commands of a restore that no longer reads from the backup.
     mutating func end(_ id: OperationID) { (secrets[id], orders[id]) = (nil, nil) }
 
-    /// Returns why the shard cannot be read. Only `storageFailed` is permanent.
+    /// Returns why the shard cannot be read from the backup: missing credentials, or the error that its node last
+    /// reported. Returns nil if no problem is known. Only the error `storageFailed` is permanent.
     func obstacle(toReading shard: ShardID, _ work: RestoreRecord, of id: OperationID)
         -> DatabaseError?
     {
@@ -81,7 +84,8 @@ public struct RestoreSources: Sendable {
         return orders[id]?[shard]?.error
     }
 
-    /// Tells a node which backup to read, and repeats that when it is due.
+    /// Sends the node a `readFrom` command that names the backup from which to restore the shard. Does nothing if the
+    /// same node was sent one within `orderInterval`, or if the backup's secrets are missing.
     mutating func order(
         _ node: NodeID, toRead shard: ShardID, _ work: RestoreRecord, of id: OperationID,
         _ outbox: inout Outbox, now: Instant

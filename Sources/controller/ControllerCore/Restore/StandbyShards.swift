@@ -13,15 +13,16 @@ public struct StandbyShards: Sendable {
     /// The number of shards in each group. Its iteration order is never used.
     private(set) var counts: [GroupID: Int] = [:]
 
-    /// Creates an empty set, to be filled with `load`.
+    /// Creates an empty set of shards at `revision`, to be filled with `load`.
     public init(revision: Revision) { self.revision = revision }
 
-    /// Loads a record of the state at `revision`.
+    /// Decodes a shard's metadata record, as read at `revision`, and adds the shard.
     public mutating func load(_ record: MetadataRecord) throws(DatabaseError) {
         try set(record.value)
     }
 
-    /// Applies the changes of the next revision.
+    /// Applies the shard changes in a metadata event, and advances `revision`. Ignores an event that is not newer than
+    /// `revision`.
     public mutating func apply(_ event: MetadataEvent) throws(DatabaseError) {
         guard event.revision > revision else { return }
         revision = event.revision

@@ -38,7 +38,7 @@ public struct ConnectedRouter: Hashable, Sendable {
 public struct RouterMember: Hashable, Sendable {
     public enum State: UInt8, CaseIterable, Sendable {
         case up = 1
-        /// It disappeared without announcing a shutdown.
+        /// The router disconnected without announcing a shutdown.
         case down = 2
         case stopped = 3
     }
@@ -49,7 +49,7 @@ public struct RouterMember: Hashable, Sendable {
     public var identity: RouterIdentity
     public var version: String
     public var state: State
-    /// When it entered the state, in Unix milliseconds.
+    /// When the router entered `state`, in milliseconds since 1970.
     public var since: UInt64
 
     func encode(into writer: inout ByteWriter) {
@@ -75,7 +75,8 @@ extension RouterMember {
     }
 }
 
-/// Truncates text from a router, to limit what it can add to the metadata. A host name with its port fits.
+/// Truncates a name, address or version that a router sent, to limit how much a router can add to the metadata. The
+/// limit leaves room for any host name with a port.
 private func bounded(_ text: String) -> String {
     text.utf8.count <= 260 ? text : String(text.unicodeScalars.prefix(260))
 }

@@ -13,7 +13,8 @@ public enum RouterEvent: Sendable {
 /// one until it is removed or replaced.
 public struct RouterMembers: Sendable {
     static let countMax = 1_000
-    /// A router that reconnects within this time, as after a certificate change, was never down.
+    /// How long a router may be disconnected before it counts as down. This allows for quick reconnections, as after a
+    /// certificate change.
     static let reconnectGrace = Nanoseconds.seconds(2)
     /// How long after a controller failover a router has to reconnect before it counts as down. It may be backing off.
     static let takeoverGrace = Nanoseconds.seconds(5)
@@ -23,7 +24,7 @@ public struct RouterMembers: Sendable {
         let slot: UInt32
         var member: RouterMember
         var wasSeen = false
-        /// When this controller first missed it; nil while it is connected.
+        /// When this controller first noticed that the router was not connected, or nil while it is connected.
         var missingSince: Instant?
 
         var isConnected: Bool { wasSeen && missingSince == nil }
@@ -31,7 +32,7 @@ public struct RouterMembers: Sendable {
 
     /// The members, sorted by slot. No two have the same identity.
     private var entries: [Entry]
-    /// Slots whose record in the metadata is out of date.
+    /// The slots of routers whose metadata record must still be written or deleted.
     private var unsaved: Set<UInt32> = []
 
     init(_ stored: [(slot: UInt32, member: RouterMember)]) {
@@ -57,7 +58,8 @@ public struct RouterMembers: Sendable {
         }
     }
 
-    /// Removes the disconnected members of this name.
+    /// Removes the disconnected routers that have this name. Throws if no router has the name, or if all that do are
+    /// connected.
     mutating func remove(named name: String) throws(DatabaseError) {
         guard entries.contains(where: { $0.member.identity.name == name }) else {
             throw DatabaseError(
@@ -68,15 +70,16 @@ public struct RouterMembers: Sendable {
         }
     }
 
-    /// Removes and returns members that this controller has missed for `time`. Zero means never.
-    /// Nothing expires while no router is connected, so that an outage stays visible.
+    /// Removes and returns the routers that this controller has seen disconnected for at least `time`. A `time` of zero
+    /// disables expiry. Nothing expires while no router is connected, so that an outage stays visible.
     mutating func expire(after time: Nanoseconds, now: Instant) -> [RouterMember] {
         guard time > .zero, entries.contains(where: \.isConnected) else { return [] }
         return remove { $0.member.state != .up && now - ($0.missingSince ?? now) >= time }
     }
 
-    /// The changes that bring the metadata up to date. None below format version 6, whose
-    /// controllers reject these records; they are stored once the upgrade is finalized.
+    /// Returns a transaction that stores all unsaved changes of the routers, and marks them as saved. Below format
+    /// version 6 the transaction is empty, because older controllers reject these records; the changes wait until the
+    /// upgrade is finalized.
     mutating func takeChanges(at formatVersion: FormatVersion) -> MetadataTransaction {
         var transaction = MetadataTransaction()
         guard formatVersion >= .routerMembers, !unsaved.isEmpty else { return transaction }
@@ -120,8 +123,9 @@ public struct RouterMembers: Sendable {
         unsaved.insert(UInt32(free))
     }
 
-    /// Returns the slot of the disconnected member that a new router replaces: one with its name or
-    /// its addresses, or else any if the list is full. Stopped members go first, then the oldest.
+    /// Returns the slot of the disconnected router that a new router replaces, or nil if it replaces none. The match is
+    /// by name, or else by addresses; if the list is full, any disconnected router qualifies. Among several matches,
+    /// stopped routers go first, then the one that has been in its state longest.
     private func slot(replacedBy identity: RouterIdentity) -> UInt32? {
         func rank(_ entry: Entry) -> (Int, UInt64, UInt32) {
             (entry.member.state == .stopped ? 0 : 1, entry.member.since, entry.slot)

@@ -4,8 +4,8 @@ import KVBase
 import ShardCore
 
 extension ClusterView {
-    /// Returns the problem of a node that keeps its groups from being balanced, or nil. `ignoringFailures` disregards
-    /// failed disks and replicas.
+    /// Returns the node's problem that prevents balancing its groups, such as being down, degraded or in maintenance,
+    /// or nil if it has none. `ignoringFailures` disregards failed disks and replicas.
     func obstacle(on node: NodeStatus, ignoringFailures: Bool = false) -> String? {
         if !node.isLive { return "\(node.record.name) is \(node.health.rawValue)" }
         if node.failedSince != nil, !ignoringFailures {
@@ -15,8 +15,9 @@ extension ClusterView {
         return node.isInMaintenance ? "\(node.record.name) is in maintenance" : nil
     }
 
-    /// Why balancing may not copy into, out of or within a group; nil if it may. A failed disk may
-    /// stay in its node for weeks, so only the group's own failures stop an urgent step.
+    /// Returns why balancing may not copy data into, out of or within the group, or nil if it may. With `isUrgent`, a
+    /// failed disk or replica on one of the group's nodes counts only if it affects this group, because a failed disk
+    /// may stay in its node for weeks.
     func obstacle(in group: GroupStatus, isUrgent: Bool = false) -> String? {
         for (index, placement) in group.record.placements.enumerated() {
             guard let node = nodes[placement.node] else { continue }
@@ -32,7 +33,8 @@ extension ClusterView {
         return serves(group) ? nil : lackOfService(group)
     }
 
-    /// Returns the first problem of any node or group that keeps it from being balanced, or nil if there is none.
+    /// Returns the first problem of any node or group that prevents a rebalance, or nil if there is none. Ignores
+    /// groups that lost their majority long ago, and nodes that host no other groups.
     func obstacleToRebalance() -> String? {
         for node in nodes.elements where !node.groups.allSatisfy(isGivenUp) {
             if let obstacle = obstacle(on: node) { return obstacle }
@@ -64,7 +66,9 @@ extension ClusterView {
             + RuntimeSetting.written(quiet)
     }
 
-    /// Whether replicas and bytes may be evened out now: one step at a time, and only when no other operation makes progress.
+    /// Whether the rebalance rule may take its next step now. The rule must be on, the controller must have been active
+    /// for the rule's quiet period, no other operation may be making progress, no earlier step may await approval, and
+    /// no repair may be imminent.
     var isFreeToRebalance: Bool {
         mode(of: .rebalance) != .off && now - activeSince >= runtime.time(.rebalanceQuiet)
             && !operations.open.contains {
@@ -73,15 +77,15 @@ extension ClusterView {
             && !expectsRepair
     }
 
-    /// Whether a lagging follower may soon be repaired. An optional copy could then occupy the disk
-    /// that the repair needs.
+    /// Whether automatic repair may soon replace a lagging follower. Rebalancing then waits, because its copy could
+    /// occupy the disk that the repair needs.
     private var expectsRepair: Bool {
         mode(of: .repair) == .auto
             && rules.lag.expectsRepair(patience: runtime.time(.lagAfter), now: now)
     }
 
-    /// Whether the operation can advance now. One that is paused, finds no node or waits for a
-    /// failed group may stall for days.
+    /// Returns whether the operation can advance now. It cannot if it is paused, finds no target node or waits for a
+    /// failed group, and may then stall for days.
     private func makesProgress(_ status: OperationStatus) -> Bool {
         let record = status.record
         if operations.isHeldBack(record) { return false }
@@ -91,10 +95,11 @@ extension ClusterView {
         }
     }
 
-    /// After this time, a group without a live majority no longer blocks other work.
+    /// How long a group may be without a leader and a live majority before it no longer blocks other work.
     private static var giveUpAfter: Nanoseconds { .seconds(600) }
 
-    /// Whether the group lost its majority so long ago that it may never have one again.
+    /// Returns whether the group has had no leader for `giveUpAfter` and lacks a live majority, so that it may never
+    /// recover.
     func isGivenUp(_ id: GroupID) -> Bool {
         guard let group = groups[id], !group.hasLeader, let since = group.leaderlessSince,
             now - since >= Self.giveUpAfter
@@ -102,7 +107,7 @@ extension ClusterView {
         let placements = group.record.placements
         return placements.count { placement in
             guard let node = nodes[placement.node] else { return false }
-            // For a leaderless group, only the silence of its nodes dates the loss of the majority.
+            // A quorum group never has a leader, so only the silence of its nodes shows when it lost its majority.
             return node.isLive
                 || !group.record.isRaftGroup && now - node.lastHeard < Self.giveUpAfter
         } <= placements.count / 2
@@ -138,7 +143,8 @@ extension ClusterView {
 
     // MARK: Holds
 
-    /// The groups whose leader an operator chose less than `hold.transfer` ago, and still leads. Balancing leaves them.
+    /// The groups whose current leader was chosen by an operator less than `hold.transfer` ago. Balancing does not move
+    /// these leaders.
     var pinnedLeaders: [GroupID] {
         let hold = runtime.time(.holdAfterTransfer)
         return operations.elements.filter {

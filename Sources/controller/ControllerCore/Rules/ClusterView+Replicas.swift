@@ -5,8 +5,8 @@ import QuorumCore
 import ShardCore
 
 extension ClusterView {
-    /// Whether the group's leader reaches a replica whose node the controller considers down. Such
-    /// a replica still serves.
+    /// Returns true if the controller considers the replica's node down, but the group's leader still reaches the
+    /// replica. Such a replica still serves.
     func isHeardByLeader(_ placement: Placement, in group: GroupStatus) -> Bool {
         guard nodes[placement.node]?.health == .down, group.isServing,
             let leader = nodes[group.leader.node], leader.isLive,
@@ -24,8 +24,8 @@ extension ClusterView {
         }
     }
 
-    /// Returns an explanation if a live node has long reported no replica of the group, because it
-    /// lost the replica or never created it.
+    /// Returns an explanation if a live node that should have a replica of the group has not reported one for at least
+    /// `repair.after`, because it lost the replica or never created it. Returns nil otherwise.
     func absence(of group: GroupID, from node: NodeStatus, now: Instant) -> String? {
         guard node.isLive, node.hasReported, let status = groups[group],
             let index = status.placementIndex(node: node.record.id), status.reports[index] == nil
@@ -53,7 +53,7 @@ extension ClusterView {
         }
     }
 
-    /// Whether a replica is active and up to date, on a healthy node and disk.
+    /// Returns whether the group's replica at placement `index` is active and up to date, on a healthy node and disk.
     func isGood(_ index: Int, in group: GroupStatus) -> Bool {
         let placement = group.record.placements[index]
         return nodes[placement.node]?.isFit(disk: placement.disk) == true
@@ -80,15 +80,16 @@ extension ClusterView {
         return location(node).overlap(with: others) < location(old.node).overlap(with: others)
     }
 
-    /// Whether a running replacement is to be rolled back, so that its group can repair a lost replica first. That is
-    /// so if it is paused, its target is down, or it only moves a healthy replica and will be restarted.
+    /// Returns whether a running replacement should be rolled back, so that its group can first repair the lost replica
+    /// in `damage`. It should if it is paused, if its target node is down, or if it only moves a healthy replica and
+    /// will be restarted. A paused repair of that same lost replica is not rolled back.
     func yields(_ status: OperationStatus, to damage: Repair.Damage) -> Bool {
         let record = status.record
         guard damage.need == .lost, record.kind.bringsReplica, !record.isCancelled,
             !status.isStoring, [.creating, .adding, .catchingUp].contains(record.step)
         else { return false }
         let isRepair = record.origin == RuleName.repair.rawValue
-        // An operator who pauses a repair means it.
+        // Respect an operator's pause of the repair of this same replica.
         if operations.isHeldBack(record) { return !isRepair || record.old != damage.old }
         if nodes[record.new.node]?.health == .down, record.old != damage.old { return true }
         guard record.origin != OperationRecord.operatorOrigin || record.parent != .none,

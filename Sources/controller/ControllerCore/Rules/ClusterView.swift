@@ -37,7 +37,7 @@ protocol ClusterView {
     var leaderTransfers: LeaderTransfers { get }
     var inheritedCheck: Decision? { get }
     var refusals: Refusals { get }
-    /// Lets a rule read what other rules publish. Only `RuleSlot` writes it.
+    /// The state of all rules, so that one rule can read another's results. Only `RuleSlot` writes it.
     var rules: RuleSet { get set }
     func droppedShards(of id: GroupID) -> [Shard]
     func lateShards(of group: GroupRecord) -> [OwnerRecord]
@@ -84,7 +84,8 @@ extension ClusterView {
         replicaPlanner.choose(group, replacing: old, preference, with: only, heir: heir, in: placer)
     }
 
-    /// Whether the rule may start another shard operation within `moves.max`. It always may if it only proposes them.
+    /// Returns whether the rule may start another shard operation without exceeding `moves.max`. Always true for a rule
+    /// in `propose` mode, which starts nothing itself.
     func hasFreeSlot(_ rule: RuleName) -> Bool { hasFreeSlot(in: mode(of: rule)) }
 
     func hasFreeSlot(in mode: RuleMode) -> Bool {
@@ -97,20 +98,22 @@ extension ClusterView {
         }
     }
 
-    /// Whether the rule must skip the subject, because it failed to act on it within the last minute.
+    /// Returns whether the rule must skip the given group, shard or other subject, because the rule could not act on it
+    /// within the last minute.
     func isRefused(_ rule: RuleName, _ subject: Refusals.Subject) -> Bool {
         refusals.isRecent(rule, subject, now: now)
     }
 
-    /// Returns the rule's latest matching operation that an operator stopped within `hold.cancel`.
-    /// The rule must not retry it.
+    /// Returns the rule's latest matching operation that an operator stopped less than `hold.cancel` ago, or nil if
+    /// there is none. The rule must not retry such an operation.
     func stopped(
         _ rule: RuleName, now: Instant, where matches: (OperationRecord) -> Bool
     ) -> OperationID? {
         stops(of: rule, now: now).last(where: matches)?.id
     }
 
-    /// Returns the rule's operations that operators stopped, while the rule must not retry them.
+    /// Returns the rule's operations that an operator stopped less than `hold.cancel` ago. The rule must not retry them
+    /// during that time.
     func stops(of rule: RuleName, now: Instant) -> [OperationRecord] {
         let hold = runtime.time(.holdAfterCancel)
         return operations.elements.filter {
@@ -156,7 +159,8 @@ extension ClusterView {
         isPast(histories[shard]?.lastChange ?? 0, by: runtime.time(cooldown), now: now)
     }
 
-    /// Returns the other idle groups that could hold shards of the table, and have space for `bytes` more.
+    /// Returns the groups other than `source` that could receive `bytes` of the table's shards: they are serving, of
+    /// the right kind, not busy with an operation, and have enough space.
     func groupsWithSpace(for bytes: UInt64, of table: Table, except source: GroupID)
         -> [GroupStatus]
     {

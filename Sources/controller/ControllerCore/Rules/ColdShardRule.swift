@@ -9,7 +9,7 @@ import KVBase
 import ShardCore
 
 struct ColdShardRule: Rule {
-    /// A boundary between two shards that a split has made.
+    /// Two adjacent shards whose common boundary was created by a split.
     private struct Boundary: Hashable, Sendable {
         var lower: ShardID
         var upper: ShardID
@@ -27,8 +27,8 @@ struct ColdShardRule: Rule {
     /// Two shards are cold if their combined load is below `split.rate` divided by this.
     private static let coldPart: UInt64 = 10
 
-    /// In milliseconds: how long two shards still count as cold without reports, as during a
-    /// failover, and how often their cold state is stored.
+    /// How long two shards still count as cold without load reports, as during a failover, in milliseconds.
+    /// `storeInterval` is how often their cold state is stored, also in milliseconds.
     private static let coldGapMax: UInt64 = 1_200_000
     private static let storeInterval: UInt64 = 600_000
 
@@ -77,8 +77,9 @@ struct ColdShardRule: Rule {
         return mode(for: boundary, in: cluster).objectionToProposals
     }
 
-    /// Returns the mode for merging at this boundary. By default, a merge needs no approval if it undoes
-    /// nothing that an operator did, and if the controller may split again when the load returns.
+    /// Returns the rule's mode for a merge at this boundary. It is `.auto` if `merge.cold` is not set explicitly, the
+    /// merge undoes nothing that an operator did, and the controller may split again when the load returns. Otherwise
+    /// it is the configured mode.
     private func mode(for boundary: Boundary, in cluster: any ClusterView) -> RuleMode {
         guard cluster.runtime.explicit(.mergeCold) == nil, cluster.mode(of: .hotShard) == .auto,
             cluster.histories[boundary.upper]?.isCutAutomatically == true,
@@ -89,7 +90,8 @@ struct ColdShardRule: Rule {
         return .auto
     }
 
-    /// Checks the next boundaries between shards, and proposes at most one merge. Timer changes go into `transaction`.
+    /// Checks the next boundaries between shards, and proposes at most one merge. Adds to `transaction` the changes to
+    /// the stored records of how long each boundary has been cold.
     private mutating func checkBoundaries(
         _ transaction: inout MetadataTransaction, in cluster: any ClusterView
     ) -> Proposal? {
@@ -214,7 +216,8 @@ struct ColdShardRule: Rule {
         }
     }
 
-    /// Whether neither operations nor an operator have touched the two shards for long enough.
+    /// Returns whether the two shards may be merged as far as other operations go: neither shard has changed recently,
+    /// no operation uses them or their groups, and no operator has recently stopped a merge of either.
     private func isUndisturbed(_ boundary: Boundary, in cluster: any ClusterView) -> Bool {
         for id in [boundary.lower, boundary.upper] {
             guard let shard = cluster.shards[id], cluster.hasCooledDown(id, for: .mergeQuiet),
@@ -226,8 +229,9 @@ struct ColdShardRule: Rule {
         return true
     }
 
-    /// An upper bound on the load in small reads per second; nil without a recent report. Cost counts because a few
-    /// expensive requests can cause a split.
+    /// Returns an upper bound on the shard's load, in small reads per second, or nil without a recent load report. It
+    /// takes the cost of requests into account as well as their number, because a few expensive requests can cause a
+    /// split.
     private func loadMax(of shard: Shard, in cluster: any ClusterView) -> UInt64? {
         guard cluster.rate(of: shard.group, now: cluster.now) != nil,
             let leader = cluster.serving(shard.group)
@@ -235,7 +239,7 @@ struct ColdShardRule: Rule {
             return nil
         }
         let named = cluster.loads.shards(namedBy: leader)
-        // A full report names the costliest only: the others cost no more than the last of them.
+        // A full report lists only the costliest shards, so an unlisted shard costs no more than the last listed one.
         let isNamed = named.contains(shard.id)
         guard isNamed || named.count >= LoadReport.shardsMax, let last = named.last else {
             return 0
@@ -245,7 +249,8 @@ struct ColdShardRule: Rule {
         }
     }
 
-    /// Finds the boundaries that splits created, sorted by table and key.
+    /// Rebuilds `boundaries` from the boundaries that splits created, sorted by table and key. Forgets the cold state
+    /// of boundaries that no longer exist, and deletes their records in `transaction`.
     private mutating func findBoundaries(
         _ transaction: inout MetadataTransaction, in cluster: any ClusterView
     ) {

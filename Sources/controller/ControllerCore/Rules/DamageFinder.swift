@@ -10,8 +10,8 @@ struct DamageFinder: Sendable {
     /// iteration order is never used.
     private var heardByLeaderAt: [ReplicaID: Instant] = [:]
 
-    /// Returns the replicas to replace. `heard` names the nodes that the controller considers down,
-    /// but whose replicas are kept because leaders reach them.
+    /// Returns the lost, failed, degraded and lagging replicas that repair must replace. `heard` names the nodes that
+    /// the controller considers down, but whose replicas are kept because their leaders still reach them.
     mutating func lost(in cluster: any ClusterView) -> (damages: [Damage], heard: [String]) {
         let now = cluster.now
         recordLeaderContacts(in: cluster, now: now)

@@ -57,7 +57,8 @@ struct DomainSpreadRule: Rule {
 }
 
 extension ClusterView {
-    /// Returns the next move of `DomainSpreadRule` among the allowed groups, ignoring the rule's waiting times.
+    /// Returns the next replica move that `DomainSpreadRule` would make among the allowed groups, with its reason, or
+    /// nil if there is none. Ignores the rule's waiting times.
     func replicaToSpread(isAllowed: (GroupID) -> Bool) -> (plan: Replacement, reason: String)? {
         guard let search = SpreadSearch(self) else { return nil }
         for id in search.groups {
@@ -70,7 +71,8 @@ extension ClusterView {
     }
 }
 
-/// Finds replica moves that make a group share fewer zones and hosts. They take no spare, and overfill no node.
+/// Finds replica moves that make a group's replicas share fewer zones and hosts. The moves use no spare, and skip nodes
+/// that are already over their share of replicas.
 private struct SpreadSearch {
     /// The groups that have replicas in a shared failure domain, in order.
     let groups: [GroupID]
@@ -80,10 +82,10 @@ private struct SpreadSearch {
     private let locations: [NodeID: Location]
     private var placer: ReplicaPlacer
     private let candidates: [ReplicaPlacer.Site]
-    /// The zones of the candidates, without hosts.
+    /// The distinct zones of the nodes in `candidates`, as locations without a host.
     private let zones: [Location]
 
-    /// Fails if no group has replicas that share a zone or host.
+    /// Prepares the search. Returns nil if no group has replicas that share a zone or host.
     init?(_ cluster: any ClusterView) {
         var locations: [NodeID: Location] = [:]
         for node in cluster.nodes.elements { locations[node.record.id] = node.location }
@@ -111,7 +113,8 @@ private struct SpreadSearch {
             let others = members.filter { $0 != placement.node }.compactMap { locations[$0] }
             let overlap = locations[placement.node]?.overlap(with: others) ?? 0
             let rank = (overlap, placement.node == group.leader.node ? 0 : 1)
-            // The zones give a lower bound, which spares a cluster of one or two zones the walk over its nodes.
+            // Check the zones first: they give a lower bound, which saves scanning the nodes in a cluster of one or two
+            // zones.
             guard worst.map({ rank > $0.rank }) ?? true,
                 zones.contains(where: { $0.overlap(with: others) < overlap }),
                 candidates.contains(where: {
@@ -141,7 +144,8 @@ private struct SpreadSearch {
 
     mutating func take(_ plan: Replacement) { placer.reserve(plan.new, bytes: plan.bytes) }
 
-    /// Describes the failure domain that the move resolves: the host if the replica shares one, and otherwise the zone.
+    /// Returns the reason for the move: how many of the group's replicas share the moving replica's host or, if the
+    /// move does not resolve a shared host, its zone.
     func reason(_ plan: Replacement) -> String {
         let own = locations[plan.old.node] ?? Location()
         let all = (cluster.groups[plan.group]?.record.placements ?? []).compactMap {

@@ -4,13 +4,15 @@ import KVBase
 import ShardCore
 
 struct EmptyGroupRule: Rule {
-    /// Since when each group has had no shards, and has not been about to receive any.
+    /// The time since which each empty group has had no shards, and has not been about to receive any.
     private var emptySince = SortedRecords<GroupID, Instant>()
 
-    /// Dissolves at most one group: the newest of those that have been empty for long enough.
+    /// Proposes dissolving at most one group: the newest group that has been empty for long enough and is no longer
+    /// needed.
     mutating func evaluate(_ cluster: any ClusterView) -> [Proposal] {
         let grace = cluster.runtime.time(.groupsEmptyAfter)
-        // A group without shards in the map may have the last records of some.
+        // During a reconciliation, a group that has no shards in the map may hold the only copy of some shard's
+        // records.
         let isReconciling = cluster.operations.open.contains { $0.record.kind == .reconcile }
         var due: GroupStatus?
         let shards = cluster.shards
@@ -54,7 +56,8 @@ struct EmptyGroupRule: Rule {
         ]
     }
 
-    /// Whether the data backup has the group's whole log, whose end records where its keys went.
+    /// Returns whether the data backup has the group's whole committed log, whose last entries record where its keys
+    /// went. Also returns true if there is no data backup, or for a quorum group.
     private func isBackedUpWhole(_ group: GroupStatus, in cluster: any ClusterView) -> Bool {
         guard cluster.hasDataBackup, group.record.isRaftGroup else { return true }
         let stored = cluster.dataBackup[group.record.id]?.stored ?? .none
@@ -63,8 +66,8 @@ struct EmptyGroupRule: Rule {
 
     // MARK: Reasons to keep a group
 
-    /// The number of groups of a kind that are kept even if empty. It is the initial number for the
-    /// default kind, and for any other kind that a table needs.
+    /// Returns how many groups of a kind are kept even if they are empty. That is the number formed initially if the
+    /// kind is the default or some table needs it, and otherwise 0.
     private func groupsWanted(of kind: GroupKind, in cluster: any ClusterView) -> Int {
         let isAskedFor =
             kind == GroupKind(engine: .lsm, replicas: cluster.settings.replicasDefault)

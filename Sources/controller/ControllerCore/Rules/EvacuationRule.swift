@@ -8,13 +8,14 @@ struct EvacuationRule: Rule {
     /// The latest attempt to move a group's leader off an unhealthy node.
     private struct Attempt: Sendable {
         let term: Term
-        /// The number of earlier requests in the same term.
+        /// The number of earlier attempts to move this leader in the same term.
         let number: Int
         let retryAt: Instant
     }
 
     private var attempts = SortedRecords<GroupID, Attempt>()
-    /// Leaders sent to each node in this evaluation, so that they do not all go to one.
+    /// The number of leaderships that the current evaluation transfers to each node, so that they do not all go to one
+    /// node.
     private var sent = SortedRecords<NodeID, Int>()
 
     func interval(_ settings: ControllerSettings) -> Nanoseconds { .milliseconds(100) }
@@ -74,8 +75,9 @@ struct EvacuationRule: Rule {
         return begun.isEmpty ? proposals : [note(begun, off: node)] + proposals
     }
 
-    /// Returns a transfer that moves the leader off a node on probation, or nil. That leader still serves well, so only
-    /// a follower that is ready may take over. `attempt` rotates among such followers.
+    /// Returns a leadership transfer away from a node on probation, or nil if no follower is ready. The leader still
+    /// serves well, so only a healthy follower that has caught up may take over. `attempt` rotates among such
+    /// followers.
     private func ask(
         _ group: GroupStatus, attempt: Int, _ cluster: any ClusterView
     ) -> Proposal.Action? {

@@ -7,15 +7,15 @@ import ShardCore
 
 struct HintedHandoffRule: Rule {
     enum Change: Sendable {
-        /// Adds a hint replica here. Its replica ID is not assigned yet.
+        /// Adds a hint replica on the given node and disk. The placement's replica ID is not assigned yet.
         case add(Placement)
         case remove(Placement)
-        /// Brings the group's shards in line with the hint replicas that were created.
+        /// Updates the placements of the group's shards, so that they list the hint replicas that have been created.
         case updateShards
     }
 
     private static let hintReplicasMax = 2
-    /// A node that is down for this long is not expected back soon.
+    /// How long a node must be down, or have lost its hint store, before it is no longer expected back soon.
     private static let lossPatience = Nanoseconds.seconds(300)
 
     /// Proposes at most one change for each group.
@@ -33,8 +33,8 @@ struct HintedHandoffRule: Rule {
         }
     }
 
-    /// Whether removing hint stores will free a node for an owner once the group's copy to `node`
-    /// is cancelled. `placer` must not count that copy.
+    /// Returns whether this rule will remove a hint store to make room for an owner, once the group's replica copy to
+    /// `node` is cancelled. `placer` must not count that copy.
     func freesNode(
         in group: GroupStatus, withoutCopyTo node: NodeID, among placer: ReplicaPlacer,
         in cluster: any ClusterView
@@ -58,7 +58,7 @@ struct HintedHandoffRule: Rule {
                     ? "has lost its hint store" : "no longer stores hints")
         }
         if group.stored.others.count < Self.hintReplicasMax {
-            // One node stays free for the next owner, and one for each that lacks.
+            // Keep one node free for replacing an owner, and one more for each owner that the group lacks.
             let free = search.best(2 + group.lacking, for: group)
             if free.count > 1 + group.lacking,
                 let placement = free.first(where: { !search.isReserved($0.node, for: group) })
@@ -72,8 +72,9 @@ struct HintedHandoffRule: Rule {
         return Proposal(action: .hintReplicas(id, .updateShards))
     }
 
-    /// Whether a hint replica should be removed now. That of a sloppy table may hold the only copy of a
-    /// write, so it stays until it has delivered all writes, or an operator drains its dead node.
+    /// Returns whether a hint replica should be removed now. With a sloppy quorum, a hint replica may hold the only
+    /// copy of a write, so it stays until it has delivered all hints, its data is lost, or an operator drains its dead
+    /// node.
     private func mayLeave(
         _ placement: Placement, _ group: GroupStatus, _ search: inout FreeNodeSearch,
         in cluster: any ClusterView
@@ -113,8 +114,9 @@ struct HintedHandoffRule: Rule {
         return isUnwanted || node.health == .down
     }
 
-    /// Whether hint replicas occupy every node that the next owner could use, either because an
-    /// owner is needed now or because no other node is expected back.
+    /// Returns whether the group's hint replicas leave no node for a new owner. `taken` lists the nodes that have a
+    /// replica of the group. If an owner is needed now, only nodes that can take it now count; otherwise, so does any
+    /// node that is expected back.
     private func isBlockedByHintReplica(
         of group: GroupStatus, on taken: [NodeID], _ search: inout FreeNodeSearch,
         in cluster: any ClusterView
@@ -162,8 +164,8 @@ private struct FreeNodeSearch {
         }
     }
 
-    /// Returns at most `count` placements. Other failure domains come first, then fuller nodes, so
-    /// that emptier ones stay free for owners.
+    /// Returns up to `count` placements for another replica of the group, best first. Nodes in other failure domains
+    /// come first, then nodes with more replicas, so that emptier nodes stay free for owners.
     mutating func best(_ count: Int, for group: GroupStatus) -> [Placement] {
         let others = group.stored.members.map(\.node)
         let ranked = eligible.filter { !others.contains($0.id) }.map {
@@ -178,8 +180,8 @@ private struct FreeNodeSearch {
         return found
     }
 
-    /// Whether `node` is the best place for an owner that shares a failure domain with another. It must stay free, or
-    /// the owners could never be separated.
+    /// Returns whether `node` is the best target for moving an owner that shares a failure domain with another owner.
+    /// Such a node must get no hint replica, or the owners could never be separated.
     mutating func isReserved(_ node: NodeID, for group: GroupStatus) -> Bool {
         let owners = group.record.placements.map(\.node)
         guard overlapRemoved(by: node, among: owners) > 0 else { return false }

@@ -18,26 +18,31 @@ public struct Lag: Hashable, Sendable {
     public var entries: UInt64
     /// When the follower was declared lagging, if it has not caught up since.
     public var declaredAt: Instant?
-    /// Why it was declared lagging, with the figures of that time.
+    /// Why the follower was declared lagging, with the figures at that time. Empty if it is not declared lagging.
     public var reason = ""
     /// The term of the leader that reported the lag.
     var term: Term
     var match: LogIndex
-    /// When `match` last advanced, and whether the latest report advanced it.
+    /// When the follower's last replicated index (`match`) last advanced. `isMoving` says whether it advanced in the
+    /// latest report.
     var movedAt: Instant
     var isMoving = false
     /// The lag in entries that the follower must get below to count as making progress. It is reset along with `since`.
     var lowest: UInt64
-    /// The bytes received of the running snapshot, and the number of snapshots begun since the lag was last tolerable.
+    /// The bytes that the follower has received of the snapshot in progress, or nil without one. `snapshots` counts the
+    /// snapshots begun since the lag was last tolerable.
     var snapshotBytes: UInt64?
     var snapshots = 0
-    /// The bytes of a snapshot that is no longer reported, was not installed, and may resume.
+    /// The bytes received of an interrupted snapshot, which the leader no longer reports but which may resume. Nil if
+    /// there is none.
     fileprivate var interruptedBytes: UInt64?
     /// When the follower last made progress by reducing its lag, or was last within the tolerated lag.
     var since: Instant
-    /// The follower has all entries that the leader had at this time; nil if no such time is known.
+    /// The latest time for which the follower is known to have all entries that the leader had then, or nil if no such
+    /// time is known.
     fileprivate var caughtUpTo: Instant?
-    /// The leader's last log index at a later time, which the follower must reach next.
+    /// The leader's last log index at the time `goalAt`. Once the follower reaches this index, `caughtUpTo` advances to
+    /// `goalAt`.
     fileprivate var goal: LogIndex
     fileprivate var goalAt: Instant
     /// Whether the follower was at most `closeMax` behind at the latest report.
@@ -45,15 +50,17 @@ public struct Lag: Hashable, Sendable {
     /// Whether the follower was within `delayMax` and `lag.entries` of its leader when it last received entries.
     fileprivate var isTolerated: Bool
     fileprivate var trend = LagTrend()
-    /// Whether the lag was growing while the group copied no shard, and has not shrunk since.
+    /// Whether the lag was growing while the group was not importing a shard, and has not shrunk since. If so, a later
+    /// import does not excuse the lag while the other followers keep up.
     fileprivate var losesWithoutImport = false
 
     /// A follower that keeps receiving entries may stay this far behind its leader without being declared lagging.
     fileprivate static let delayMax = Nanoseconds.seconds(10)
-    /// A follower that is at most this far behind is up to date, because such entries may be in
-    /// flight. A group that comes to depend on it stalls for about as long.
+    /// The largest delay at which a follower still counts as up to date, because such recent entries may be in flight.
+    /// If the group's quorum comes to depend on that follower, writes stall for about as long.
     fileprivate static let closeMax = Nanoseconds.seconds(2)
-    /// This many snapshots count as progress. Further ones show that snapshots do not help.
+    /// The number of snapshots whose transfer counts as progress for a lagging follower. Needing more shows that
+    /// snapshots do not help.
     fileprivate static let snapshotsMax = 2
 
     /// Returns the extra time that a follower with a partial snapshot may stall: about as long as another node would
@@ -76,23 +83,26 @@ struct LagRule: Rule {
         lags[replica].map { $0.declaredAt == nil && $0.isClose } ?? true
     }
 
-    /// Whether a follower that is not up to date falls further behind, or receives nothing.
+    /// Returns whether the follower is not up to date, and either falls further behind or has received nothing for
+    /// `Lag.delayMax`. Returns false while it receives a snapshot.
     func isLosingGround(_ replica: ReplicaID, now: Instant) -> Bool {
         guard let lag = lags[replica], !lag.isClose, lag.snapshotBytes == nil else { return false }
         return lag.trend.isGrowing || now - max(lag.movedAt, lag.since) > Lag.delayMax
     }
 
-    /// Whether a follower is losing ground and may soon be replaced. One that is still there after twice `patience`
-    /// without progress no longer counts, because repair evidently cannot help it.
+    /// Returns whether some follower is falling further behind and may soon be replaced. A follower that has made no
+    /// progress for twice `patience` no longer counts, because repair evidently cannot help it.
     func expectsRepair(patience: Nanoseconds, now: Instant) -> Bool {
         lags.elements.contains {
             now - $0.since < patience * 2 && isLosingGround($0.replica, now: now)
         }
     }
 
-    /// Records the progress of a leader's followers, and returns the nodes of those that no longer
-    /// lag. `isFirst` marks the leader's first report to this controller, when the age of its
-    /// entries is unknown. `isCopying` says whether the group is copying a shard.
+    /// Records the progress of the followers in a leader's report. Returns the nodes of the followers that were
+    /// declared lagging and have now recovered.
+    ///
+    /// `isFirst` marks the leader's first report to this controller, when the age of its entries is unknown.
+    /// `entriesMax` is the tolerated lag in entries. `isCopying` says whether the group is copying a shard.
     mutating func observe(
         _ report: ReplicaReport, of group: GroupStatus, isFirst: Bool, entriesMax: UInt64,
         now: Instant, isCopying: () -> Bool
@@ -103,7 +113,7 @@ struct LagRule: Rule {
                 member.match < report.lastIndex,
                 let index = group.placementIndex(replica: member.replica)
             else {
-                // One that is being swapped out has not caught up.
+                // A member that is no longer a voter is being replaced, and does not count as recovered.
                 if let lag = lags.remove(member.replica), lag.declaredAt != nil,
                     member.role == .voter
                 {
@@ -136,7 +146,8 @@ struct LagRule: Rule {
                 } else if !lag.isTolerated,
                     !lag.losesWithoutImport || !othersKeepUp(with: report, except: member.replica)
                 {
-                    // It pulls the slices of a shard no faster than its leader does, so it comes closer only afterwards.
+                    // The follower pulls an imported shard no faster than its leader does, so it can catch up only
+                    // after the import.
                     lag.restart(now: now)
                 }
             }
@@ -244,7 +255,7 @@ struct LagRule: Rule {
 
 extension Lag {
     /// Updates the lag from the same leader's next report, in which the follower is `entries` behind. `bound` is the
-    /// tolerated number of entries. Progress restarts the timer.
+    /// tolerated lag in entries. If the follower has made progress, `since` is reset.
     fileprivate mutating func observe(
         _ member: MemberReport, _ entries: UInt64, bound: UInt64, now: Instant
     ) {
@@ -262,7 +273,7 @@ extension Lag {
         snapshotBytes = member.snapshotBytes
         interruptedBytes = isMoving ? nil : before
         if let bytes = snapshotBytes {
-            // One that resumes falls back by its last slices only.
+            // A resumed snapshot loses only its last slices, so a large drop in bytes means a new snapshot.
             let isNew = before.map { bytes < $0 / 2 } ?? true
             if isNew { snapshots += 1 }
             if isNew || bytes > before ?? 0, snapshots <= Self.snapshotsMax { restart(now: now) }
@@ -277,12 +288,12 @@ extension Lag {
         } else if entries + max(1, lowest / 500) <= lowest {
             restart(now: now)
         } else if wasTolerated || wasStalled {
-            // Back after an interruption: it has to come closer than it is now, not than it was before.
+            // After an interruption, measure progress from the current lag, not from the earlier one.
             lowest = entries
         }
     }
 
-    /// Restarts the timer and the lowest lag, from which progress is measured.
+    /// Restarts the measurement of progress, from `now` and the current lag.
     fileprivate mutating func restart(now: Instant) {
         since = now
         lowest = entries

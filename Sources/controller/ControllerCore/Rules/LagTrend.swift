@@ -3,7 +3,8 @@ import KVBase
 /// Tracks whether a follower's lag grows or shrinks. It is sampled just after the follower received
 /// entries, since every lag grows in between.
 struct LagTrend: Hashable, Sendable {
-    /// The time between samples. It is long enough for a change to exceed the entries in flight.
+    /// The minimum time between two samples of the lag. It is long enough for a real change to exceed the noise from
+    /// entries in flight.
     private static let interval = Nanoseconds.seconds(3)
 
     private(set) var isGrowing = false

@@ -40,7 +40,8 @@ struct LargeGroupRule: Rule {
         return "group \(proposed.group) is small enough now"
     }
 
-    /// Returns why no shards may be merged in the group, or nil. This rule might have to split them again.
+    /// Returns why no shards may be merged in the group, or nil if they may. Merges are refused in a group that is too
+    /// large, because this rule might have to split the shards again.
     func obstacle(toMergeIn group: GroupID, in cluster: any ClusterView) -> String? {
         guard cluster.mode(of: .largeShard) != .off,
             let capacity = cluster.capacity(of: group), capacity.isLarge
@@ -48,8 +49,8 @@ struct LargeGroupRule: Rule {
         return "group \(group) \(capacity.predicate)"
     }
 
-    /// Plans to move the group's largest shard. If that is most of the group, only half of it
-    /// moves, or the target would become too large in turn.
+    /// Plans to shrink the group by moving its largest movable shard away. If that shard holds over half of the group's
+    /// bytes, it is split and only one half moves, or else the target group would become too large in turn.
     private func planRelief(of large: GroupCapacity, in cluster: any ClusterView)
         throws(DatabaseError)
         -> ShardPlan

@@ -8,7 +8,7 @@ struct LargeShardRule: Rule {
     /// The shards that exceed `split.bytes`, sorted.
     private(set) var shards: [ShardID] = []
 
-    /// Updates `shards` with a size that a leader has reported.
+    /// Adds the reported shard to `shards` if its size exceeds `bytesMax`, and otherwise removes it.
     mutating func observe(_ report: ShardReport, bytesMax: UInt64) {
         if report.bytes > bytesMax {
             shards.insert(inOrder: report.shard)
@@ -17,7 +17,7 @@ struct LargeShardRule: Rule {
         }
     }
 
-    /// Rebuilds the list after the limit has changed.
+    /// Rebuilds `shards` from the latest size reports, after `split.bytes` has changed to `bytesMax`.
     mutating func rescan(_ all: Shards, bytesMax: UInt64) {
         shards = all.reports.elements.filter { $0.bytes > bytesMax }.map(\.shard).sorted()
     }
@@ -52,7 +52,8 @@ struct LargeShardRule: Rule {
         return []
     }
 
-    /// Returns why a proposed split is obsolete. The shard must be well below the limit, so that proposals do not flap.
+    /// Returns why a split that this rule proposed is no longer needed, or nil if it still is. The shard must have
+    /// shrunk to four fifths of `split.bytes`, so that proposals do not flap.
     func objection(to proposed: OperationRecord, in cluster: any ClusterView) -> String? {
         guard proposed.rule == .largeShard, proposed.kind == .split,
             cluster.capacity(of: proposed.group)?.isLarge != true,
@@ -103,8 +104,8 @@ struct LargeShardRule: Rule {
         return plan
     }
 
-    /// Returns the smallest group with room for the moving half of a shard (`half` bytes), or nil if it would then have
-    /// more than three quarters of the source's current bytes.
+    /// Returns the group with the fewest bytes that has room for the moving half of a shard (`half` bytes). Returns nil
+    /// if there is none, or if that group would then hold more than three quarters of the source group's current bytes.
     private func smallerGroup(
         for table: Table, than source: GroupID, half: UInt64, in cluster: any ClusterView
     ) -> MoveTarget? {

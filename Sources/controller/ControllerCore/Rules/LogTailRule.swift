@@ -6,7 +6,7 @@ import KVBase
 import ShardCore
 
 struct LogTailRule: Rule {
-    /// A shard that is written in key order.
+    /// The state that the rule keeps for a shard that is written in key order.
     private struct Watch: Sendable {
         var epoch: Epoch
         /// The shard's greatest key when it was first observed. Writes beyond it are appends, not updates in key order.
@@ -43,7 +43,8 @@ struct LogTailRule: Rule {
         return [Proposal(action: .shards(plan), origin: .largeShard, reason: reason)]
     }
 
-    /// Returns the shards that are appended to, and forgets those that are no longer written in key order.
+    /// Returns the shards that grow at their end, like a log, each with its size and newest key. Updates `watches` to
+    /// hold only the shards that are currently written in key order.
     private mutating func findLogs(in cluster: any ClusterView) -> [Log] {
         var logs: [Log] = []
         var watched: [ShardID: Watch] = [:]
@@ -63,9 +64,9 @@ struct LogTailRule: Rule {
         return logs
     }
 
-    /// Returns how far an appended shard grows before its tail moves to another group. That is half
-    /// of the difference that `GroupBytesGoal` tolerates, or less on small disks, but never so
-    /// little that the pieces would be merged again.
+    /// Returns the size to which a shard that grows at its end may grow before its tail is split off to another group.
+    /// That is half of the size difference that `GroupBytesGoal` tolerates, or less on small disks, but at least
+    /// `merge.bytes`, so that the shards are not merged again.
     private func pieceBytes(in group: GroupID, _ cluster: any ClusterView) -> UInt64 {
         let allowed = cluster.capacity(of: group)?.bytesAllowed ?? UInt64.max
         return max(cluster.runtime[.mergeBytes], min(cluster.runtime[.splitBytes], allowed) / 4)
@@ -111,8 +112,9 @@ struct LogTailRule: Rule {
         }.compactMap(\.record.work?.target)
     }
 
-    /// Returns the smallest group with space for `pieceBytes`, counting that much for each appended
-    /// shard that it already has. Returns nil if the source is as good a choice.
+    /// Chooses the target group for a shard's tail: the smallest group with space for `pieceBytes`, counting that much
+    /// extra for each growing shard that it already has. If none has space and the source is nearly full, a new group
+    /// may be chosen. Returns nil if the tail should stay in `source`.
     private func target(
         for table: Table, from source: GroupID, among logs: [Log], in cluster: any ClusterView
     ) -> MoveTarget? {

@@ -4,15 +4,17 @@ import KVBase
 import ShardCore
 
 struct MassFailure: Sendable {
-    /// Describes how `repair.lost.max` is exceeded, or is nil if it is not.
+    /// Describes the failure that exceeds `repair.lost.max`, such as the percentage of lost nodes. Nil if the limit is
+    /// not exceeded.
     private(set) var reason: String?
-    /// Whether `repair.lost.max` is exceeded if cleanly stopped nodes count too. That starts the repair pause during
-    /// their grace period, so that the two waits do not add up.
+    /// Whether the timer of the repair pause should run: `repair.lost.max` is exceeded if cleanly stopped nodes count
+    /// too. The pause thus starts during the grace period of such nodes, so that the two waits do not add up.
     private(set) var startsPause = false
     /// Whether so much is lost that repair replaces only one replica at a time.
     private(set) var slowsRepair = false
 
-    /// `due` are the replicas that need repair now, and `awaited` those in the grace period of a clean stop.
+    /// Measures how much of the cluster is lost. `due` lists the replicas that need repair now, and `awaited` lists the
+    /// replicas whose node was stopped cleanly and is still in its grace period.
     init(due: [Repair.Damage], awaited: [Repair.Damage], in cluster: any ClusterView) {
         guard !due.isEmpty || !awaited.isEmpty else { return }
         // A dead node does not count if it is empty, or all its groups are given up.

@@ -11,9 +11,9 @@ struct Proposal: Sendable {
         case replica(Replacement)
         /// Rolls back a replacement in progress.
         case abandon(OperationRecord)
-        /// Cancels an operation on shards that a rule started, if it still can be.
+        /// Cancels a split, move or merge that a rule started, if it can still be cancelled.
         case cancel(OperationID)
-        /// Records that the colocated set of this table is in one group again.
+        /// Records that this table and the tables colocated with it are all in one group again.
         case endReunion(TableID)
         case hintReplicas(GroupID, HintedHandoffRule.Change)
         case dissolve(GroupID)
@@ -21,7 +21,7 @@ struct Proposal: Sendable {
         case makeSpare(NodeID)
         /// Tests the data backup by restoring the next table in rotation.
         case drill
-        /// Stores state of the rule itself, for the next controller.
+        /// Writes the rule's own state to the metadata store, so that it survives a controller failover.
         case persist(MetadataTransaction)
         /// Transfers the group's leadership. The reason is logged once the leader has changed.
         case transferLeader(GroupID, to: NodeID)
@@ -29,9 +29,9 @@ struct Proposal: Sendable {
         case nominate(GroupID)
         /// Logs once that the rule takes no action, and why. `isRefused` is then true for the subject for a minute.
         case refusal(Refusals.Subject)
-        /// Like `refusal`, but logs the reason alone.
+        /// Like `refusal`, but logs only the proposal's `reason`, without the prefix that the rule takes no action.
         case noteOnce(Refusals.Subject, nodes: [NodeID] = [])
-        /// Logs the reason.
+        /// Writes the proposal's `reason` to the event log, as an entry about the given nodes and group.
         case note(nodes: [NodeID] = [], group: GroupID = .none)
     }
 
@@ -39,7 +39,7 @@ struct Proposal: Sendable {
     /// The rule whose mode decides whether the action starts, waits for `kvctl ops apply`, or is
     /// dropped. Operations and refusals need one; other actions may have nil.
     var origin: RuleName?
-    /// Replaces the mode of `origin`, for a rule whose mode depends on the subject.
+    /// The mode to use instead of the mode of `origin`, for a rule whose mode depends on what it acts on. Usually nil.
     var mode: RuleMode?
     var reason = ""
     /// For a `note`, the balancer's prediction or its outcome, to store with the log entry.
@@ -49,7 +49,7 @@ struct Proposal: Sendable {
 }
 
 extension OperationRecord {
-    /// The rule that started or proposed it, if any.
+    /// The rule that started or proposed the operation, or nil if no rule did.
     var rule: RuleName? { RuleName(rawValue: origin) }
 
     /// Whether the controller chose what to move: for a rule, or as a part of another operation such as a rebalance.

@@ -14,11 +14,11 @@ struct Refusals: Sendable {
     struct Refusal: Sendable {
         var rule: RuleName
         var subject: Subject
-        /// The message without its figures, by which repetitions are recognized.
+        /// The refusal's message without its changing numbers, which is used to recognize repetitions.
         var fingerprint: String
-        /// The number of the decision that logged the refusal.
+        /// The number of the event log entry (`Decision`) that logged the refusal.
         var decision: UInt64
-        /// Repetitions since then, counted at most once a minute.
+        /// How often the refusal was repeated since it was logged, counted at most once a minute.
         var repeats = 0
         /// When the last counted repetition occurred.
         var at: Instant
@@ -29,7 +29,8 @@ struct Refusals: Sendable {
     private static let countMax = 4_096
     /// How long a rule skips a subject after a refusal.
     private static let interval = Nanoseconds.seconds(60)
-    /// A refusal is logged again after a pause this long, or if its entry is this old and has left the log.
+    /// How long a refusal is remembered. It is logged again if it has not recurred for this long, or if its entry is
+    /// this old and is no longer in the event log.
     private static let memory = Nanoseconds.seconds(3_600)
 
     /// The remembered refusals, oldest first.
@@ -42,7 +43,7 @@ struct Refusals: Sendable {
         }
     }
 
-    /// Lets the rules retry at once, because an obstacle has gone.
+    /// Forgets the refusals of the given rules, so that they retry at once. Called when an obstacle has gone.
     mutating func forget(of rules: [RuleName]) { list.removeAll { rules.contains($0.rule) } }
 
     /// Records a refusal, and returns whether it is new and must be logged, as entry number `decision`. `oldest` is the

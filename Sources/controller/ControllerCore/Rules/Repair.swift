@@ -21,9 +21,11 @@ struct Repair: Sendable {
         var reason: String
         /// The number of the group's other healthy replicas.
         var good = 0
-        /// When a search last found no node for the group; `.origin` for never.
+        /// When a search for a target node last failed for the group, or its repair was last postponed. It is `.origin`
+        /// if neither has happened.
         var triedAt = Instant.origin
-        /// How much longer the group can wait for the replica's node; nil if it cannot.
+        /// The remaining grace period in which the group can wait for the replica's node to return, or nil if it cannot
+        /// wait.
         var graceLeft: Nanoseconds?
 
         /// Whether `left` is repaired before `right`. Groups for which no node was found come last,
@@ -34,7 +36,7 @@ struct Repair: Sendable {
         }
     }
 
-    /// What earlier passes found. The dictionaries are for look-up only.
+    /// The state that repair keeps from one pass to the next. The dictionaries are for look-up only.
     struct History: Sendable {
         /// When a search last found no node for each group.
         var triedAt: [GroupID: Instant] = [:]
@@ -46,7 +48,7 @@ struct Repair: Sendable {
         var zoneWaits = NodeTimers([], now: .origin, key: StoreKey.zoneWait)
     }
 
-    /// Why repair does not act.
+    /// Why repair is not replacing some lost replicas, and how an operator can override that.
     struct Wait: Hashable, Sendable {
         /// The explanation for operators, including the remedy.
         var reason: String
@@ -59,12 +61,13 @@ struct Repair: Sendable {
     /// The metadata change to store if the pause after a mass failure began or ended.
     private(set) var pauseChange: MetadataChange?
     private(set) var delays = SortedRecords<NodeID, RepairDelay>()
-    /// Describes how `repair.lost.max` is exceeded, or is nil if it is not.
+    /// Describes the failure that exceeds `repair.lost.max`, such as the percentage of lost nodes. Nil if the limit is
+    /// not exceeded.
     private var massFailure: String?
     /// Whether the mass failure has outlasted `repair.pause.max`, so that repair proceeds one replica at a time.
     private(set) var isPauseOver = false
-    /// Whether some repair is running or due. One that is paused or found no node does not count,
-    /// because that may last for ever.
+    /// Whether some repair is running or due. A repair that is paused or found no target node does not count, because
+    /// it may stay that way indefinitely.
     private(set) var hasWork = false
 
     /// Describes the mass failure for which optional copies must wait, or is nil. After `repair.pause.max`, they wait
@@ -92,8 +95,8 @@ struct Repair: Sendable {
                 if due.contains(where: { $0.need == .lost }) {
                     wait = Wait(pausedBy: reason, left: left)
                 }
-                // No returning node brings a replica that never existed, and a recovered group may
-                // have only one.
+                // Still add replicas that a group lacks: no returning node brings them, and a recovered group may have
+                // only one.
                 due.removeAll { $0.need == .lost }
             } else {
                 isPauseOver = true
@@ -110,8 +113,8 @@ struct Repair: Sendable {
         }
     }
 
-    /// Returns how many slots of `replacements.max` these operations use. The parts of one drain
-    /// count once, or they could delay repairs for hours.
+    /// Returns how many slots of `replacements.max` the operations use. All replacements of one parent operation, such
+    /// as a drain, count as one slot, or they could delay repairs for hours.
     static func slotsUsed(by replacements: [OperationRecord]) -> Int {
         Set(replacements.map { $0.parent == .none ? $0.id : $0.parent }).count
     }

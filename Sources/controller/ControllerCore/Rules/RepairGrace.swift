@@ -4,7 +4,8 @@ import ShardCore
 /// Divides lost replicas into those that are replaced now, and those that wait for their node because its return is
 /// cheaper than copying them away and back.
 struct RepairGrace: Sendable {
-    /// The replicas to replace now. Those with `graceLeft` still wait if that would give one zone a majority.
+    /// The replicas to replace now. A replica that has `graceLeft` is still postponed if replacing it would give one
+    /// zone a majority of its group.
     private(set) var due: [Repair.Damage] = []
     /// The replicas that wait for a cleanly stopped node to return.
     private(set) var awaited: [Repair.Damage] = []
@@ -36,7 +37,7 @@ struct RepairGrace: Sendable {
     }
 }
 
-/// A node whose replicas repair does not replace yet.
+/// A lost node whose replicas are not being replaced yet, because repair is waiting for it to return.
 public struct RepairDelay: Hashable, Sendable {
     enum Cause: Sendable { case cleanStop, zoneMajority }
 
@@ -73,8 +74,9 @@ extension ClusterView {
 
     func hasStoppedCleanly(_ node: NodeID) -> Bool { timeSinceCleanStop(of: node) != nil }
 
-    /// What remains of the grace period of a node that is not live. Nil if it is over, or if the node would not keep
-    /// its replicas anyway. `waited` includes the time under earlier controllers, which `lastHeard` does not.
+    /// Returns how much longer repair waits for an unavailable node to return. Returns nil if the node is live, its
+    /// grace period is over, or it would not keep its replicas anyway. `waited` is the wait so far including the time
+    /// under earlier controllers, which `lastHeard` does not cover.
     func graceLeft(for node: NodeStatus, waited: Nanoseconds? = nil) -> Nanoseconds? {
         guard !node.isLive, !node.wasWiped, !node.isHeld, node.weight > 0,
             !node.probation.isReplacementDue
@@ -110,7 +112,8 @@ extension ClusterView {
 }
 
 extension FailureDomains {
-    /// Whether the plan lets one zone stop a group that survives the loss of any zone today.
+    /// Returns whether the replacement would put a majority of the group's replicas in one zone, although the group now
+    /// survives the loss of any zone.
     func createsZoneMajority(_ plan: Replacement, in groups: Groups) -> Bool {
         let nodes = groups[plan.group]?.record.placements.map(\.node) ?? []
         return !risks(of: [(plan.group, nodes)]).contains { $0.domain.kind == .zone }

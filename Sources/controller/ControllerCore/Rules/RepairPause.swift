@@ -3,15 +3,17 @@
 import KVBase
 
 struct RepairPause: Sendable {
-    /// The timer runs while `repair.lost.max` is exceeded without interruption.
+    /// The timer of the current repair pause, or nil without one. It runs while `repair.lost.max` is exceeded without
+    /// interruption.
     private var timer: StoredTimer?
 
     init(storedAt: UInt64?, now: Instant) {
         timer = storedAt.map { StoredTimer(StoreKey.repairPause, storedAt: $0, now: now) }
     }
 
-    /// Starts or ends the pause, and returns the change to store. A new controller (`isNew`) may
-    /// not have detected a failure yet, so it keeps its predecessor's pause.
+    /// Starts the pause if `repair.lost.max` is exceeded (`isExceeded`), and otherwise ends it. Returns the metadata
+    /// change to store, or nil if there is none. A new controller (`isNew`) keeps its predecessor's pause, because it
+    /// may not have detected the failure yet.
     mutating func observe(isExceeded: Bool, isNew: Bool, at time: StoredTimer.Reading)
         -> MetadataChange?
     {

@@ -9,17 +9,20 @@ struct RepairPlan: Sendable {
         /// Rolls back an operation that blocks the repair of its group.
         case rollBack(OperationRecord, reason: String)
         case refuse(Repair.Damage, String)
-        /// The search found only a node that would give one zone a majority.
+        /// Postpones the group's repair, because the best target node would give one zone a majority of its replicas.
         case postpone(GroupID)
     }
 
-    /// How long until the search for a postponed group is repeated, because a node may have joined its zone.
+    /// How long a postponed repair waits before searching for a target node again, in case a node has joined the lost
+    /// replica's zone.
     private static let postponement = Nanoseconds.seconds(10)
 
     private(set) var acts: [Act] = []
-    /// Groups that are about to be repaired, with the node of the lost replica. Other operations avoid them.
+    /// The groups that are about to be repaired, each with the node of its lost replica. Other operations leave these
+    /// groups to repair.
     private(set) var claims: [(group: GroupID, node: NodeID)] = []
-    /// The disks on which repairs start as soon as another copy has ended. A drain must not take them first.
+    /// The target disks of repairs that start as soon as another copy has ended. A drain must not take these disks
+    /// first.
     private(set) var awaitedDisks: [Placement] = []
     /// The lost replicas whose repair waits because it would give one zone a majority.
     private(set) var postponed: [Repair.Damage] = []

@@ -4,13 +4,14 @@ import KVBase
 import ShardCore
 
 struct RepairRule: Rule {
-    /// How long a search that found no node is remembered.
+    /// How long the rule remembers that a group's repair found no target node or was postponed.
     private static let memory = Nanoseconds.seconds(600)
 
-    /// The latest pass. It is nil before the first, and while the rule is off.
+    /// The result of the latest repair pass. It is nil before the first pass, and while the rule is off.
     private var last: Repair?
     private var history = Repair.History()
-    /// The nodes whose present absence has been logged with its grace period. Its iteration order is never used.
+    /// The down nodes for which the event log already says that repair is waiting, during their current outage. Its
+    /// iteration order is never used.
     private var announced: Set<NodeID> = []
 
     init() {}
@@ -103,8 +104,8 @@ struct RepairRule: Rule {
             + postponed.map { history.zoneWaits.start($0.old.node, at: cluster.timerReading) }
     }
 
-    /// Returns a log entry for each node that repair has begun to wait for. They are not `noteOnce` proposals, because
-    /// those would mistake the node's next reboot for a repetition.
+    /// Returns an event log entry for each node that repair has begun to wait for, and marks the node as announced. The
+    /// entries are not `noteOnce` proposals, which would suppress the node's next reboot as a repetition.
     private mutating func announceDelays(in cluster: any ClusterView) -> [Proposal] {
         announced = announced.filter { cluster.nodes[$0]?.health == .down }
         let new = delays.filter { !announced.contains($0.node) }

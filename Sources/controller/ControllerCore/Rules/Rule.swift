@@ -2,7 +2,8 @@ import KVBase
 
 /// A policy with private state. It reads the cluster and returns proposals; only the controller acts.
 protocol Rule: Sendable {
-    /// The least time between two evaluations. The default is a second, and `.zero` means every tick.
+    /// Returns the minimum time between two evaluations of the rule. The default is `settings.commandTimeout`, and
+    /// `.zero` means every tick.
     func interval(_ settings: ControllerSettings) -> Nanoseconds
 
     /// Returns what the rule wants done now. It is also called while the rule's mode is `off`, so
@@ -10,8 +11,8 @@ protocol Rule: Sendable {
     /// rule is evaluated. Meanwhile `cluster.rules` has this rule's previous state.
     mutating func evaluate(_ cluster: any ClusterView) -> [Proposal]
 
-    /// Why an operation that waits for `kvctl ops apply` is to be withdrawn. Every rule is asked about every such operation,
-    /// and returns nil for those of other rules.
+    /// Returns why a proposed operation, which waits for `kvctl ops apply`, should be withdrawn, or nil to keep it.
+    /// Every rule is asked about every proposed operation, and returns nil for the operations of other rules.
     func objection(to proposed: OperationRecord, in cluster: any ClusterView) -> String?
 
     mutating func observe(_ event: RuleEvent, now: Instant)
@@ -23,12 +24,12 @@ extension Rule {
     mutating func observe(_ event: RuleEvent, now: Instant) {}
 }
 
-/// What happened between two evaluations.
+/// A change in the cluster that rules are told about between their evaluations.
 enum RuleEvent: Sendable {
     /// The group lost its leader, or has a new one.
     case leaderChanged(GroupID)
     case operationEnded(OperationRecord)
     case groupDissolved(GroupID)
-    /// A node has deleted a retired replica of the group, and can take another.
+    /// A node has deleted a retired replica of the group, so it can receive a new replica of that group.
     case replicaDeleted(GroupID)
 }

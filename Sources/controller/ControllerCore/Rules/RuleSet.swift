@@ -23,7 +23,7 @@ struct RuleSet: Sendable {
     var emptyGroups = EmptyGroupRule()
     var nightlyDrill = NightlyDrillRule()
 
-    /// Earlier rules get the free slots for operations first.
+    /// The rules in the order of evaluation. Earlier rules get the free slots for operations first.
     static let order: [RuleSlot] = [
         // Availability.
         RuleSlot(\.evacuation, onlyIf: { $0.pulses.elements.contains(where: \.isUnfitLeader) }),
@@ -48,7 +48,8 @@ struct RuleSet: Sendable {
     /// When each rule is next due, by its index in `order`.
     private var dueAt = [Instant](repeating: .origin, count: order.count)
 
-    /// Whether the rule at this index of `order` is to be evaluated. If it is due, its next interval begins.
+    /// Returns whether the rule at this index of `order` must be evaluated now, because it is due and may have work. If
+    /// it is due, this also schedules its next evaluation.
     mutating func takeTurn(
         _ index: Int, _ settings: ControllerSettings, nodes: Nodes, now: Instant
     ) -> Bool {
@@ -64,7 +65,8 @@ struct RuleSet: Sendable {
         for slot in Self.order { slot.observe(&self, event, now) }
     }
 
-    /// Why a rule wants an operation that waits for `kvctl ops apply` withdrawn, or nil.
+    /// Asks every rule whether a proposed operation, which waits for `kvctl ops apply`, should be withdrawn. Returns
+    /// the first reason, or nil to keep the proposal.
     func objection(to proposed: OperationRecord, in cluster: any ClusterView) -> String? {
         var rules = self
         for slot in Self.order {
@@ -76,7 +78,8 @@ struct RuleSet: Sendable {
 
 /// Access to one rule of a `RuleSet`, whatever its type.
 struct RuleSlot: Sendable {
-    /// Evaluates the rule. Its new state is stored in the set, and in the view, where later rules read it.
+    /// Evaluates the rule and returns its proposals. The rule's new state is stored in the `RuleSet`, and in the
+    /// `ClusterView`, where later rules read it.
     let evaluate: @Sendable (inout RuleSet, inout any ClusterView) -> [Proposal]
     /// Whether the rule may have work. This cheap test avoids copying the cluster state for a rule that runs often.
     fileprivate let hasWork: @Sendable (Nodes) -> Bool

@@ -5,8 +5,8 @@ import KVBase
 import ShardCore
 
 enum SpareReturn {
-    /// Returns the repair that moved the node's last replica to a spare, unless an operator has
-    /// since drained or replaced the node.
+    /// Returns the finished repair that moved the node's last replica to a spare. Returns nil if there is none, or if
+    /// an operator has drained or replaced the node.
     static func repair(of node: NodeID, in operations: Operations) -> OperationRecord? {
         var last: OperationRecord?
         for status in operations.elements where status.record.old.node == node {
@@ -19,8 +19,9 @@ enum SpareReturn {
         return last
     }
 
-    /// Proposes to turn a recovered node, which repair has emptied, into a spare. The node must have been stable for
-    /// `rebalance.quiet`, the same wait as for receiving a replica, so that it is never refilled first.
+    /// Proposes turning one recovered node, which repair has emptied, into a spare, or returns nil if none qualifies.
+    /// The node must have been stable for `rebalance.quiet`, the same wait as for receiving a replica, so that it is
+    /// never refilled first.
     static func proposal(in cluster: any ClusterView) -> Proposal? {
         guard cluster.formatVersion >= .spareReturn, cluster.mode(of: .repair) == .auto else {
             return nil

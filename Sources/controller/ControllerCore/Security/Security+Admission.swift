@@ -43,7 +43,8 @@ extension Security {
         return issue(to: request, holder, signing, at: clock)
     }
 
-    /// Whether `request` asks for the name of a daemon whose unrevoked certificate has another key.
+    /// Returns whether `request` asks for a certificate under the name of a daemon that already has an unrevoked
+    /// certificate for a different key.
     func isRival(_ request: CertificateRequest) -> Bool {
         guard request.identity.kind != .user, let holder = certificate(of: request.identity) else {
             return false
@@ -131,8 +132,8 @@ extension Security {
         set(grant)
     }
 
-    /// Throws unless the requester may renew its certificate. Restored metadata may predate the
-    /// holder, in which case the certificate alone is accepted.
+    /// Throws unless the requester may renew its certificate. If the metadata has no record of the requester (`holder`
+    /// is nil), as after a metadata restore, an unrevoked certificate alone is accepted, except from a controller.
     private func checkRenewal(
         _ request: CertificateRequest, _ holder: CertificateHolder?, _ issuedAt: UInt64?
     ) throws(DatabaseError) {
@@ -210,12 +211,13 @@ extension Security {
             validity: Int64(clock - min(clock, Self.clockSlack)) / 1_000...Int64(next.end) / 1_000)
     }
 
-    /// Returns an issue time above all issued or revoked ones of the identity, despite clock skew.
+    /// Returns the issue time for the identity's next certificate: `clock`, or later if that is needed to exceed its
+    /// previous issue and revocation times despite clock skew.
     private func nextIssue(to identity: Identity, at clock: UInt64) -> UInt64 {
         max(clock, max(certificate(of: identity)?.issuedAt ?? 0, revokedThrough(identity)) + 1)
     }
 
-    /// Formats an age, as in `12 min ago`.
+    /// Formats how long before `clock` the `time` was, as in `12 min ago`. Both are in milliseconds.
     static func since(_ time: UInt64, _ clock: UInt64) -> String {
         let minutes = (clock - min(clock, time)) / 60_000
         switch minutes {

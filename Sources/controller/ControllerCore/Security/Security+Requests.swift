@@ -4,8 +4,8 @@ import KVBase
 import SecurityCore
 
 extension Security {
-    /// Applies the request, or throws a message for the operator and changes nothing. `members`
-    /// lists the daemons that the active controller knows.
+    /// Applies an operator's security request to this state. If it is refused, throws an error with a message for the
+    /// operator and changes nothing. `members` lists the daemons that the active controller knows.
     mutating func carryOut(
         _ request: SecurityRequest, _ members: [SecurityMember], at clock: UInt64
     ) throws(DatabaseError) {
@@ -64,8 +64,9 @@ extension Security {
         }
     }
 
-    /// Throws if certificates are not enabled, or one of `names` is not a daemon. These checks of a request to require
-    /// authentication also apply to its dry run, which lists any other obstacle instead of failing.
+    /// Checks a request to require authentication. Throws if certificates are not enabled, or if one of `names`, the
+    /// daemons that may be cut off, is unknown. These checks also fail a dry run, which lists any other obstacle
+    /// instead of failing.
     public func validateRequire(_ members: [SecurityMember], without names: [String])
         throws(DatabaseError)
     {
@@ -157,8 +158,8 @@ extension Security {
         revoke(identity, through: through)
     }
 
-    /// Adopts the revocations of a lost cluster with their original times, so that certificates
-    /// issued since stay valid.
+    /// Adds the revocations that were restored from a lost cluster. They keep their original times, so that
+    /// certificates issued since then stay valid.
     private mutating func inherit(_ revocations: [Revocation]) throws(DatabaseError) {
         var next = self
         for revocation in revocations {
@@ -189,7 +190,8 @@ extension Security {
         revoke(identity, through: holder.revokedThrough)
     }
 
-    /// Returns why the CA cannot be rotated now, or nil. `lost` has the numbers of the CAs whose keys are lost.
+    /// Returns why the CA cannot be rotated now, or nil if it can. `lost` has the numbers of the CAs whose keys are
+    /// lost.
     public func objectionToExchange(lost: Set<UInt32>) -> DatabaseError? {
         guard let signing = state.signing else {
             return DatabaseError(
@@ -213,7 +215,7 @@ extension Security {
             throw DatabaseError(.unavailable, "another CA rotation has just begun; retry")
         }
         try change { state in
-            // It was lost before it signed anything.
+            // A CA that is still in the phase `coming` here was lost before it signed anything.
             state.authorities.removeAll { $0.phase == .coming }
             var next = authority
             if let index = state.authorities.firstIndex(where: {

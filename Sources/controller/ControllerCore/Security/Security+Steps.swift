@@ -32,8 +32,8 @@ extension Security {
         return state.dialsSecurely && member.isPlain ? "does not connect over TLS yet" : nil
     }
 
-    /// Returns the certificates that a CA rotation must replace. It omits controllers with the root
-    /// secret, which sign their own and never renew their first one.
+    /// Returns the certificate records that a CA rotation must take into account. It omits running controllers that
+    /// have the CA root secret, because they sign their own certificates and never renew the one on record.
     public func certificates(inUseBy members: [SecurityMember]) -> [CertificateHolder] {
         let signers = members.filter {
             $0.identity.kind == .controller && $0.isUp && $0.hasRootSecret
@@ -42,9 +42,9 @@ extension Security {
         return certificates.filter { $0.isRevoked || !signers.contains($0.identity) }
     }
 
-    /// Lists what a CA rotation waits for: daemons that are not ready, and later the holders of the
-    /// old CA's certificates. A daemon that misses the first phase trusts the new CA because the
-    /// old one vouches for it.
+    /// Returns the daemons and users that a CA rotation is waiting for, each with the reason: daemons that are not
+    /// ready, and later the holders of valid certificates from the old CA. Empty if no rotation is in progress. A
+    /// daemon that misses the first phase trusts the new CA because the old CA vouches for it.
     public func missing(
         _ members: [SecurityMember], at clock: UInt64
     ) -> [(identity: Identity, reason: String)] {

@@ -4,20 +4,23 @@ import SecurityCore
 /// The stored security state, tokens and certificate holders. Changes are made to a copy, which
 /// replaces this value once they are durable. All times are in milliseconds since 1970.
 public struct Security: Sendable {
-    /// Certificate lifetimes. Validity starts an hour before issue, to allow for clock skew.
+    /// The lifetime of a daemon's certificate, in milliseconds; `userLife` is a user's. Validity starts `clockSlack`,
+    /// an hour, before issue, to allow for clock skew.
     static let daemonLife: UInt64 = 30 * 86_400_000
     static let userLife: UInt64 = 12 * 3_600_000
     static let clockSlack: UInt64 = 3_600_000
-    /// An expired token is remembered for this long, so that the refusal can say it expired.
+    /// How long an expired join token is remembered, in milliseconds, so that a refusal can say that it expired.
     static let tokenMemory: UInt64 = 7 * 86_400_000
-    /// Certificates can be renewed this long after expiry, since a cluster may be off for a year.
-    /// Revocations are kept as long, so that a clock that jumps weeks ahead readmits no one.
+    /// How long a certificate's record is kept after expiry, in milliseconds. The certificate can be renewed until
+    /// then, since a cluster may be off for a year. Revocations are kept as long, so that a clock that jumps weeks
+    /// ahead readmits no one.
     static let holderMemory: UInt64 = 400 * 86_400_000
-    /// The size limit of the state, which must fit one etcd record with space left for revocations.
+    /// The maximum encoded size of `SecurityState`, in bytes. The state must fit one etcd record, with space left for
+    /// revocations.
     static let bytesMax = Limits.etcdRecordBytesMax - 256 << 10
     static let grantsMax = 1_000
-    /// The highest `SecurityState.number` that daemons may use without it being stored: 1 for the state with which a
-    /// cluster is created, and otherwise 2. Stored states are numbered above it.
+    /// The highest `SecurityState.number` that daemons may use for a state that was never stored. Such a state has the
+    /// number 1 if a cluster is created with it, and otherwise 2. Stored states are numbered above this.
     private static let unstoredMax: UInt64 = 2
 
     public private(set) var state = SecurityState()
@@ -43,8 +46,8 @@ public struct Security: Sendable {
 
     public func certificate(of identity: Identity) -> CertificateHolder? { holders[identity] }
 
-    /// Whether a daemon was revoked and has not rejoined with a token, so that peers refuse it.
-    /// Certificates from an operator's own CA are unknown here.
+    /// Returns whether the daemon's certificate was revoked and it has not rejoined with a token, so that peers refuse
+    /// it. Always false before daemons use TLS, or with an operator's own CA, whose certificates are not recorded here.
     public func isShutOut(_ identity: Identity) -> Bool {
         guard state.dialsSecurely, let signing = state.signing, signing.number > 0 else {
             return false
@@ -53,7 +56,8 @@ public struct Security: Sendable {
             ?? state.revocations.contains { $0.identity == identity }
     }
 
-    /// Whether a daemon's record must be updated to the certificate that it connected with.
+    /// Returns whether the certificate with which a daemon connected should replace its stored record: it is newer, or
+    /// it is a node's unrevoked certificate with a different key.
     public func isUnrecorded(_ identity: Identity, key: Bytes, issuedAt: UInt64) -> Bool {
         let known = certificate(of: identity)
         return issuedAt > known?.issuedAt ?? 0
@@ -106,7 +110,7 @@ public struct Security: Sendable {
         isStateChanged = true
     }
 
-    /// Adopts the state that daemons already use.
+    /// Replaces the security state with `found`, a state that daemons already use, and marks it to be stored.
     mutating func adopt(_ found: SecurityState) {
         state = found
         isStateChanged = true
@@ -122,9 +126,9 @@ public struct Security: Sendable {
         changedHolders.insert(holder.identity)
     }
 
-    /// Records a certificate that a daemon presented, and that a CA of the cluster signed without a request. An older
-    /// one is recorded only if `isAdmittedNode`: a node that is back on its earlier data directories has an earlier
-    /// key, which must be able to renew again.
+    /// Records a certificate that a daemon presented when connecting, and that a CA of the cluster signed without a
+    /// request. A certificate that is older than the recorded one is accepted only if `isAdmittedNode`: a node that is
+    /// back on its earlier data directories has an earlier key, which must be able to renew again.
     mutating func record(_ shown: CertificateHolder, isAdmittedNode: Bool) {
         let known = certificate(of: shown.identity)
         guard isUnrecorded(shown.identity, key: shown.key, issuedAt: shown.issuedAt),
@@ -137,7 +141,8 @@ public struct Security: Sendable {
         set(holder)
     }
 
-    /// Forgets expired entries.
+    /// Deletes the join tokens, certificate records and revocations whose retention period (`tokenMemory` or
+    /// `holderMemory`) has passed.
     mutating func tidy(at clock: UInt64) {
         for grant in tokens where grant.end + Self.tokenMemory < clock {
             grants[grant.number] = nil
@@ -170,7 +175,8 @@ public struct Security: Sendable {
         try ByteReader.decode(record, SecurityState.init(from:))
     }
 
-    /// Reads one record. Returns false if the key is not a security key.
+    /// Decodes one metadata record into the security state, a join token or a certificate holder. Returns false if the
+    /// key belongs to none of these.
     mutating func load(_ key: Bytes, _ value: Bytes) throws(DatabaseError) -> Bool {
         if key == StoreKey.security {
             state = try Self.state(in: value)
@@ -186,7 +192,8 @@ public struct Security: Sendable {
         return true
     }
 
-    /// Returns the records changed since the last call. A changed state gets the next number.
+    /// Returns the metadata writes and deletions for everything that changed since the last call. If `state` changed,
+    /// this also increments `state.number`.
     mutating func takeChanges() -> [MetadataChange] {
         var transaction = MetadataTransaction()
         if isStateChanged {

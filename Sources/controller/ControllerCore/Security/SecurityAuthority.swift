@@ -9,7 +9,7 @@ struct SecurityAuthority: Sendable {
         case certify(CertificateRequest)
         case asked(SecurityRequest)
         case step(Security.Step)
-        /// Adopts a state that daemons already use.
+        /// Stores a security state that daemons already use, if the metadata has none.
         case found(SecurityState)
         case shown([CertificateHolder])
         case tidy
@@ -19,7 +19,7 @@ struct SecurityAuthority: Sendable {
         request: RequestID, result: Result<CertificateGrant?, DatabaseError>
     )
 
-    /// A request for a certificate under a name that belongs to another key.
+    /// A refused request for a certificate under a name that a daemon with a different key already holds.
     private struct Rival: Sendable {
         var identity: Identity
         var address: String
@@ -37,7 +37,7 @@ struct SecurityAuthority: Sendable {
     private var exchangeSince: Instant?
     private var tidyAt: Instant = .origin
 
-    /// The requests that wait for a response.
+    /// The IDs of the security requests that are queued or being stored, and have not been answered yet.
     var requests: [RequestID] {
         waiting.compactMap(\.request) + storing.flatMap(\.answers).map(\.request)
     }
@@ -45,8 +45,9 @@ struct SecurityAuthority: Sendable {
     /// The durable state.
     private(set) var security: Security
 
-    /// The state that daemons use but that is not stored yet, in a cluster created by release 0.3 or 0.4 whose initial
-    /// upgrade is unfinished. It is stored first, because a change to the empty state would turn authentication off.
+    /// The security state that daemons use but that is not stored yet, or nil. It exists only in a cluster created by
+    /// release 0.3 or 0.4 whose initial upgrade is unfinished. It is stored before any other change, because changing
+    /// the empty state instead would turn authentication off.
     private var unstored: SecurityState?
 
     /// The security state that the daemons use: the stored one or, until there is one, `unstored`.
@@ -54,7 +55,8 @@ struct SecurityAuthority: Sendable {
         security.state.number == 0 ? unstored ?? security.state : security.state
     }
 
-    /// `own` is the state that this controller derived from its settings.
+    /// Starts from the stored security records. `own` is the security state that this controller derived from its
+    /// settings, and is used only if the cluster's initial upgrade is unfinished.
     init(_ durable: DurableState, own: SecurityState) {
         security = durable.security
         if durable.formatUpgrade.isInitial, own.number > 0 { unstored = own }
@@ -71,19 +73,22 @@ struct SecurityAuthority: Sendable {
     /// How long a newly active controller takes no automatic step, so that all daemons can reconnect first.
     private static let securityGrace = Nanoseconds.seconds(10)
     private static let tidyInterval = Nanoseconds.seconds(3_600)
-    /// How long a refused request for another key's name is remembered. A live requester retries every minute.
+    /// How long a refused request for a certificate under another daemon's name is remembered. A live requester retries
+    /// every minute.
     private static let rivalMemory = Nanoseconds.seconds(180)
     private static let rivalsMax = 100
     // MARK: What operators see
 
-    /// A CA rotation is overdue after this time, since daemons renew within minutes.
+    /// How long a CA rotation may take before it counts as overdue. Daemons normally renew their certificates within
+    /// minutes.
     private static let exchangePatience = Nanoseconds.seconds(600)
 
     func isCARotationOverdue(now: Instant) -> Bool {
         exchangeSince.map { now - $0 > Self.exchangePatience } ?? false
     }
 
-    /// Returns the names that were recently requested with a key other than their holder's, and from which address.
+    /// Returns the daemon names for which a certificate was recently refused because a different key holds the name,
+    /// each with the requester's address.
     func rivals(now: Instant) -> [(identity: Identity, address: String)] {
         recentRivals.filter { now < $0.at + Self.rivalMemory }.map {
             ($0.identity, $0.address)
@@ -110,7 +115,8 @@ struct SecurityAuthority: Sendable {
         advance(cluster, &outbox)
     }
 
-    /// Queues work for which no request waits.
+    /// Queues work that the controller starts by itself, so that no response is sent, and processes the queue if no
+    /// write is in progress.
     private mutating func enqueue(_ work: Work, _ cluster: ClusterRecords, _ outbox: inout Outbox) {
         waiting.append((nil, work))
         advance(cluster, &outbox)
@@ -142,8 +148,9 @@ struct SecurityAuthority: Sendable {
         outbox.store(transaction, then: .security)
     }
 
-    /// Returns the revocation to store with a node's removal, or nothing if it has no certificate.
-    /// Storing both together ensures that a failover cannot leave the node's key valid.
+    /// Revokes a removed node's certificates, and returns the metadata changes, which are empty if it has no unrevoked
+    /// certificate. The caller must store them with the node's removal, so that a failover cannot leave the node's key
+    /// valid.
     mutating func revoke(node name: String, _ cluster: ClusterRecords) -> [MetadataChange] {
         var next = storing.last?.next ?? security
         let identity = Identity(.node, name)
@@ -232,7 +239,7 @@ struct SecurityAuthority: Sendable {
             recentRivals.removeAll {
                 $0.identity == identity && $0.address == request.address
             }
-            // Neither renewals nor logins are news.
+            // Log only new keys and readmissions, not renewals or user logins.
             if identity.kind != .user, before?.key != request.key || before?.isRevoked == true {
                 outbox.decide(
                     "\(identity) got a certificate: \(request.logDescription)"
@@ -265,7 +272,8 @@ struct SecurityAuthority: Sendable {
         }
     }
 
-    /// Logs a refusal only once, because the requester keeps retrying.
+    /// Remembers and logs a refused request for another daemon's name. Repeats from the same address are not logged,
+    /// because the requester keeps retrying.
     private mutating func logRefusal(
         _ request: CertificateRequest, _ error: DatabaseError, _ cluster: ClusterRecords,
         _ outbox: inout Outbox
@@ -318,8 +326,9 @@ struct SecurityAuthority: Sendable {
         enqueue(.step(step), cluster, &outbox)
     }
 
-    /// Stores a security state that daemons use, if the metadata has none. The state numbered 1 comes from a
-    /// controller's settings and is adopted only in a new cluster: it could lock out nodes that have no certificate.
+    /// Stores a security state that daemons use, if the metadata has none. A state with the number 1 comes from a
+    /// controller's settings, and is adopted only in a new cluster, because it could lock out nodes that have no
+    /// certificate.
     mutating func found(
         with state: SecurityState, _ cluster: ClusterRecords, _ outbox: inout Outbox
     ) {

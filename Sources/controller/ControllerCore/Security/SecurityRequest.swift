@@ -6,10 +6,11 @@ public struct CertificateRequest: Hashable, Sendable {
     public enum Credential: Hashable, Sendable {
         /// A join token, identified by its number and the SHA-256 of its secret.
         case token(number: UInt64, secretHash: Bytes)
-        /// The password matches this one of the user's verifiers.
+        /// A password, which the runtime has already matched against `verifier`, one of the user's stored password
+        /// verifiers.
         case password(verifier: Bytes)
-        /// Renews a certificate. `issuedAt` is from a valid certificate of this cluster for the
-        /// same key, if one was presented.
+        /// A renewal of an existing certificate. `issuedAt` is the issue time of the presented certificate, if that is
+        /// a valid certificate of this cluster for the same key, and otherwise nil.
         case renewal(issuedAt: UInt64?)
         case membership
     }
@@ -18,7 +19,7 @@ public struct CertificateRequest: Hashable, Sendable {
     /// SHA-256 of the requester's public key.
     public var key: Bytes
     public var proof: Credential
-    /// Whether a daemon of this name is connected from the requester's machine.
+    /// Whether a daemon with the requested name is connected to the controller from the requester's machine.
     public var isPresent: Bool
     /// The address from which the request came.
     public var address: String
@@ -49,7 +50,8 @@ public struct CertificateGrant: Hashable, Sendable {
 public enum SecurityRequest: Hashable, Sendable {
     /// Accepts both plaintext and mTLS. Carries the new CA if the cluster has no signing CA yet.
     case accept(CertificateAuthority?)
-    /// Requires authentication on all connections, without waiting for the named daemons.
+    /// Requires authentication on all connections. The daemons named in `without` need not be ready, and may be cut
+    /// off.
     case require(without: [String])
     /// Turns authentication off on all connections.
     case open
@@ -58,7 +60,8 @@ public enum SecurityRequest: Hashable, Sendable {
     case withdraw(UInt64)
     /// Revokes all certificates of the identity.
     case revoke(Identity)
-    /// Adopts the revocations of a lost cluster, whose CA this one may share.
+    /// Adds the certificate revocations that were restored from a lost cluster, because this cluster may use the same
+    /// CA.
     case inherit([Revocation])
     /// Starts a rotation to this CA. `lost` has the numbers of the CAs whose keys are lost.
     case exchange(CertificateAuthority, lost: Set<UInt32> = [])
@@ -71,7 +74,7 @@ public enum SecurityRequest: Hashable, Sendable {
 public struct UserChange: Hashable, Sendable {
     public enum Password: Hashable, Sendable {
         case kept
-        /// Replaces all password verifiers with this one, or with none.
+        /// Replaces all of the user's password verifiers with the given one. Nil removes all passwords.
         case only(Bytes?)
         /// Adds a verifier, and keeps the newest existing one valid too.
         case beside(Bytes)
@@ -82,10 +85,10 @@ public struct UserChange: Hashable, Sendable {
     /// If true, the user must not exist yet. Otherwise the user must exist.
     public var isNew: Bool
     public var isEnabled: Bool?
-    /// Nil keeps the role, and `.some(nil)` removes it.
+    /// The user's new operator role. Nil leaves the role unchanged, and `.some(nil)` removes it.
     public var role: OperatorRole??
-    /// Permission rules, each of which replaces the user's rule with the same pattern and scope. One without
-    /// permissions deletes that rule.
+    /// The permission rules to set. Each replaces the user's rule with the same pattern and scope, or is added. A rule
+    /// without permissions deletes the matching rule.
     public var rules: [AccessRule]
     public var password: Password
 
@@ -105,16 +108,16 @@ public struct UserChange: Hashable, Sendable {
 public struct SecurityMember: Hashable, Sendable {
     public var identity: Identity
     public var isUp: Bool
-    /// The number of the newest `SecurityState` that it has definitely adopted, or 0.
+    /// The number of the newest `SecurityState` that the daemon is known to have adopted, or 0.
     public var adoptedState: UInt64
     /// Whether the daemon accepts TLS from other daemons. This is always true of routers, to which no daemon connects.
     public var takesTLS: Bool
-    /// Whether a controller can sign for all CAs.
+    /// Whether the daemon is a controller that has the CA root secret, and so can sign for all CAs.
     public var hasRootSecret: Bool
     /// Whether the daemon's connection is unauthenticated.
     public var isPlain: Bool
-    /// The certificate that the daemon connected with, if it differs from the recorded one. This can happen because a
-    /// holder of the CA root secret signs its own.
+    /// The certificate that the daemon connected with if it differs from the recorded one, and otherwise nil. They can
+    /// differ because a holder of the CA root secret signs its own certificates.
     public var shown: CertificateHolder?
 
     public init(

@@ -5,31 +5,35 @@ import KVBase
 public struct ControllerSettings: Hashable, Sendable {
     /// This controller's name in logs and in the active controller's lease.
     public var name: String
-    /// The program version, for records that state which release can read them.
+    /// This program's release version. It is written to the format version marker, which says which release can read
+    /// the metadata.
     public var version = ""
-    /// The number of groups formed initially, and for each further kind of group a table needs.
+    /// The number of groups that are formed when the cluster starts, and again for each further kind of group that a
+    /// table needs.
     public var groupsInitial = 2
     /// The number of replicas of a table that does not specify it: 1, 3 or 5.
     public var replicasDefault = 3
-    /// A node not heard for this long is suspect; its leaders are replaced.
+    /// How long a node may send no heartbeat before it is suspect. The groups that it leads then get new leaders.
     public var nodeSuspectAfter: Nanoseconds = .milliseconds(600)
     /// A node not heard for this long is down.
     public var nodeDownAfter: Nanoseconds = .seconds(5)
 
-    /// A node whose event loop stalls for longer is degraded, as is a disk that its node reports as
-    /// slow. Neither applies if the other nodes are slow too.
+    /// The longest stall of a node's event loop before the node counts as degraded. A disk that its node reports as
+    /// slow is degraded too. Neither applies if the other nodes are slow as well.
     public var loopDelayMax: Nanoseconds = .seconds(1)
-    /// A degraded node recovers after good reports for this long, or longer after relapses.
+    /// How long a degraded node must report good health before it counts as recovered. Each relapse doubles the time,
+    /// up to a limit.
     public var recoveryTime: Nanoseconds = .seconds(10)
     /// Replicas are replaced after their node or disk has been degraded this long, or ten times as long if it is only
     /// slower than its peers.
     public var degradedAfter: Nanoseconds = .seconds(30)
     /// Whether nodes are compared with their peers, and put on probation when they keep failing.
     public var detectsGrayFailures = true
-    /// A leader on a degraded disk is asked again to transfer leadership after this time, which
-    /// exceeds the replica's own transfer timeout.
+    /// How long to wait before asking a leader on a degraded node again to transfer its leadership. It exceeds the
+    /// replica's own transfer timeout.
     public var moveTimeout: Nanoseconds = .milliseconds(600)
-    /// After this many failed leadership transfers, another replica is nominated.
+    /// The number of failed leadership transfers away from a degraded node after which the controller holds an election
+    /// instead.
     public var moveAttemptsMax = 2
 
     /// Whether replicas of nodes that stay down are replaced automatically.
@@ -43,10 +47,11 @@ public struct ControllerSettings: Hashable, Sendable {
     public var replacementsMax = 4
     /// The most groups per second for which repair searches a target node. Each search scans the shards.
     public var repairSearchesMax = 16
-    /// A new replica that receives nothing for this long is given up.
+    /// How long a new replica may receive no data before the controller abandons it.
     public var stallTimeout: Nanoseconds = .seconds(30)
 
-    /// Whether a move between groups on the same disks may change only ownership. Otherwise, all moves copy.
+    /// Whether a shard that moves between groups on the same disks may be handed over, which changes only its owner and
+    /// copies no data. If false, all moves copy.
     public var allowsHandovers = true
     /// The most concurrent shard moves of one group, as source or target.
     public var movesPerGroupMax = 1
@@ -56,13 +61,14 @@ public struct ControllerSettings: Hashable, Sendable {
     public var releaseAfter: Nanoseconds = .seconds(60)
     /// How long all daemons must support the next format version before it is finalized.
     public var upgradeAfter: Nanoseconds = .seconds(86_400)
-    /// The most pending proposals. The oldest is dropped first.
+    /// The maximum number of proposed operations that wait for `kvctl ops apply`. The oldest is dropped first.
     public var proposalsMax = 100
     /// The number of live spares that are not used for new groups.
     public var sparesReserved = 1
-    /// A shard with fewer requests per second is halved by its bytes, not by its load.
+    /// The request rate, per second, below which a shard's split key is chosen to halve its bytes instead of its load.
     public var splitLoadMin: UInt64 = 50
-    /// The target group of a shard move is presumed ready if it reports no copy progress for this long.
+    /// How long a shard move or restore waits for a progress report from the target group. Without one, the copy may
+    /// already be complete, so its verification is attempted.
     public var copySilence: Nanoseconds = .seconds(2)
     /// How long to wait for the digests of a small shard before requesting them again. Each further
     /// wait is twice as long.
@@ -77,10 +83,11 @@ public struct ControllerSettings: Hashable, Sendable {
     public var heartbeatDue: Nanoseconds = .milliseconds(200)
     /// How long a nominated replica has to become leader before the controller nominates again.
     public var nominationTimeout: Nanoseconds = .milliseconds(400)
-    /// A replica with more entries left to apply is nominated only when no other can be.
+    /// The maximum number of unapplied log entries for a preferred leader candidate. A replica with more is nominated
+    /// only when no other can be.
     public var unappliedMax: UInt64 = 1_000
-    /// A group that loses its leader without a failure, as in a transfer or its own election, is
-    /// left alone for this long.
+    /// How long the controller waits before it nominates a leader for a group that lost its leader without a failure,
+    /// as in a leadership transfer or the group's own election.
     public var leaderlessGrace: Nanoseconds = .milliseconds(400)
     /// After a controller failover, nodes have this long to reconnect before their leaders are replaced.
     public var takeOverGrace: Nanoseconds = .seconds(2)
@@ -104,8 +111,8 @@ public struct ControllerSettings: Hashable, Sendable {
     public var recordBytesMax = Int.max
     /// The most changes in one transaction that deletes the records of a dropped table.
     public var deletionsMax = 8_192
-    /// How long a drop waits for the table's groups. This is longer than a leader change, and
-    /// shorter than clients wait.
+    /// How long a table drop waits for the table's groups to confirm it, before it is acknowledged anyway. This is
+    /// longer than a leader change, and shorter than clients wait.
     public var dropPatience: Nanoseconds = .seconds(3)
     /// The limit on each queue of waiting requests, such as table requests or security requests.
     public var requestsWaitingMax = 10_000

@@ -6,7 +6,8 @@ public struct RuntimeSettingText {
     private let setting: RuntimeSetting?
     private let unsetText: String?
 
-    /// `listed` has the names of the controller's settings, if they are known.
+    /// Creates a formatter for the setting `name`. `listed` has the names of all settings that the controller lists, if
+    /// known, and is used to detect a controller of an older release.
     public init(name: String, listed: [String]? = nil) {
         setting = RuntimeSetting.named(RuntimeSettingAliases.canonicalName(name))
         // Earlier controllers apply the listed default. They are recognized by a setting that they lack.
@@ -14,13 +15,15 @@ public struct RuntimeSettingText {
         unsetText = listed?.contains(addedWithIt.name) == false ? nil : setting?.unsetText
     }
 
-    /// What to send for a value that an operator typed. The controller validates it.
+    /// Converts a value that an operator typed into the text to send to the controller, in a spelling that older
+    /// releases also read. The controller validates it.
     public func request(_ text: String) -> String {
         if text == setting?.unsetText, unsetText == nil { return text }
         return setting?.portable(text) ?? text
     }
 
-    /// Returns the text to display for a listed value. An unset setting may have a word of its own, such as `off`.
+    /// Returns the text to display for a value that the controller listed. If the setting is unset (`isDefault`) and
+    /// has a special word for that state, such as `off`, returns that word instead.
     public func shown(_ value: String, isDefault: Bool) -> String {
         isDefault ? unsetText ?? value : value
     }

@@ -6,7 +6,7 @@ import KVBase
 import SecurityCore
 import SettingsCore
 
-/// The automatic actions of the controller.
+/// The names of the controller's automatic rules, each of which has a `RuleMode` that operators can set.
 public enum RuleName: String, CaseIterable, Sendable {
     /// Replaces replicas of nodes that stay down and of disks that failed.
     case repair = "repair"
@@ -31,14 +31,14 @@ public enum RuleName: String, CaseIterable, Sendable {
 }
 
 public enum RuleMode: String, CaseIterable, Sendable {
-    /// The rule does not even look for work.
+    /// The rule neither starts nor proposes operations.
     case off
-    /// Plans are stored and wait for `kvctl ops apply`.
+    /// The rule only proposes operations, which are stored and wait for `kvctl ops apply`.
     case propose
     case auto
 
-    /// Why a rule's pending proposals are withdrawn in this mode, or nil if they stay. In `auto` they would block the
-    /// rule, because it skips work that it has already proposed.
+    /// Why a rule's pending proposals are withdrawn in this mode, or nil if they stay. In `auto` mode they would block
+    /// the rule, because it skips work that it has already proposed.
     var objectionToProposals: String? {
         switch self {
         case .off: "the rule that proposed it is disabled"
@@ -61,7 +61,8 @@ public struct SettingStatus: Hashable, Sendable {
     public var allowed: String
 }
 
-/// A setting that operators can change while the cluster runs. The cases are in the order in which they are listed.
+/// A setting that operators can change while the cluster runs. The order of the cases is the order in which settings
+/// are shown to operators.
 public enum RuntimeSetting: Int, CaseIterable, Sendable {
     case repair, splitHot, splitLarge, mergeCold, rebalance, repairAfter, repairGrace,
         repairLostMax, repairPauseMax,
@@ -84,7 +85,8 @@ public enum RuntimeSetting: Int, CaseIterable, Sendable {
         case count(ClosedRange<UInt64>)
         case bytes(ClosedRange<UInt64>)
         case duration(ClosedRange<Nanoseconds>)
-        /// A name. Its value is 0 for `auto` and 1 for a name, which `RuntimeSettings.text` returns.
+        /// A setting whose value is a name or `auto`. Its numeric value is 0 for `auto` and 1 for a name;
+        /// `RuntimeSettings.text` returns the name itself.
         case name
     }
 
@@ -421,9 +423,9 @@ public enum RuntimeSetting: Int, CaseIterable, Sendable {
         DatabaseError(.refused, "\(name) must be \(allowed); '\(text)' is invalid: \(cause)")
     }
 
-    /// The text shown while the setting is unset, if no value that can be set has the same effect.
-    /// The API then still lists the default value, because released programs expect one. Rules also
-    /// use the default of `split.rate` as a scale.
+    /// The word shown while the setting is unset, such as `off`, if being unset differs from every value that can be
+    /// set; otherwise nil. The API still lists the default value, because released programs expect one. Rules also use
+    /// the default of `split.rate` as a scale.
     var unsetText: String? {
         switch self {
         case .splitRate, .copyRate: "off"
@@ -432,7 +434,8 @@ public enum RuntimeSetting: Int, CaseIterable, Sendable {
         }
     }
 
-    /// Whether setting it to its default value changes what the controller does.
+    /// Whether the controller behaves differently when this setting is explicitly set to its default value than when it
+    /// is unset.
     var dependsOnBeingSet: Bool {
         unsetText != nil || [.splitSustain, .repairAfter, .repairGrace].contains(self)
     }
@@ -440,7 +443,7 @@ public enum RuntimeSetting: Int, CaseIterable, Sendable {
     /// Whether the value `text` resets the setting to its unset state.
     func isReset(by text: String) -> Bool { text == "default" || text == unsetText }
 
-    /// `text` in a spelling that controllers of release 0.4 read.
+    /// Returns the value `text` in a spelling that controllers of release 0.4 can read.
     func portable(_ text: String) -> String {
         switch form {
         case _ where isReset(by: text): "default"
@@ -510,7 +513,8 @@ struct RuntimeSettings: Sendable {
         names[setting] ?? setting.write(self[setting])
     }
 
-    /// The value as kvctl shows it.
+    /// Returns the setting's value as kvctl shows it. Unlike `text`, this gives a word such as `off` for some settings
+    /// while they are unset.
     func shown(_ setting: RuntimeSetting) -> String {
         RuntimeSettingText(name: setting.name).shown(
             text(setting), isDefault: explicit(setting) == nil)

@@ -3,7 +3,8 @@ import ShardCore
 
 /// Updates the `ShardHistory` of each shard that an operation has split, moved or merged.
 enum ShardHistories {
-    /// Adds the history of the affected shards to `transaction`, which ends their operation.
+    /// Updates the history of each shard that the finished operation split, moved or merged, and adds the records to
+    /// `transaction`, which stores the operation's end. Does nothing for an unfinished operation or a mere proposal.
     static func record(
         _ record: OperationRecord, in transaction: inout MetadataTransaction,
         _ cluster: inout ClusterRecords
@@ -52,8 +53,9 @@ enum ShardHistories {
         }
     }
 
-    /// Clears the `home` of shards that stay in the source group, if an operator has moved a shard of the same or a
-    /// colocated table to that home. Otherwise it would appear that a rule had separated them from that shard.
+    /// Clears `ShardHistory.home` for shards that an operator's move left behind: shards of the same or a colocated
+    /// table that are in the move's source group, and whose home is its target group. Otherwise it would appear that a
+    /// rule had separated them from the moved shard.
     private static func forgetHomes(
         leftBehindBy work: ShardWork, in transaction: inout MetadataTransaction,
         _ cluster: inout ClusterRecords

@@ -5,15 +5,15 @@ import KVBase
 
 /// What operations last did to a shard. Times are in milliseconds since 1970, or 0 for never.
 struct ShardHistory: Hashable, Sendable {
-    /// Stored in the record's key, not in its value.
+    /// The shard that this history describes. Its ID is stored in the record's key, not in its value.
     var shard: ShardID
     /// Whether a split created the shard. Rules never merge a table's initial shards.
     var isCut = false
     var cutAt: UInt64 = 0
     var joinedAt: UInt64 = 0
     var movedAt: UInt64 = 0
-    /// The group that rules have moved the shard away from, or `.none` if it is where its creation or an operator put
-    /// it. It is stored from format version 7.
+    /// The group in which the shard was before rules moved it away, or `.none` if it is still where its creation or an
+    /// operator put it. Stored from format version 7 on.
     var home = GroupID.none
     /// Whether the controller, not an operator, chose the split that created the shard. Stored from format version 7.
     var isCutAutomatically = false
@@ -43,8 +43,9 @@ struct ShardHistory: Hashable, Sendable {
 }
 
 extension ClusterRecords {
-    /// Whether at least `time` has passed since the wall-clock time `at`. False while the clock is
-    /// unknown. A time equally far in the future also counts, since the clock was then set back.
+    /// Returns whether at least `time` has passed since `at`, in milliseconds since 1970. Returns true if `at` is 0,
+    /// which means never, and otherwise false while the wall clock is unknown. A time equally far in the future also
+    /// counts, since the clock was then set back.
     func isPast(_ at: UInt64, by time: Nanoseconds, now: Instant) -> Bool {
         if at == 0 { return true }
         guard clock != nil else { return false }

@@ -8,7 +8,7 @@ public struct Shards: RecordOwner, Sendable {
     public private(set) var records = SortedRecords<ShardID, Shard>()
     /// The sizes that leaders last measured, or estimates for shards split or merged since.
     public private(set) var reports = SortedRecords<ShardID, ShardReport>()
-    /// The progress that the leaders of copying groups report.
+    /// The progress of each shard that is being copied, as reported by the leader of the receiving group.
     public private(set) var copies = SortedRecords<ShardID, CopyReport>()
     public private(set) var copied = CopyTotals()
     /// The latest digest from each replica of the shards being verified.
@@ -17,7 +17,8 @@ public struct Shards: RecordOwner, Sendable {
     // All for look-up only.
     /// The shards whose size is an estimate instead of a report.
     private var estimated: Set<ShardID> = []
-    /// The shards of new tables that are being stored. Their groups already count them.
+    /// The shards of new tables whose records are still being stored. They are already included in their groups' shard
+    /// counts.
     private var planned: Set<ShardID> = []
     private var counts: [GroupID: Int] = [:]
     private var bytes: [GroupID: UInt64] = [:]
@@ -48,7 +49,8 @@ public struct Shards: RecordOwner, Sendable {
     /// The total known size of the shards that a group owns.
     func bytes(in group: GroupID) -> UInt64 { bytes[group] ?? 0 }
 
-    /// Whether the group's size is meaningful: some shard was measured, or it has no shards.
+    /// Returns whether the group's size is known at all: at least one of its shards has a measured or estimated size,
+    /// or it has no shards.
     func isCounted(_ group: GroupID) -> Bool { count(in: group) == 0 || sized[group] ?? 0 > 0 }
 
     /// Forgets a dissolved group, which has no shards.
@@ -61,13 +63,14 @@ public struct Shards: RecordOwner, Sendable {
 
     // MARK: Records
 
-    /// Counts a shard whose record is being stored.
+    /// Adds a new shard to its group's shard count while its record is still being stored.
     mutating func plan(_ shard: Shard) {
         planned.insert(shard.id)
         counts[shard.group, default: 0] += 1
     }
 
-    /// Sets a shard's current record, and discards copy progress, which is now outdated.
+    /// Adds or replaces a shard's record, and updates the shard counts and sizes of its old and new groups. Discards
+    /// the shard's copy progress and digests, which are now outdated.
     mutating func set(_ shard: Shard) {
         let before = records[shard.id]?.group
         records.set(shard, for: shard.id)
@@ -110,7 +113,8 @@ public struct Shards: RecordOwner, Sendable {
         reports[id].map { ($0.bytes, $0.records) }
     }
 
-    /// Returns the leader's measurement of the current shard, never an estimate.
+    /// Returns the leader's size report for the shard's current epoch, or nil if there is only an older report or an
+    /// estimate.
     func count(of shard: Shard) -> ShardReport? {
         guard let report = reports[shard.id], report.epoch == shard.epoch,
             !estimated.contains(shard.id)
@@ -118,13 +122,14 @@ public struct Shards: RecordOwner, Sendable {
         return report
     }
 
-    /// Estimates the share of a shard's bytes below `cut`, where `KeySpread.whole` means all. Nil if it is unknown.
+    /// Estimates the share of the shard's bytes below the key `cut`, in thousandths. Returns nil if it is unknown.
     func bytesBelow(_ cut: Bytes, in id: ShardID) -> UInt64? {
         guard let report = reports[id] else { return nil }
         return report.middle == cut ? KeySpread.whole / 2 : report.spread.below(cut)
     }
 
-    /// Records a leader's measurement. Returns false if it predates a change of the shard.
+    /// Records the shard size that a leader has measured. Returns false, and ignores the report, if a size for a later
+    /// epoch of the shard is already known.
     mutating func observe(_ report: ShardReport) -> Bool {
         guard report.epoch >= reports[report.shard]?.epoch ?? .none else { return false }
         setSize(report)
@@ -139,7 +144,7 @@ public struct Shards: RecordOwner, Sendable {
             let whole = reports[changed[0].id], whole.epoch < changed[0].epoch
         {
             let (lower, upper) = (changed[0], changed[1])
-            // The cut that isolates a hot key follows another, so the keys are not known yet.
+            // The second split that isolates a hot key directly follows the first, so no key distribution is known yet.
             let below =
                 upper.range.end == upper.range.start + [0]
                 ? KeySpread.whole - KeySpread.whole / max(1, whole.records)

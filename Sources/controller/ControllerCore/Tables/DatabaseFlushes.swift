@@ -3,9 +3,11 @@
 import KVBase
 import ShardCore
 
-/// Runs FLUSHDB requests. The controller sends flushes because it also sends all claims of table names: a
-/// flush names every table that may have claimed its key, and later claims reach the leader after it. Nothing
-/// is stored, and a command whose outcome is unknown is never repeated, since that could delete newer writes.
+/// Runs FLUSHDB requests. A flush must keep the keys in `_keys` that reserve table names (claims). The controller sends
+/// the flushes because it also sends all claims: a flush lists every table that may have claimed its name, and later
+/// claims reach the leader after the flush.
+///
+/// Nothing is stored, and a command whose outcome is unknown is never repeated, since that could delete newer writes.
 struct DatabaseFlushes: Sendable {
     /// Whether a shard can be flushed now.
     enum Readiness {
@@ -20,19 +22,19 @@ struct DatabaseFlushes: Sendable {
         let table: TableID
         let deadline: Instant
         var unsent: [Shard]
-        /// The shards that were sent, by command id. The order does not matter.
+        /// The shards whose flush command is in flight, by command ID. The order does not matter.
         var sent: [UInt64: Shard] = [:]
         var hasDeleted = false
         var hasWaitedForMove = false
-        /// The response if the flush ends without any effect.
+        /// The error to respond with if the flush fails before it can have deleted anything.
         var obstacle = DatabaseFlushes.unavailable
 
         var mayHaveDeleted: Bool { hasDeleted || !sent.isEmpty }
         var failure: DatabaseError { mayHaveDeleted ? DatabaseFlushes.interrupted : obstacle }
     }
 
-    /// How long a flush may take. It is below the routers' default request timeout, so that they
-    /// learn when nothing was deleted.
+    /// How long a flush may take. It is below the routers' default request timeout, so that a router gets the error
+    /// that says that nothing was deleted.
     private static let timeout = Nanoseconds.seconds(4)
     private static let countMax = 1_024
 
@@ -45,10 +47,10 @@ struct DatabaseFlushes: Sendable {
     private static let interrupted = DatabaseError(
         .unknownOutcome, "the flush was interrupted; some or all keys may have been deleted")
 
-    /// The pending flushes, in order of arrival. Only the first of each table runs, which bounds
-    /// the size of a step's commands.
+    /// The pending flushes, in order of arrival. Only the first flush of each table runs, which bounds the size of the
+    /// commands sent at once.
     private var flushes: [Flush] = []
-    /// Set when `advance` should not wait for the next tick.
+    /// Whether the flushes should be advanced at once, without waiting for the next tick.
     private(set) var isDue = false
 
     mutating func begin(
@@ -70,8 +72,10 @@ struct DatabaseFlushes: Sendable {
         return flushes.filter { tables.insert($0.table).inserted }.map { ($0.request, $0.unsent) }
     }
 
-    /// Sends the flush commands for all of a request's unsent shards, or for none if one is not ready, so that a known
-    /// obstacle leaves the database unchanged. `shards` has the readiness of each, in the order of `waiting`.
+    /// Sends the flush commands for all of the request's unsent shards, or for none if any shard is not ready, so that
+    /// a known obstacle leaves the database unchanged. Fails the request if a shard was split, merged or dropped, or if
+    /// it had to wait for a move before deleting anything. `shards` has the readiness of each unsent shard, in the
+    /// order of `waiting`.
     mutating func advance(_ request: RequestID, _ shards: [Readiness], _ outbox: inout Outbox) {
         guard let index = flushes.firstIndex(where: { $0.request == request }) else { return }
         var commands: [(leader: NodeID, action: NodeCommand.Action)] = []
@@ -138,7 +142,8 @@ struct DatabaseFlushes: Sendable {
 }
 
 extension DatabaseFlushes.Readiness {
-    /// Checks a shard of a flush. `claims` are the keys that the flush must keep; see `Tables.claimedNames`.
+    /// Determines whether a shard can be flushed now, and builds its flush command if so. `claims` are the keys that
+    /// reserve table names, which the flush must keep; see `Tables.claimedNames`.
     init(of planned: Shard, claims: [Bytes], in cluster: ClusterRecords) {
         guard let shard = cluster.shards[planned.id], shard.range == planned.range,
             cluster.tables.isActive(shard.table)

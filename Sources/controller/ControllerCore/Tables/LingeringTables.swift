@@ -9,12 +9,13 @@ struct LingeringTables: Sendable {
         var table: TableID
         var name: String
         var serial: UInt64
-        /// When the wait for its groups ends. Nil until they have been told of the drop.
+        /// The deadline for the table's groups to confirm the drop. Nil until they have been told of the drop.
         var until: Instant?
     }
 
-    /// The dropped tables and the waiting requests are both sorted by serial. A request gets the
-    /// serial of the newest table before it, so later drops cannot starve it.
+    /// The dropped tables, sorted by `serial`, their order of arrival. Each waiting request in `followers` gets the
+    /// serial of the newest table dropped before it, and waits for no later table, so that later drops cannot starve
+    /// it.
     private var entries: [Entry] = []
     private var followers:
         [(waiter: TableProcedure.Waiter, request: TableRequest, serial: UInt64)] = []
@@ -48,7 +49,8 @@ struct LingeringTables: Sendable {
         followers.append((waiter, request, lastSerial))
     }
 
-    /// Removes the table, and returns the requests that waited for nothing else.
+    /// Removes a dropped table from the list. Returns the waiting requests that no remaining table blocks, and stops
+    /// tracking them.
     mutating func remove(_ table: TableID) -> [(TableProcedure.Waiter, TableRequest)] {
         entries.removeAll { $0.table == table }
         let oldest = entries.first?.serial ?? .max

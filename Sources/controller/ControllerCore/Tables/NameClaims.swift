@@ -8,7 +8,8 @@ import ValueCore
 /// A table therefore claims its name there before it appears, and releases it when it is gone. `_keys` itself
 /// appears once the names of all other tables are claimed; until then there are no values.
 enum NameClaims {
-    /// Returns the commands that claim the names of existing tables again, for those whose group in `_keys` is serving.
+    /// Returns the commands that reserve the names of the given existing tables in `_keys` again. Skips a table if the
+    /// group that holds its name has no serving leader.
     static func claims(for named: [Table], _ cluster: ClusterRecords) -> [NameClaim] {
         let homes = homes(cluster)
         return named.compactMap { table in
@@ -30,8 +31,9 @@ enum NameClaims {
         homes(cluster).first { $0.holds(name: name) }
     }
 
-    /// Removes a dropped table from the names that `_keys` must claim while it is being created. A new table may claim
-    /// the same name first, which would block the dropped table's claim forever.
+    /// Removes a dropped table from the list of table names that `_keys` must reserve while it is being created.
+    /// Otherwise a new table might reserve the same name first, and the reservation for the dropped table would be
+    /// blocked forever.
     static func stopClaiming(_ table: TableID, _ cluster: inout ClusterRecords) {
         guard let names = cluster.tables.id(named: Table.keyspace) else { return }
         cluster.tables.update(names) { $0.names.removeAll { $0.table == table } }
@@ -65,6 +67,6 @@ enum NameClaims {
 }
 
 extension Shard {
-    /// Whether this shard of the keyspace table contains the name.
+    /// Returns whether this shard of `_keys` covers the key that equals the table name `name`.
     func holds(name: String) -> Bool { range.contains(Bytes(name.utf8)) }
 }

@@ -19,7 +19,8 @@ enum ShardAllocator {
         return available.isEmpty ? usable : available
     }
 
-    /// Creates the shards of a new table, spread over the groups, and counts them in those groups.
+    /// Creates the shards of a new table, spreads them over the `eligible` groups, and adds them to those groups' shard
+    /// counts. Prefers groups that have space. Throws if a group would exceed its limits on shards.
     static func newShards(
         of table: Table, _ ranges: [KeyRange], on eligible: [GroupID],
         _ cluster: inout ClusterRecords
@@ -49,7 +50,8 @@ enum ShardAllocator {
         }
     }
 
-    /// Why the groups cannot hold these shards besides those that they have, or nil.
+    /// Returns an error if adding the shards `ranges` to the groups in `assignment` would exceed a group's limit on the
+    /// number of shards, or on the total size of their boundary keys. Returns nil if they fit.
     static func lackOfSpace(
         for ranges: [KeyRange], on assignment: [GroupID], _ cluster: ClusterRecords
     ) -> DatabaseError? {
@@ -61,7 +63,7 @@ enum ShardAllocator {
             counts[group, default: 0] += 1
             keyBytes[group, default: 0] += bytes(range)
         }
-        // Short keys never fill a group before their number does.
+        // With short keys, a group always reaches its limit on the number of shards first.
         if ranges.contains(where: { bytes($0) > 300 }) {
             for shard in cluster.shards.elements where keyBytes[shard.group] != nil {
                 keyBytes[shard.group]! += bytes(shard.range)

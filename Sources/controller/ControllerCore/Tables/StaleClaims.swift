@@ -4,7 +4,7 @@ import KVBase
 import ShardCore
 import ValueCore
 
-/// A command that claims a table's name in `_keys`.
+/// A command that reserves a table's name in `_keys`, with the node to send it to.
 struct NameClaim {
     var table: TableID
     var leader: NodeID
@@ -13,20 +13,24 @@ struct NameClaim {
     var request: OperationAction { .request(command, to: leader, about: .name(table)) }
 }
 
-/// Tracks which table's claim in `_keys` each new claim must replace, because a claim overwrites
-/// that of a higher table ID only if it names it. A repeated claim cannot overtake that of a later
-/// swap: nodes execute commands in order, and reject them unless they lead the group.
+/// Tracks the table names that are still reserved (claimed) for the wrong table in `_keys`, as after a table swap. A
+/// new claim overwrites a claim by a table with a higher ID only if it names that table, so the controller must
+/// remember the stale holder.
+///
+/// A repeated claim cannot overtake the claim of a later swap: nodes execute commands in order, and reject them unless
+/// they lead the group.
 struct StaleClaims: Sendable {
     /// Maps the table that has a name in the metadata to the table that still claims it in `_keys`.
     /// Its iteration order is never used.
     private var holders: [TableID: TableID] = [:]
 
-    /// Returns the other table that still claims the name of `table` in `_keys`, or `.none`.
+    /// Returns the other table for which the name of `table` is still reserved in `_keys`, or `.none`.
     func holder(ofNameOf table: TableID) -> TableID { holders[table] ?? TableID.none }
 
     mutating func expect(_ holder: TableID?, underNameOf table: TableID) { holders[table] = holder }
 
-    /// Records the outcome of a claim. Returns true if it met another table's claim, which the next attempt replaces.
+    /// Records the outcome of an attempt to reserve the table's name in `_keys`. Returns true if the name was reserved
+    /// for another table, so that the attempt must be repeated to replace that reservation.
     mutating func shouldRepeat(_ table: TableID, after error: DatabaseError?) -> Bool {
         holders[table] = error?.table
         return holders[table] != nil

@@ -13,13 +13,16 @@ struct TableBudget {
         hasShares = cluster.formatVersion >= .fairShares
     }
 
-    /// Returns the `Table.creator` for a request of `user`, which is nil for an operator.
+    /// Returns the value of `Table.creator` for a table that `user` creates: a hash of the user's name. It is 0 for an
+    /// operator (nil), for the default user, and below format version 7.
     func creator(_ user: String?) -> UInt64 {
         guard hasShares, let user, user != User.defaultName else { return 0 }
         return UserKey(user).hash
     }
 
-    /// Databases are few and belong to no user, so there is always room for them.
+    /// Returns whether `user` may create another table. From format version 7, a user within its fair share may do so
+    /// even when the limit is reached. A database is then always admitted too, because databases are few and belong to
+    /// no user.
     func admitsTable(named name: String, of user: String?) -> Bool {
         tables.total < limit
             || hasShares
@@ -27,7 +30,8 @@ struct TableBudget {
                     || shares.admits(1, for: creator(user), limit: limit))
     }
 
-    /// Conversions happen without being asked for, so they leave half of the limit to other tables.
+    /// Returns whether another of the user's Redis hashes may be converted to a table. Conversions happen without being
+    /// asked for, so they get only half of the table limit, and beyond that only the user's fair share.
     func admitsConversion(for user: String?) -> Bool {
         guard tables.total >= limit / 2 else { return true }
         let (shares, creator) = (shares, creator(user))
@@ -35,13 +39,15 @@ struct TableBudget {
             && shares.admits(1, for: creator, limit: limit)
     }
 
-    /// A restore may use the whole reserve, so that the tables of any cluster fit, in any order.
+    /// Whether another table may be restored. From format version 7, a restore may also use the whole reserve that
+    /// `FairShares` allows above the table limit, so that the tables of any cluster fit, in any order.
     var admitsRestore: Bool {
         tables.total
             < (hasShares ? FairShares<UInt64>.capacity(for: limit) + DatabaseID.count : limit)
     }
 
-    /// Databases and tables that are only reserved count as the operator's.
+    /// The number of tables of each user, including those being created. Databases, and tables whose name is only
+    /// reserved, count as the operator's.
     private var shares: FairShares<UInt64> {
         let unstored = tables.procedures.elements.lazy.map(\.table).filter { tables[$0.id] == nil }
         var shares = FairShares<UInt64>()

@@ -16,7 +16,7 @@ enum TableCatalog {
         case .create: create(waiter, body, &cluster, &outbox)
         case .drop(let name): drop(waiter, name, &cluster, &outbox)
         case .grow(let name): grow(waiter, name, &cluster, &outbox)
-        // What was acknowledged to anyone was published before this answer goes out.
+        // Every acknowledged table change was published before this response is sent.
         case .confirmMap where cluster.tables.lingering.isEmpty: outbox.respond(request, nil)
         case .confirmMap: followLingering(waiter, body, &cluster, &outbox)
         case .number: issueNumber(request, &cluster, &outbox)
@@ -111,7 +111,9 @@ enum TableCatalog {
         outbox.store(transaction, then: .numbered(number, request))
     }
 
-    /// Stores a new table and its shards. `takesHash` means that the table takes over the fields of an inline hash.
+    /// Begins creating a table: places its shards on the `eligible` groups, and stores the records. Responds with an
+    /// error if they do not fit. `takesHash` means that the table takes over the fields of the inline hash with its
+    /// name.
     private static func begin(
         _ table: Table, splits: [Bytes] = [], on eligible: [GroupID], newGroups: [GroupRecord] = [],
         takesHash: Bool = false, _ waiter: TableProcedure.Waiter, _ cluster: inout ClusterRecords,
@@ -144,7 +146,8 @@ enum TableCatalog {
         outbox.store(transaction, then: .table(table.id))
     }
 
-    /// Promotes an inline hash to a table in the same group, so the records transfer atomically.
+    /// Begins converting the inline Redis hash `name` into a table, or refuses the request. The table is created in the
+    /// hash's group, so that the fields transfer atomically.
     private static func grow(
         _ waiter: TableProcedure.Waiter, _ name: String, _ cluster: inout ClusterRecords,
         _ outbox: inout Outbox
@@ -205,7 +208,7 @@ enum TableCatalog {
             guard let leaving = cluster.tables.lingering.table(named: name) else {
                 return outbox.respond(waiter.request, refusal)
             }
-            // Clients still find it, and would write to it after this answer.
+            // Wait for the earlier drop: clients can still find the table, and would write to it after this response.
             var waiter = waiter
             waiter.refusal = refusal
             return cluster.tables.update(leaving) { $0.dropWaiters.append(waiter) }
@@ -243,8 +246,8 @@ enum TableCatalog {
             &outbox)
     }
 
-    /// Stores the table as dropping. `areChanged` means that the shards differ from their stored records, and must
-    /// be stored too.
+    /// Begins dropping a table by storing it in the state `dropping`. `areChanged` means that the shards differ from
+    /// their stored records, and must be stored too.
     static func beginDrop(
         _ table: Table, shards own: [Shard], areChanged: Bool = false,
         _ waiters: [TableProcedure.Waiter], _ cluster: inout ClusterRecords, _ outbox: inout Outbox

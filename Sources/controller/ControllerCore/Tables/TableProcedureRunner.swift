@@ -74,7 +74,7 @@ enum TableProcedureRunner {
         var isFinal = false
         // Changed in place: there may be thousands of shards.
         cluster.tables.update(table) { procedure in
-            // A removal that overtook the creation's commands does not count their outcomes.
+            // Ignore the outcomes of the creation's commands if a drop has replaced the creation.
             guard procedure.phase == .commanding,
                 let index = procedure.pending.firstIndex(where: { $0.command == outcome.id })
             else { return }
@@ -89,7 +89,8 @@ enum TableProcedureRunner {
             }
             procedure.pending[index].command = 0
             procedure.pending[index].sendAgainAt = retryAt
-            // The group holds more than its shards: those that it gave up lately, and their bounds.
+            // The group may be full despite the earlier check, because it also keeps the bounds of shards that left
+            // recently.
             isFinal = !procedure.isDrop && error.code == .tooLarge
         }
         if let problem { outbox.emit(.decided(problem)) }
@@ -97,7 +98,8 @@ enum TableProcedureRunner {
         cluster.tables.wake(table)
     }
 
-    /// Sends the commands that are due and finishes the procedure when none is left.
+    /// Sends the table's creation or drop commands that are due, and moves the procedure to its next phase once all are
+    /// confirmed.
     static func advance(_ id: TableID, _ cluster: inout ClusterRecords, _ outbox: inout Outbox) {
         let now = cluster.now
         guard let procedure = cluster.tables.procedures[id], procedure.phase.isSendingCommands
@@ -215,8 +217,8 @@ enum TableProcedureRunner {
         pending.command != 0 && pending.sendAgainAt > now && leader == pending.sentTo
     }
 
-    /// Advances the creation or drop of a quorum table. It exists once its shards serve reads and
-    /// writes, and is gone once no replica has them.
+    /// Advances the creation or drop of a quorum table to the naming phase once its shards are done. For a creation,
+    /// they must serve reads and writes; for a drop, no replica may have them any more.
     private static func advanceOwners(
         _ procedure: TableProcedure, _ cluster: inout ClusterRecords, _ outbox: inout Outbox
     ) {
@@ -256,8 +258,8 @@ enum TableProcedureRunner {
         }
     }
 
-    /// Whether a table can claim its name in `_keys`: that table exists, or its creation has reached the naming phase.
-    /// Before that, no claim is needed, because the naming phase claims the names of all existing tables.
+    /// Returns whether a table can reserve its name in `_keys`: `_keys` exists, or its creation has reached the naming
+    /// phase. Before that, no reservation is needed, because that phase reserves the names of all existing tables.
     private static func canClaim(_ cluster: ClusterRecords) -> Bool {
         guard let id = cluster.tables.id(named: Table.keyspace) else { return false }
         guard let procedure = cluster.tables.procedures[id] else { return true }
@@ -347,7 +349,9 @@ enum TableProcedureRunner {
         cluster.tables.wake(id)
     }
 
-    /// Responds to drop requests once the shards and name claim are gone, or after a timeout.
+    /// Responds to the requests that wait for a table's drop, and resumes requests that it has blocked, such as a
+    /// creation with the same name. Does nothing until the table's shards and name reservation are gone or unreachable,
+    /// or `dropPatience` has passed.
     private static func endLingering(
         _ id: TableID, _ cluster: inout ClusterRecords, _ outbox: inout Outbox
     ) {
@@ -373,7 +377,8 @@ enum TableProcedureRunner {
         }
     }
 
-    /// Whether a shard whose removal is unconfirmed may still be served. Down nodes do not count.
+    /// Returns whether some replica may still serve a dropped shard whose removal is not confirmed. Nodes that are down
+    /// do not count.
     private static func mayBeServed(_ shard: Shard, _ cluster: ClusterRecords) -> Bool {
         guard let group = cluster.groups[shard.group] else { return false }
         if group.record.isRaftGroup { return !cluster.hasLostMajority(shard.group) }

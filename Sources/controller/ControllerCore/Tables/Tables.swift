@@ -8,7 +8,7 @@ struct TableProcedure: Sendable {
         case storing
         /// Commands are sent to the group leaders, one for each shard.
         case commanding
-        /// Commands are sent to the keyspace table, one for each name.
+        /// Commands that reserve or release table names are sent to `_keys`, one for each name.
         case naming
         /// The final state is being stored.
         case finishing
@@ -20,7 +20,7 @@ struct TableProcedure: Sendable {
     struct Waiter: Sendable {
         var request: RequestID
         var deadline: Instant
-        /// The user of the client that has asked; nil for an operator, or a router's own request.
+        /// The user of the client that sent the request. Nil for an operator, or for a router's own request.
         var user: String?
         /// The error to respond with once the table has been removed, such as why its creation was abandoned.
         var refusal: DatabaseError?
@@ -35,7 +35,7 @@ struct TableProcedure: Sendable {
         var sendAgainAt: Instant = .origin
     }
 
-    /// A name that the keyspace table has yet to claim or release.
+    /// A table name that has yet to be reserved or released in `_keys`.
     struct PendingName: Sendable {
         var name: String
         var table: TableID
@@ -46,12 +46,14 @@ struct TableProcedure: Sendable {
 
     var table: Table
     var isDrop: Bool
-    /// Whether the table absorbs the inline hash of its name, and so starts in that hash's group.
+    /// Whether the new table takes over the fields of the inline Redis hash with the same name, and so starts in that
+    /// hash's group.
     var takesHash = false
     var phase: Phase
-    /// The shards that are not confirmed yet, in order of ID.
+    /// The shards whose creation or drop has not been confirmed yet, in order of ID.
     var pending: [Pending]
-    /// The names to claim or release: the table's own or, for the keyspace table, those of all other tables.
+    /// The names still to be reserved or released in `_keys`: the table's own name or, when `_keys` itself is created,
+    /// the names of all other tables.
     var names: [PendingName] = []
     /// All shards of the table that is being created or dropped.
     var shards: [Shard]
@@ -74,7 +76,7 @@ public struct Tables: RecordOwner, Sendable {
     /// The tables by name, including those being created but not those being dropped.
     private var names: [String: TableID] = [:]
     private(set) var procedures = SortedRecords<TableID, TableProcedure>()
-    /// The procedures to advance in this step, sorted.
+    /// The tables whose creation or drop must be advanced in the controller's current step, sorted by ID.
     private var woken: [TableID] = []
     /// The requests that wait until enough nodes have joined a new cluster.
     private(set) var parked: [(waiter: TableProcedure.Waiter, request: TableRequest)] = []
@@ -85,8 +87,8 @@ public struct Tables: RecordOwner, Sendable {
     /// When an operator last took each table out of its set of colocated tables.
     private var releases = SortedRecords<TableID, Instant>()
 
-    /// Loads the stored tables, and resumes unfinished procedures. The shards of a table being
-    /// dropped are marked only through the table's record.
+    /// Loads the stored tables, and resumes unfinished creations and drops. Marks the shards of a table that is being
+    /// dropped as `dropping`, because only the table's record stores that state.
     init(_ tables: [Table], _ shards: inout Shards) {
         // Collects the shards of all unfinished tables in a single scan. For look-up only.
         var found: [TableID: [Shard]] = [:]
@@ -130,8 +132,9 @@ public struct Tables: RecordOwner, Sendable {
         records.elements.filter { $0.state != .restoring && names[$0.name] == $0.id }
     }
 
-    /// Returns the keys of table `id` that may hold claims of table names, including those of tables being created or
-    /// dropped. It is empty unless `id` is the table of database 0.
+    /// Returns the keys in table `id` that may be reserved as table names: the names of all tables other than
+    /// databases, including tables being created or dropped. It is empty unless `id` is `_keys`, the table of database
+    /// 0.
     func claimedNames(in id: TableID) -> [Bytes] {
         guard records[id]?.database == .zero else { return [] }
         return records.elements.filter { $0.database == nil }.map { Bytes($0.name.utf8) }
@@ -142,10 +145,11 @@ public struct Tables: RecordOwner, Sendable {
         records[id]?.state == .active && procedures[id] == nil
     }
 
-    /// Reserves the name of a table that is being stored and has no procedure.
+    /// Reserves a table's name in memory while its record is being stored, for a table that has no `TableProcedure`.
     mutating func reserve(_ table: Table) { names[table.name] = table.id }
 
-    /// Reserves a restored table's name and its place in a colocated set. `group` is nil if it spans several groups.
+    /// Reserves a restored table's name and its place in a set of colocated tables. `group` is the group that holds the
+    /// table, or nil if it spans several groups.
     mutating func reserve(_ table: Table, in group: GroupID?) {
         reserve(table)
         colocated.reserve(table, in: group)
@@ -169,7 +173,8 @@ public struct Tables: RecordOwner, Sendable {
 
     // MARK: Procedures
 
-    /// Begins a procedure. A drop frees the name at once, and replaces a running creation.
+    /// Registers a table creation or drop. A creation reserves the table's name. A drop frees the name at once, and
+    /// replaces a running creation of the table.
     mutating func begin(_ procedure: TableProcedure) {
         names[procedure.table.name] = procedure.isDrop ? nil : procedure.table.id
         procedures.set(procedure, for: procedure.table.id)
@@ -190,7 +195,8 @@ public struct Tables: RecordOwner, Sendable {
 
     mutating func wake(_ id: TableID) { woken.insert(inOrder: id) }
 
-    /// Wakes the procedures that wait for a group, which has a new leader or began to serve.
+    /// Schedules advancing the table creations and drops that wait for `group`. Call when the group has a new leader or
+    /// begins to serve.
     mutating func wake(waitingFor group: GroupID) {
         for procedure in procedures.elements
         where procedure.pending.contains(where: { $0.shard.group == group }) {

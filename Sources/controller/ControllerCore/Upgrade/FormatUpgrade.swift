@@ -10,21 +10,22 @@ import KVBase
 public struct FormatUpgrade: Hashable, Sendable {
     /// A daemon as the active controller knows it.
     public struct Daemon: Hashable, Sendable {
-        /// In the order in which they are upgraded.
+        /// The type of a daemon. The cases are in the order in which daemons are upgraded.
         public enum Kind: UInt8, Sendable { case controller, node, router }
 
         public var kind: Kind
         public var name: String
         /// The daemon's program version. It is empty for the first release, which does not report one.
         public var version: String
-        /// The supported format versions, or nil if this controller has not heard from it.
+        /// The format versions that the daemon supports, or nil if this controller has not heard from the daemon.
         public var formatVersions: FormatVersionRange?
         public var isUp: Bool
         /// The `Closing.number` of the finalization that the daemon has recorded on its disks. Nil if it has no
         /// storage.
         public var marked: UInt64?
         public var replicas: Int
-        /// All groups of its replicas have lost their majority, so the replicas cannot be replaced.
+        /// Whether the daemon has replicas and all of their groups have lost their majority, so that the replicas
+        /// cannot be replaced.
         public var isIrreplaceable: Bool
 
         public init(
@@ -46,15 +47,18 @@ public struct FormatUpgrade: Hashable, Sendable {
     public struct Closing: Hashable, Sendable {
         /// The metadata revision at which the finalization began. It is unique and never 0.
         public var number: UInt64
-        /// Daemons that are not waited for, by name: they have no data, or none that could be saved.
+        /// The names of the stopped daemons that the finalization does not wait for. They have no data, or none that
+        /// could be saved.
         public var without: [String]
     }
 
-    /// A period in which every daemon seen supported the next format version.
+    /// The waiting period before an upgrade is finalized, during which every known daemon has supported the next format
+    /// version.
     struct Watch: Hashable, Sendable {
-        /// The start of the period, in milliseconds since 1970. Nil if `isInitial`.
+        /// The start of the waiting period, in milliseconds since 1970. Nil during a cluster's initial upgrade
+        /// (`FormatUpgrade.isInitial`), which does not wait.
         var since: UInt64?
-        /// The term of the controller that is watching.
+        /// The term of the controller that is tracking the waiting period.
         var term: Term
     }
 
@@ -93,7 +97,7 @@ public struct FormatUpgrade: Hashable, Sendable {
         if isOld(daemon) {
             return "to be upgraded" + (daemon.isUp ? "" : "; " + remedy(of: daemon))
         }
-        // Routers keep nothing: one that comes back is admitted or not.
+        // Routers store nothing, so none is waited for: its version is checked when it reconnects.
         if daemon.kind == .router { return nil }
         guard daemon.isUp else { return remedy(of: daemon) }
         guard daemon.formatVersions != nil else { return "has not responded yet" }
@@ -157,15 +161,17 @@ public struct FormatUpgrade: Hashable, Sendable {
         return next
     }
 
-    /// Restarts the waiting period, if one applies.
+    /// Returns the state with its waiting period cleared, so that the period starts over. An initial upgrade, which
+    /// does not wait, is unchanged.
     func interrupted() -> FormatUpgrade {
         var next = self
         if since != nil { next.watch = nil }
         return next
     }
 
-    /// Returns the state for a controller that takes over in `term` from the one of term `last`. The waiting period
-    /// continues only if that one was tracking it, which a controller of the first release does not do.
+    /// Returns the state for a controller that becomes active in `term`, after the controller of term `last`. The
+    /// waiting period continues only if the previous controller was tracking it, which a controller of the first
+    /// release does not do.
     func passed(from last: Term, to term: Term) -> FormatUpgrade {
         var next = self
         next.watch = watch?.term == last ? watch : nil
@@ -234,14 +240,15 @@ public struct FormatUpgrade: Hashable, Sendable {
     public static let sinceKey = Bytes("setting/upgrade.since".utf8)
     public static let closingKey = Bytes("setting/upgrade.closing".utf8)
 
-    /// Reads the state from a copy of the metadata.
+    /// Decodes the upgrade state from a copy of the metadata. `value` returns the stored value of a key, or nil if
+    /// there is none.
     public init(_ value: (Bytes) -> Bytes?) throws(DatabaseError) {
         for key in [StoreKey.formatVersion, Self.sinceKey, Self.closingKey] {
             if let value = value(key) { _ = try load(key, value) }
         }
     }
 
-    /// Reads one record. Returns false if the key does not belong to the upgrade.
+    /// Decodes one metadata record into this state. Returns false if the key does not belong to the upgrade.
     mutating func load(_ key: Bytes, _ value: Bytes) throws(DatabaseError) -> Bool {
         switch key {
         case StoreKey.formatVersion:
@@ -263,7 +270,8 @@ public struct FormatUpgrade: Hashable, Sendable {
         return true
     }
 
-    /// Returns the changes that turn the stored state into `next`. `version` is this program's.
+    /// Returns the metadata changes that turn this stored state into `next`. `version` is this program's release, which
+    /// is written to the format version marker.
     public func changes(to next: FormatUpgrade, version: String) -> [MetadataChange] {
         func change(_ key: Bytes, _ text: String?) -> MetadataChange {
             guard let text else { return .delete(key: key) }

@@ -16,8 +16,9 @@ struct FormatUpgrader: Sendable {
         }
     }
 
-    /// How many milliseconds the stored start of the waiting period lies after this controller first saw it. A
-    /// predecessor whose clock was ahead would otherwise delay the upgrade by its error, which has no bound.
+    /// Returns by how many milliseconds the stored start of the waiting period was in the future when this controller
+    /// first saw it, or 0. Without this correction, a previous controller whose clock was ahead would delay the upgrade
+    /// by that clock's error, which has no bound.
     private func waitLead(_ cluster: ClusterRecords) -> UInt64 {
         guard let seen = waitSeen, seen.since == cluster.formatUpgrade.since, let check = lastCheck
         else {
@@ -92,7 +93,8 @@ struct FormatUpgrader: Sendable {
         if let request { outbox.respond(request, .success(.none)) }
     }
 
-    /// Describes the change for the decision log.
+    /// Describes the change from the current upgrade state to `next` for the event log, or returns nil if it needs no
+    /// entry.
     private func describe(_ next: FormatUpgrade, _ cluster: ClusterRecords) -> String? {
         let version = (cluster.formatUpgrade.target ?? next.formatVersion).rawValue
         if next.formatVersion != cluster.formatUpgrade.formatVersion {

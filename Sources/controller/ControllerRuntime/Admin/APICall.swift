@@ -1,7 +1,7 @@
 @_exported import AdminAPI  // Used throughout this module.
 import KVBase
 
-/// The part of a call that does not depend on its request type.
+/// The verb, caller and other parts of an admin API call that do not depend on its request type.
 struct AdminCall {
     let verb: String
     let isDry: Bool

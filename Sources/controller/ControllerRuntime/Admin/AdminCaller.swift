@@ -11,7 +11,7 @@ protocol AdminCaller: AnyObject {
     /// The name that the caller gives itself, which is not verified.
     var name: String { get }
     var address: SocketAddress { get }
-    /// The number of its requests that are pending in the core.
+    /// The number of the caller's requests that the controller has accepted and not answered yet.
     var requestsWaiting: Int { get set }
 
     /// Sends the JSON response to a request. `token` is the caller's own ID for the request.

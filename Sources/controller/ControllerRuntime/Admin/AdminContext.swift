@@ -29,8 +29,9 @@ struct AdminContext {
         requests.submit(request, call.context)
     }
 
-    /// Calls `body`, or fails the call if `subject` is in neither the cluster's state nor the audit log. The log is
-    /// searched last, because reading it needs the metadata store, which may be unavailable.
+    /// Calls `body` if the cluster's state or the audit log knows `subject`, such as a node or table, and otherwise
+    /// fails the call. The audit log is searched last, because reading it needs the metadata store, which may be
+    /// unavailable.
     func ifKnown(
         _ subject: EventSubject?, _ call: AdminCall, then body: @escaping (ClusterViews) -> Void
     ) {
@@ -43,7 +44,8 @@ struct AdminContext {
         }
     }
 
-    /// Calls `body` with the audited commands, and fails the call if it throws.
+    /// Reads the commands in the audit log and passes them to `body`, with the current `ClusterViews`. Fails the call
+    /// if the log cannot be read or `body` throws.
     func withCommands(
         _ call: AdminCall,
         _ body: @escaping (ClusterViews, [AuditedCommandView]) throws(DatabaseError) -> Void

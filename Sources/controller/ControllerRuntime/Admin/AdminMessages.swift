@@ -2,7 +2,7 @@
 
 import FoundationEssentials
 
-/// What the controller decodes of a request before it checks the caller's role.
+/// The verb and dry-run flag of an admin request. The controller decodes only these before it checks the caller's role.
 struct AdminRequestHeader: Decodable {
     struct Options: Decodable {
         var dryRun: Bool?

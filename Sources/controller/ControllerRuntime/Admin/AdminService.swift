@@ -91,7 +91,8 @@ final class AdminService {
         if entry != nil { core.step(.commanded(0)) }
     }
 
-    /// Runs a request that came over HTTP. `message` and the response are those of the admin protocol.
+    /// Runs an admin request that arrived over HTTP, and passes the response to `respond`. `message` and the response
+    /// use the JSON format of the admin protocol.
     func dispatch(
         _ message: Bytes, from principal: Principal, tool: String,
         _ request: AdminHTTP.AdminRequest, respond: @escaping (Bytes) -> Void

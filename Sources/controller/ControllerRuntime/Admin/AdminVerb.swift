@@ -33,7 +33,8 @@ struct AdminVerb {
     }
 }
 
-/// One handler for each family of verbs. The tables in Verbs/Tables choose among them; no handler sees this type.
+/// The handlers of the admin API, one for each family of verbs. The verb tables in Verbs/Tables select a handler from
+/// it; the handlers themselves never see this type.
 struct VerbHandlers {
     let context: AdminContext
     let status: StatusVerbs

@@ -9,8 +9,8 @@ import SecurityCore
 import ShardCore
 import WireProtocol
 
-/// Records every request that may change something before it runs, and later its response. The entries are stored in
-/// the metadata, through the core.
+/// Writes the audit log: it records every request that may change something before the request runs, and later its
+/// response. The entries are stored in the metadata, through the controller core.
 final class AuditLog {
     /// Identifies a pending request. A connection may use one token for one request at a time.
     private struct Key: Hashable {
@@ -31,9 +31,9 @@ final class AuditLog {
     private let core: CoreDriver
     /// The requests that have no response yet. Never iterate over it, since its order is not deterministic.
     private var open: [Key: Request] = [:]
-    /// The responses of this turn of the loop, which are not stored yet.
+    /// The responses to audited requests from this turn of the event loop, which `flush` has yet to store.
     private var finished: [(request: Request, isDone: Bool, text: String)] = []
-    /// Caches the log for the event list, which open console pages request every few seconds.
+    /// A cache of the audit log's commands for the event list, which open console pages request every few seconds.
     private var cache = AuditedCommands()
     private var failedLogins = FailedLogins()
 
@@ -49,12 +49,14 @@ final class AuditLog {
         failedLogins.record(user: user, address: address, tool: tool)
     }
 
-    /// Records an admin request, and returns the number of its entry.
+    /// Records an admin request in the audit log, and returns the number of its entry. Returns nil, and records
+    /// nothing, if this controller is not active.
     func begin(_ call: AdminCall, arguments: [String: JSONValue]) -> UInt64? {
         begin(call.verb, arguments, call.token, of: call.caller)
     }
 
-    /// Records a client's request that came through a router.
+    /// Records a client's request to create, drop or convert a table, or to flush a database, which came through a
+    /// router. Other table requests are not audited.
     func begin(
         _ request: TableRequest, for origin: RequestOrigin?, _ token: UInt32,
         of session: ControllerSession
@@ -166,7 +168,8 @@ final class AuditLog {
         finished.append((request, error == nil, Self.cut(text, Self.textBytesMax)))
     }
 
-    /// Identifies a request that has no response yet, so that a migration can finish its entry in the new backend.
+    /// Returns the audit details of a request that has no response yet, or nil if there is no such request. A metadata
+    /// migration uses them to record the response in the new backend.
     func openRequest(_ token: UInt32, of connection: ConnectionID) -> MigrationMarker.Request? {
         open[.init(connection: connection, token: token)].map {
             MigrationMarker.Request(
@@ -175,7 +178,7 @@ final class AuditLog {
         }
     }
 
-    /// Records that the migration which a request began has failed.
+    /// Queues an audit entry that answers `request`, which started a metadata migration, with the migration's error.
     func recordFailure(_ error: DatabaseError, of request: MigrationMarker.Request) {
         let known = Request(
             number: request.number, caller: request.caller, proven: request.proven,
@@ -193,7 +196,7 @@ final class AuditLog {
         }
     }
 
-    /// Stores the responses of this turn.
+    /// Appends the responses that were recorded in this turn of the event loop to the audit log.
     func flush() {
         guard !finished.isEmpty else { return }
         let due = finished
@@ -231,7 +234,8 @@ final class AuditLog {
 
     // MARK: Reading
 
-    /// Reads the log after everything that was submitted before, or fails the call.
+    /// Reads the audit log from the metadata store, including all entries submitted so far, and passes its records and
+    /// head to `body`. Fails the call instead if this controller is not active or the store does not answer.
     func read(_ call: AdminCall, _ body: @escaping ([MetadataRecord], AuditHead) -> Void) {
         guard let store = core.backend.metadata else { return call.fail(core.notActiveError) }
         store.range(prefix: AuditEntry.storePrefix) { [unowned self] in

@@ -88,7 +88,8 @@ extension BalanceInput: GoalSource {
         return division
     }
 
-    /// Returns the split that separates a hot key, or the newest keys of sequential writes, from other requests.
+    /// Returns the split that separates a hot key, or the newest keys of sequential writes, from the shard's other
+    /// requests. Returns nil if there is no such split, as for sequential reads.
     private func separate(_ pattern: LoadPattern, _ load: ShardLoad, _ cuts: ShardCuts)
         -> ShardDivision.Cut?
     {
@@ -105,7 +106,7 @@ extension BalanceInput: GoalSource {
                 .at($0.key, $0.isLower ? .lower : .upper, requests: Int($0.rate))
             }
         case .writesInOrder:
-            // The tail has next to no bytes to copy. One that has just moved is not chased.
+            // The newest keys have almost no bytes to copy. Do not split them off again if the shard has just moved.
             guard holds.withFullCooldowns.onMove(of: load.shard) == nil,
                 let newest = load.spread.marks.last?.key
             else { return nil }

@@ -10,8 +10,8 @@ struct BalanceInput {
     private let scope: CopyScope
     private let host: SharedHost
     let holds: ShardHolds
-    /// The limits of a running `kvctl cluster rebalance`, which replace the waiting times and
-    /// holds. It is nil for automatic balancing.
+    /// The limits of a running `kvctl cluster rebalance`, which apply instead of the usual quiet periods and shard
+    /// cooldowns. Nil for automatic balancing.
     let requested: RebalanceLimits?
 
     init(
@@ -232,8 +232,8 @@ extension BalanceInput: ShardSource {
         }
     }
 
-    /// Returns an obstacle if the group's leader supports only format versions 2 to 5, because it
-    /// then serves transactions without reporting them.
+    /// Returns an obstacle to separating the group's keys if its leader runs a release that supports at most format
+    /// version 2 to 5, and otherwise nil. Such a leader serves transactions without reporting which tables they use.
     private func outdatedLeader(of group: GroupID) -> Obstacle? {
         guard let leader = cluster.serving(group),
             let formatVersions = cluster.nodes[leader]?.formatVersions,

@@ -7,8 +7,8 @@ import ShardCore
 struct BalanceRule: Rule {
     /// How long a newly active controller needs to learn the cluster's load from reports.
     private static let warmUp = Nanoseconds.seconds(30)
-    /// A proposal is withdrawn once its node carries at most this many thousandths of its fair share of the load. This
-    /// is below the imbalance that starts a round of balancing.
+    /// The load, in thousandths of a node's fair share, at or below which a proposal to relieve the node is withdrawn.
+    /// It is lower than the imbalance that starts a round of balancing.
     private static let evenImbalance = 1_050
 
     /// A step that balances CPU load and waits for `kvctl ops apply`, with its node's load when it was proposed.
@@ -32,20 +32,20 @@ struct BalanceRule: Rule {
     private(set) var balancer = Balancer(firstCheckID: 0)
     private var evaluatedAt: Instant?
     private var hasStepEnded = false
-    /// Since when the load has been uneven while balancing may only move shards between existing groups. An empty group
-    /// is then worth keeping.
+    /// When the load became uneven while `scope` allows only moves of whole shards between existing groups, or nil if
+    /// that is not the case now. Empty groups are kept for a while as targets for such moves.
     private var unevenSince: Instant?
     private var scope = CopyScope.everything
     private var schedule = GoalSchedule()
     private var host = SharedHost()
     /// The nodes from which the current round of balancing has moved load so far.
     private var relieved: [NodeID] = []
-    /// The check ID of the last round whose prediction was logged.
+    /// The `DecisionCheck.id` of the last round of balancing whose prediction was written to the event log.
     private var announced: UInt64?
     private var proposed = SortedRecords<GroupID, Proposed>()
 
-    /// The overloaded nodes to report. Load within an explicit `split.rate` is no overload, and
-    /// groups above it are reported as hot instead.
+    /// The overloaded nodes to report to operators. If `split.rate` is set explicitly, load within that rate does not
+    /// count as overload, and groups above it are reported as hot groups instead.
     var overloads: [Overload] {
         balancer.overloads.filter {
             $0.obstacle == .allNodesBusy
@@ -147,8 +147,9 @@ struct BalanceRule: Rule {
         return proposals + [proposal]
     }
 
-    /// Initializes the balancer on a new controller. Charges the shard moves of earlier controllers to the copy budget,
-    /// and returns a log entry that marks a prediction which they left unchecked as inconclusive.
+    /// Initializes the balancer when this controller becomes active, and charges the automatic shard moves of earlier
+    /// controllers to the copy budget. If an earlier controller left a prediction unchecked, returns an event log entry
+    /// that marks it as inconclusive.
     private mutating func takeOver(_ cluster: any ClusterView) -> [Proposal] {
         let now = cluster.now
         let last = cluster.inheritedCheck
@@ -272,12 +273,12 @@ struct BalanceRule: Rule {
         }
         guard record.rule == .hotShard else { return nil }
         if let limit = cluster.runtime.explicit(.splitRate) {
-            // Well below the limit, so that no proposal comes and goes.
+            // Withdraw the proposal only well below the limit, so that proposals do not flap.
             guard let rate = cluster.rate(of: record.group, now: cluster.now), rate <= limit / 5 * 4
             else { return nil }
             return "group \(record.group) serves \(groupedDigits(rate)) requests/s now"
         }
-        // From an earlier controller, or from before `split.rate` was reset.
+        // The proposal was made by an earlier controller, or before `split.rate` was reset.
         guard cluster.now - cluster.activeSince >= Self.warmUp else { return nil }
         return objection(toRelieving: cluster.serving(record.group), in: cluster) {
             !balancer.mayCopy(for: $0.id)

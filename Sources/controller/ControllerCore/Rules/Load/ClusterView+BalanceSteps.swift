@@ -5,8 +5,8 @@ import KVBase
 import ShardCore
 
 extension ClusterView {
-    /// Turns a step of the planner into an executable plan. `target` overrides the step's
-    /// destination for a shard. `known` avoids building the `ReplicaPlacer` again.
+    /// Turns a step of the balancing planner into an executable plan, or throws if the step is not possible now.
+    /// `target` overrides the step's destination for a shard. `known` is an existing `ReplicaPlacer` to reuse.
     func plan(_ step: GoalStep, to target: MoveTarget? = nil, among known: ReplicaPlacer? = nil)
         throws(DatabaseError) -> RebalanceStep
     {
@@ -74,8 +74,8 @@ extension ClusterView {
         return .shard(planned, reason: reason)
     }
 
-    /// Describes the share of its node's load that a step moves. A request count alone would hide a
-    /// few expensive requests, such as scripts.
+    /// Returns text that says what percentage of the relieved node's load the step moves. A request count alone would
+    /// hide a few expensive requests, such as scripts.
     private func describeShift(of step: GoalStep) -> String {
         let whole = max(1, step.load.leader, step.relieved?.cost ?? 0)
         let requests = groupedDigits(UInt64(clamping: step.load.requests))

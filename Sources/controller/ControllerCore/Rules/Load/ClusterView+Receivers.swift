@@ -4,7 +4,7 @@ import KVBase
 import ShardCore
 
 extension ClusterView {
-    /// The bytes of shards that the group can take; nil if it may take none.
+    /// Returns how many more bytes of shards the group can receive, or nil if it may receive no shards.
     func spaceForShards(in group: GroupStatus) -> Int? {
         let id = group.record.id
         guard group.record.isRaftGroup, shards.count(in: id) < Limits.groupShardsMax
@@ -36,9 +36,9 @@ extension ClusterView {
                 ReplicaPlacer.bytesFitting(onEmptyDiskOf: disk.freeBytes, reservedPercent: 0)))
     }
 
-    /// Whether the follower at this index is healthy and up to date enough to become leader. Unlike `successors`, this
-    /// ignores entries in flight. Otherwise the result would change with every heartbeat, and the balancer would copy
-    /// data where a leader transfer suffices.
+    /// Returns whether the follower at placement `index` is healthy and up to date enough to become leader. Unlike
+    /// `successors`, this ignores entries in flight. Otherwise the result would change with every heartbeat, and the
+    /// balancer would copy data where a leader transfer suffices.
     func canTakeOver(_ index: Int, in group: GroupStatus) -> Bool {
         isGood(index, in: group)
             && nodes[group.leader.node]?.hears(group.record.placements[index].replica) == true

@@ -1,12 +1,12 @@
-// How far balancing by cost may go. An operator who sets `split.rate` says that this much load needs no split.
+// Which data copies load balancing may make. An operator who sets `split.rate` says that this much load needs no split.
 
 import KVBase
 import ShardCore
 
 enum CopyScope: Comparable, Sendable {
-    /// No data is copied, because every node leads at most half of `split.rate`.
+    /// Load balancing copies no data, because no node leads groups with more than half of `split.rate` in total.
     case nothing
-    /// Only whole shards move between existing groups, because every node is within `split.rate`.
+    /// Load balancing only moves whole shards between existing groups, because no node's load exceeds `split.rate`.
     case wholeShards
     case everything
 

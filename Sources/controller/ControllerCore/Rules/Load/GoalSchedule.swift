@@ -6,7 +6,8 @@ import KVBase
 struct GoalSchedule: Sendable {
     private static let copyInterval = Nanoseconds.seconds(10)
     private static let spaceInterval = Nanoseconds.seconds(5)
-    /// The time between searches for a shard to move by size. Each scans all shards, so it is long.
+    /// The time between searches for a shard move that evens out group sizes. It is long because each search scans all
+    /// shards.
     private static let bytesInterval = Nanoseconds.seconds(600)
 
     // Both for look-up only.
@@ -15,11 +16,11 @@ struct GoalSchedule: Sendable {
     /// When an operator last moved a leader or a replica. Leader balancing then waits, as more moves may follow.
     private var arrangedAt = Instant.origin
     private var areLeadersEven = false
-    /// Whether the latest disk space report shows a problem for which no move has been searched yet. Each move makes a
-    /// report outdated, so it gets only one search.
+    /// Whether the latest disk space report shows a problem for which the planner has not searched for a move yet. Each
+    /// report gets only one search, because any move makes the report outdated.
     private var isSpaceSearchDue = false
 
-    /// Whether the goals must be evaluated even if the cluster is idle.
+    /// Returns whether some balancing goal must be evaluated even if the cluster has no load.
     func hasWork(now: Instant) -> Bool {
         !areLeadersEven || isSpaceSearchDue || now >= dueAt[.replicaCount] ?? .origin
     }
@@ -38,7 +39,8 @@ struct GoalSchedule: Sendable {
         if record.kind == .transfer || record.kind.bringsReplica { arrangedAt = now }
     }
 
-    /// Whether the balancer may search for a step towards the goal now. If it is due, its next interval begins.
+    /// Returns whether the balancer may search for a step towards the goal now. If the goal was due, this also
+    /// schedules its next search, even when it returns false.
     mutating func takeTurn(_ goal: GoalName, in cluster: any ClusterView) -> Bool {
         let now = cluster.now
         guard goal == .space || now >= dueAt[goal] ?? .origin else { return false }
@@ -65,8 +67,9 @@ struct GoalSchedule: Sendable {
         }
     }
 
-    /// Records how a search ended, and returns whether to tell the operator that the goal is
-    /// blocked. Waiting out `rebalance.quiet` once is normal.
+    /// Records whether the search for the goal's next step was blocked. Returns true if the goal has been blocked for
+    /// at least `rebalance.quiet`, so that the operator should be told; a shorter wait is normal. Always returns false
+    /// for `.leaderCount`.
     mutating func finishTurn(_ goal: GoalName, isBlocked: Bool, in cluster: any ClusterView) -> Bool
     {
         if goal == .leaderCount {

@@ -11,7 +11,7 @@ struct GoalTurn {
 
     private(set) var step: (wanted: GoalStep, planned: RebalanceStep)?
     private(set) var impasses: [Impasse] = []
-    /// The shard whose move to even out group sizes was refused, with the reason.
+    /// The shard whose move to even out group sizes was refused, with the reason, or nil if no such move was refused.
     private(set) var refusal: (shard: ShardID, text: String)?
 
     init(_ goal: GoalName, of planner: Planner, _ input: BalanceInput) {
@@ -52,9 +52,9 @@ struct GoalTurn {
             > placer.overlap(of: plan.old.node, among: others)
     }
 
-    /// Whether the move would give a further zone or host the majority of a group, although that is
-    /// avoidable. While a zone is drained, each group has its majority in another, and moving some
-    /// of those would make two zones critical instead of one.
+    /// Returns whether the move would avoidably concentrate the group's majority in a zone or host other than the one
+    /// that has it now. While a zone is drained, each group has its majority in another zone, and moving some of these
+    /// majorities would make two zones critical instead of one.
     private func endangersAnotherDomain(_ plan: Replacement) -> Bool {
         guard cluster.nodes[plan.old.node]?.weight != 0, let group = cluster.groups[plan.group]
         else {

@@ -2,11 +2,12 @@ import BalanceCore
 import KVBase
 import ShardCore
 
-/// Keeps write-heavy shards together when all nodes share a host, where another group shrinks write
-/// batches and adds no CPUs. A move then helps only a node that is limited by its request thread.
-/// Host utilization is no guide, since it includes other programs.
+/// Stops load balancing from splitting or moving write-heavy shards when all nodes run on one host, where using another
+/// group shrinks write batches and adds no CPUs. The exception is a node that is limited by its request thread, which a
+/// move does help. The host's CPU utilization is not used, because it includes other programs.
 struct SharedHost: Sendable {
-    /// How long a saturated node is remembered, so that further steps can follow the one that relieves it.
+    /// How long write-heavy shards may still move after a node's CPU was last saturated, so that further steps can
+    /// follow the step that relieves the node.
     private static let memory = Nanoseconds.seconds(60)
 
     private var saturatedUntil = Instant.origin
@@ -28,7 +29,8 @@ struct SharedHost: Sendable {
         holdsWrites = cluster.now >= saturatedUntil
     }
 
-    /// Whether a shard with this load must be neither split nor moved: it is write-heavy, and all nodes share a host.
+    /// Returns whether a shard with this load must be neither split nor moved: it is write-heavy, all nodes share a
+    /// host, and no node's CPU was saturated recently.
     func holds(_ load: ShardLoad) -> Bool {
         // The share of the cost is only a rough figure, so nearly all requests being writes suffices too.
         holdsWrites

@@ -106,6 +106,6 @@ extension Placement {
 }
 
 extension ClusterView {
-    /// The map of disk space, which is at most a few seconds old.
+    /// The balancer's view of the used and free space on all disks. It is at most a few seconds old.
     var space: SpaceMap { rules.balancing.balancer.space }
 }

@@ -4,7 +4,8 @@ import KVBase
 import ShardCore
 
 struct StepAdmission {
-    /// The placement candidates, counting the copies admitted so far. Nil before the first.
+    /// The nodes and disks, with space reserved for the copies that were admitted so far. Nil until the first copy is
+    /// admitted.
     private var placer: ReplicaPlacer?
 
     /// Reserves disk space for the step's copy, or throws if it must wait. While a mass failure pauses repair, only a

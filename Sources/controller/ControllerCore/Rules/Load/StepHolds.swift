@@ -54,8 +54,8 @@ struct StepHolds {
         }
     }
 
-    /// Whether a step for disk space may start now. An urgent one runs beside other operations, but
-    /// leaves slots for repair.
+    /// Returns whether a step that frees disk space may start now. An urgent step may run alongside other operations,
+    /// but leaves some of `replacements.max` for repair. Any other step waits until the cluster is free to rebalance.
     private func hasTurn(_ step: GoalStep) -> Bool {
         guard step.isUrgent else { return cluster.isFreeToRebalance }
         guard !cluster.isProposed(.rebalance, where: { $0.group == step.group }) else {
