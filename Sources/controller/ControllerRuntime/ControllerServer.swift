@@ -78,7 +78,7 @@ final class ControllerServer: LoopService {
         securityMetrics = SecurityMetrics(registry)
         let healthMetrics = HealthMetrics(registry)
 
-        // The metadata, and the core that it elects.
+        // The metadata backend, the core, and the election that activates the core.
         var hello: () -> Hello = {
             preconditionFailure(
                 "internal error: a connection was opened before the controller started")
@@ -229,7 +229,7 @@ final class ControllerServer: LoopService {
 
     // MARK: Lifecycle
 
-    /// Listens, and joins the metadata group.
+    /// Starts the RPC listener, the metadata backend, the console and the periodic timers.
     func start() throws(DatabaseError) {
         let listener = try RPCServer(
             transport: peers.transport, address: settings.rpcAddress,

@@ -3,11 +3,11 @@ import KVBase
 import ShardCore
 
 extension SimulatedFleet {
-    /// The most dangers that are reported, worst first.
+    /// The most node failures, and the most zone failures, that `dangers` reports.
     private static let dangersMax = 3
 
-    /// The worst further failures that would cost groups their majority: of single nodes or, if no single node
-    /// suffices, of pairs of nodes, followed by those of whole zones.
+    /// The additional failures that would cost the most groups their majority. It lists failures of single nodes or, if
+    /// no single node suffices, of pairs of nodes, followed by failures of whole zones.
     var dangers: [Forecast.Danger] {
         let live = model.groups.elements.compactMap {
             group -> (id: GroupID, nodes: [NodeID], spare: Int)? in
@@ -68,7 +68,7 @@ extension SimulatedFleet {
             groups: groups.map(\.rawValue))
     }
 
-    /// Returns the dangers that stop the most groups. The earlier one wins a tie.
+    /// Returns up to `dangersMax` dangers, those that make the most groups unavailable first. Ties keep their order.
     private static func worst(_ dangers: [Forecast.Danger]) -> [Forecast.Danger] {
         let order = dangers.indices.sorted {
             (dangers[$1].groups.count, $0) < (dangers[$0].groups.count, $1)

@@ -4,7 +4,8 @@
 import KVBase
 import ShardCore
 
-/// Growth factors for requests or records, in thousandths, for all tables or single ones.
+/// Factors by which a forecast scales requests or records, in thousandths (1,000 is no change), for all tables or for
+/// single ones.
 struct Growth: Hashable, Sendable {
     static let none: UInt64 = 1_000
 
@@ -21,13 +22,15 @@ struct Growth: Hashable, Sendable {
 /// An amount of requests or bytes in a shard, and how it is spread over the shard's keys.
 struct Weight: Sendable {
     var amount: UInt64 = 0
-    /// The distribution over the keys. If it is empty and `isKnown` is set, it is even across the shard's range.
+    /// The distribution of `amount` over the keys. If it is empty and `isKnown` is true, the amount is spread evenly
+    /// across the shard's range.
     var spread = KeySpread()
     var isKnown = false
 
     init() {}
 
-    /// Creates a weight. `middle` is a key that halves it, and is used if `spread` is empty.
+    /// Creates a weight. If `spread` is empty, `middle`, the key below which half of `amount` lies, gives the
+    /// distribution.
     init(_ amount: UInt64, _ spread: KeySpread, middle: Bytes?) {
         self.amount = amount
         self.spread = spread
@@ -37,7 +40,7 @@ struct Weight: Sendable {
         }
     }
 
-    /// Removes and returns the weight from `key` on.
+    /// Splits the weight at `key`: keeps the part below it, and returns the part from `key` on.
     mutating func cut(at key: Bytes) -> Weight {
         let below = spread.below(key) ?? KeySpread.whole / 2
         let above = KeySpread.whole - below
@@ -58,7 +61,7 @@ struct Weight: Sendable {
         return upper
     }
 
-    /// Absorbs the weight of the neighbour that begins at `key`.
+    /// Merges in `upper`, the weight of the adjacent shard that begins at `key`.
     mutating func join(_ upper: Weight, at key: Bytes) {
         let total = amount + upper.amount
         guard total > 0 else { return }
@@ -80,7 +83,7 @@ struct Weight: Sendable {
         UInt16(whole == 0 ? 0 : KeySpread.whole.share(min(part, whole), of: whole))
     }
 
-    /// Returns a key that roughly halves the weight, or nil if there is no known one.
+    /// Returns a key in `range` below which roughly half of `amount` lies, or nil if none is known.
     func middle(in range: KeyRange) -> Bytes? {
         guard isKnown, amount > 0 else { return nil }
         let half = KeySpread.whole / 2
@@ -100,12 +103,13 @@ struct Weight: Sendable {
 /// The simulated requests to a shard, and the data that it stores.
 struct ShardDemand: Sendable {
     var table: TableID
-    /// The requests per second. `reads` is the share of reads, in thousandths.
+    /// The requests per second, and their distribution over the keys. `reads` is the share of reads, in thousandths.
     var requests = Weight()
     var reads: UInt64 = 0
-    /// The CPU cost of the requests, which is distributed over the keys as they are.
+    /// The CPU cost of the requests. It is distributed over the keys in the same way as `requests`.
     var cost = LoadCost.zero
-    /// The key with the largest share of the requests, and that share in percent, or 0.
+    /// The key with the largest share of the requests. `hottestPercent` is that share in percent, or 0 if none is
+    /// known.
     var hottest: Bytes = []
     var hottestPercent: UInt64 = 0
     var data = Weight()
@@ -154,7 +158,7 @@ struct ShardDemand: Sendable {
     func load(of shard: Shard, _ growth: Growth) -> ShardLoad {
         let amount = growth.of(requests.amount, in: table)
         let read = amount * reads / 1_000
-        // No boundary parts a key that takes most.
+        // No split point can halve the load if one key takes most of it.
         let isParted = hottestPercent <= 50
         return ShardLoad(
             shard: shard.id, epoch: shard.epoch, reads: UInt32(clamping: read),

@@ -1,5 +1,5 @@
-// What would happen: the answer to a question. Its fields are those of `kvctl cluster whatif -o json`. Times are in milliseconds,
-// moments by the wall clock since 1970.
+// The result of a what-if simulation of a `Question`. Its fields are those of `kvctl cluster whatif -o json`. Durations
+// are in milliseconds, and times in milliseconds since 1970.
 
 import KVBase
 
@@ -10,7 +10,7 @@ public struct Forecast: Hashable, Sendable, Codable {
         public var leaders: Int
         /// The requests per second to the groups that the node leads.
         public var operations: UInt64
-        /// The size of the records in its replicas.
+        /// The total size of the records in the node's replicas.
         public var bytes: UInt64
         public var freeBytes: UInt64
         public var totalBytes: UInt64
@@ -55,7 +55,7 @@ public struct Forecast: Hashable, Sendable, Codable {
 
     /// An action that an operator can take now.
     public struct Advice: Hashable, Sendable, Codable {
-        /// The admin API call, and its arguments.
+        /// The admin verb to run: `drain`, `split` or `move`. The optional properties below are its arguments.
         public var verb: String
         public var node: String?
         public var table: String?
@@ -66,15 +66,17 @@ public struct Forecast: Hashable, Sendable, Codable {
     }
 
     public var question: Question
-    /// The time of the starting state, and the simulated time at which the forecast ended, in Unix milliseconds.
+    /// The time of the cluster state that the forecast starts from, in Unix milliseconds. `until` is the simulated time
+    /// at which it ended.
     public var madeAt: UInt64
     public var until: UInt64
-    /// Why the forecast ended earlier than requested.
+    /// A note on the limit that cut the simulation short, or nil if it ran to its end.
     public var limit: String?
     public var course: OutageTimeline
     public var outages: [Outage]
     public var events: [Event]
-    /// The number of earlier events that are left out.
+    /// The number of early decisions that are missing from `events`, because the simulated controller no longer stored
+    /// them.
     public var omitted: Int
     public var nodes: [Node]
     public var dangers: [Danger]

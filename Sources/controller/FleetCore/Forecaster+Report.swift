@@ -7,7 +7,7 @@ import ShardCore
 extension Forecaster {
     // MARK: Nodes
 
-    /// Returns each node's figures by index, with nil for nodes that are not running.
+    /// Returns each node's current load and size, by its index in the fleet, with nil for nodes that are not running.
     mutating func figures() -> [Forecast.Figures?] {
         var figures: [Forecast.Figures?] = []
         for index in fleet.nodes.indices { figures.append(fleet.model.figures(of: index)) }
@@ -46,7 +46,8 @@ extension Forecaster {
         fleet.controller.storedOperations.map(\.record).filter { !start.operations.contains($0.id) }
     }
 
-    /// Returns the events since `start`, one per operation, and the number of dropped decisions.
+    /// Returns the simulated decisions since `start` as events, with all decisions about one operation merged into one
+    /// event. `omitted` counts the early decisions that the controller no longer stores.
     func events(since start: Start) -> (events: [Forecast.Event], omitted: Int) {
         let controller = fleet.controller
         var events: [Forecast.Event] = []
@@ -86,7 +87,7 @@ extension Forecaster {
             return (one.from, to, one.group) < (other.from, otherTo, other.group)
         }
         let down = Set(all.map(\.group))
-        // For look-up only.
+        // The tables of each group that had an outage. It is only looked up, never iterated.
         var tables: [GroupID: Set<TableID>] = [:]
         for shard in fleet.controller.shards.elements where down.contains(shard.group) {
             tables[shard.group, default: []].insert(shard.table)
@@ -108,7 +109,7 @@ extension Forecaster {
             last = outage
             concerned.formUnion(tables[outage.group] ?? [])
             outages[outages.count - 1].tables = concerned.sorted().compactMap {
-                // Clients do not know one that is being restored.
+                // Clients cannot see a table that is being restored.
                 fleet.controller.tables[$0].flatMap { $0.state == .restoring ? nil : $0.name }
             }
         }

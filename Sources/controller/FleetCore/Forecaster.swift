@@ -1,4 +1,5 @@
-// Answers a question: lets the real controller decide about a simulated copy of the cluster, in fast time.
+// Computes a what-if forecast by running the real controller against a simulated copy of the cluster, in accelerated
+// time.
 
 import ControllerCore
 import KVBase
@@ -8,31 +9,35 @@ public struct Forecaster {
     /// The most controller steps in one forecast, which take about a minute to compute.
     private static let stepsMax = 4_000_000
     public static let secondsMax: UInt64 = 5 * 366 * 86_400
-    /// Without a requested duration, a forecast ends after this long without events, or longer if
-    /// rules wait longer. `openEnd` is its overall limit.
+    /// If no duration is requested, a forecast ends after at least this long without events; see `quiet`. `openEnd`
+    /// limits its total duration, and is extended for long waits of rules and for nodes that return.
     private static let quietMin = Nanoseconds.seconds(900)
     private static let openEnd = Nanoseconds.seconds(86_400)
-    /// A time step is at most the time since the last event divided by this, which bounds timing errors.
+    /// The divisor that sets the size of a time step: a step is at most the time since the last event divided by this,
+    /// or one tick if that is longer. This bounds timing errors.
     private static let precision: UInt64 = 20
-    /// The longest time step, since rules forget what they have not observed for longer.
+    /// The longest simulated time step, because rules forget a condition that they have not observed for longer than
+    /// this.
     private static let pauseMax = Nanoseconds.seconds(900)
     /// Gradual growth is applied in this many steps.
     private static let growthSteps: UInt64 = 100
-    /// The copy rate in bytes per second if none was timed, which is that of a copy under load.
+    /// The copy rate to assume if the cluster has measured none, in bytes per second. It is the rate of a copy under
+    /// load.
     private static let defaultCopyRate: UInt64 = 24 << 20
     /// Lower bounds on the assumed copy rates, in bytes per second. A lower measured rate comes from a tiny copy.
     private static let copyRateMin = (replica: UInt64(8 << 20), shard: UInt64(1 << 20))
-    /// The time from the death of a leader until the next one serves, as measured with long leases,
-    /// which is the worse case.
+    /// The assumed time from the death of a group's leader until the next leader serves. It was measured with long
+    /// leases, which is the slower case.
     private static let election = Nanoseconds.milliseconds(235)
-    /// The time until another controller becomes active.
+    /// The assumed time from the loss of the active controller until another one is active.
     private static let takeOver = Nanoseconds.milliseconds(400)
 
     private typealias Growing = (table: TableID?, percent: UInt64)
 
     let question: Question
     private let madeAt: UInt64
-    /// Whether the cluster had not timed any copy.
+    /// Whether the real cluster lacks a measured rate for replica copies or for shard copies, so that `defaultCopyRate`
+    /// is assumed.
     private let isCopyRateUnknown: Bool
     var fleet: SimulatedFleet
     /// The simulated time at which the forecast began.
@@ -45,8 +50,9 @@ public struct Forecaster {
     private var lastEventAt = Instant.origin
     private var eventCounters: [UInt64] = []
 
-    /// Computes the forecast. Throws `.invalidRequest` or `.refused` if the question does not fit
-    /// the cluster, and `.newer` if a later release wrote its metadata.
+    /// Simulates `question` on a copy of the cluster, and returns the forecast. Throws `.invalidRequest` for values
+    /// beyond the limits, `.refused` or `.tableNotFound` if the question does not fit the cluster, and `.newer` if a
+    /// later release wrote the cluster's metadata.
     public static func forecast(
         _ question: Question, about copy: ClusterCopy, _ controllers: ControllerCensus
     ) throws(DatabaseError) -> Forecast {
@@ -145,7 +151,8 @@ public struct Forecaster {
         return notes
     }
 
-    /// Applies all changes of the question at once, except for gradual growth.
+    /// Applies the question's settings, full disks, added nodes and failures to the simulated cluster at once. Growth
+    /// over a requested duration is applied later, by `grow`.
     private mutating func applyChanges(_ controllers: ControllerCensus) throws(DatabaseError) {
         for setting in question.settings {
             try fleet.ask(.configure(name: setting.name, value: setting.value))
@@ -258,7 +265,7 @@ public struct Forecaster {
     private func growth(_ changes: [Growing]) -> Growth {
         var growth = Growth()
         for change in changes {
-            // In thousandths, as far as it has come.
+            // The factor in thousandths, scaled by the share of growth steps applied so far.
             let (less, more) = (100 - min(change.percent, 100), max(change.percent, 100) - 100)
             let factor =
                 Growth.none + more * 10 * growthStep / Self.growthSteps
@@ -303,7 +310,8 @@ public struct Forecaster {
         return index
     }
 
-    /// Adds a node like the existing ones, in the zone that has the fewest.
+    /// Adds an empty node named `new-<number>`, with disks like those of a running node, to the zone with the fewest
+    /// running nodes.
     private mutating func addNode(_ number: Int) {
         let live = fleet.nodes.filter { $0.isRunning }
         guard let model = live.first(where: { !$0.isSpare }) ?? live.first else { return }
@@ -328,7 +336,7 @@ public struct Forecaster {
 /// The state of the cluster when the forecast began.
 struct Start {
     var decision: UInt64
-    /// The operations that the real cluster had begun. Its iteration order is never used.
+    /// The operations that the real cluster had already started. Its iteration order is never used.
     var operations: Set<OperationID>
     var shards: Shards
     var groups: Groups

@@ -1,11 +1,12 @@
 // Quorum tables in a forecast. They are not simulated: what a loss does to them follows from how
 // many owners are left.
 
-/// A group of quorum tables, as the controller knows it.
+/// A group that holds quorum tables: its tables and live replicas, from which a forecast computes the effect of losing
+/// nodes.
 public struct LeaderlessGroup: Codable, Hashable, Sendable {
     public struct Table: Codable, Hashable, Sendable {
         public var name: String
-        /// The read quorum and the write quorum.
+        /// The number of replicas that must answer a read. `writes` is the number that must acknowledge a write.
         public var reads: Int
         public var writes: Int
         /// Whether hint replicas count toward the quorums.
@@ -21,10 +22,11 @@ public struct LeaderlessGroup: Codable, Hashable, Sendable {
 
     public var id: UInt32
     public var tables: [Table]
-    /// The names of the live nodes that have its owners, and its hint replicas.
+    /// The names of the live nodes that hold the group's owner replicas. `substitutes` are the live nodes that hold its
+    /// hint replicas.
     public var owners: [String]
     public var substitutes: [String]
-    /// The number of owners that its tables require.
+    /// The number of owner replicas that the group should have.
     public var copies: Int
 
     public init(id: UInt32, tables: [Table], owners: [String], hintReplicas: [String], copies: Int)
@@ -48,7 +50,8 @@ public struct LeaderlessGroup: Codable, Hashable, Sendable {
 }
 
 extension Forecast {
-    /// Adds the outcome for quorum groups. `isRepaired` means that lost replicas are replaced.
+    /// Adds the outages, notes and dangers that the question's lost nodes cause for the groups of quorum tables, which
+    /// are not simulated. `isRepaired` tells whether the controller would replace lost replicas.
     mutating func add(_ groups: [LeaderlessGroup], isRepaired: Bool) {
         guard !groups.isEmpty else { return }
         notes.append("the node statistics exclude replicas of quorum tables")

@@ -11,12 +11,13 @@ public struct OutageTimeline: Hashable, Sendable, Codable {
     public var ledAfter: UInt64?
     /// Milliseconds from `missedAt` until the last replica of the lost nodes was replaced. Nil while some are not.
     public var wholeAfter: UInt64?
-    /// The number of the lost nodes' replicas that were replaced, and the number that they still have (`left`).
+    /// The number of the lost nodes' replicas that were replaced. `left` is the number of replicas still placed on
+    /// those nodes.
     public var replaced = 0
     public var left = 0
 
-    /// The timeline of the named nodes, from these decisions and operations. Leader changes are not
-    /// recorded below format version 3.
+    /// Derives the timeline of the named nodes' outage from the controller's decisions and operations. Leader changes
+    /// are not recorded below format version 3.
     init(
         of names: [String], in controller: Controller, _ decisions: [Decision],
         _ operations: [OperationRecord]

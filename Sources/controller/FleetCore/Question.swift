@@ -30,7 +30,8 @@ public struct Question: Hashable, Sendable, Codable {
 
     static let percentMax: UInt64 = 100_000
 
-    /// Names of nodes and controllers that die at once.
+    /// The names of the nodes that fail at the start of the forecast. `controllers` names the controllers that fail
+    /// with them.
     public var nodes: [String] = []
     public var controllers: [String] = []
     /// The seconds after which the lost nodes and controllers return with their data, or nil if they never do.
@@ -43,7 +44,7 @@ public struct Question: Hashable, Sendable, Codable {
     public var load: [Change] = []
     public var data: [Change] = []
     public var settings: [Setting] = []
-    /// The duration of the forecast. Nil runs it until nothing more happens.
+    /// The simulated duration, in seconds. With nil, the forecast runs until nothing more happens.
     public var seconds: UInt64?
 
     public init() {}
@@ -79,7 +80,7 @@ public struct ControllerCensus: Hashable, Sendable {
     public var live: [String]
     /// The number of controllers that must remain for one to be active.
     public var needed: Int
-    /// The quorum groups, which the simulation leaves out.
+    /// The groups of quorum tables, which are not simulated; the forecast computes their outcome separately.
     public var leaderless: [LeaderlessGroup]
 
     public init(
@@ -108,8 +109,8 @@ public struct Names {
         Set(nodes.map(\.zone)).filter { !$0.isEmpty }.sorted()
     }
 
-    /// Adds a node, a zone's nodes, or a controller to the losses. The prefix `node:`, `zone:` or
-    /// `controller:` resolves an ambiguous name.
+    /// Adds the node, the zone's nodes or the controller that `word` names to those that fail in `question`. The prefix
+    /// `node:`, `zone:` or `controller:` resolves an ambiguous name.
     public func lose(_ word: String, in question: inout Question) throws(DatabaseError) {
         let found = try find(word, kinds: ["node", "zone", "controller"])
         if found.kind == "controller" {

@@ -40,7 +40,7 @@ extension APIRequest {
         do {
             return try attempt()
         } catch DecodingError.keyNotFound where !aliases.isEmpty {
-            // Only now, so that an argument takes precedence over its alias.
+            // Aliases are tried only after a key is found missing, so that an argument takes precedence over its alias.
             decoder.keyDecodingStrategy = .custom { [aliases] path in
                 let name = path.last?.stringValue ?? ""
                 return (aliases[name] ?? name).codingKey

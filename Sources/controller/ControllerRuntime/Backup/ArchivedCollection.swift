@@ -3,9 +3,9 @@ import KVBase
 import RecordFiles
 import ValueCore
 
-/// Turns a stored collection into the entries of a key file.
+/// Converts a stored collection, step by step, into the entries of a key file (the export format for Redis keys).
 struct ArchivedCollection {
-    /// One step reads at most this many bytes of elements, and at most `CollectionWrites.chunkElementsMax` elements.
+    /// A step stops reading elements once it has this many bytes, or `CollectionWrites.chunkElementsMax` elements.
     private static let stepBytes = 256 << 10
 
     let key: Bytes
@@ -14,7 +14,7 @@ struct ArchivedCollection {
     private var groups: ArchivedGroups?
     private var parts: KeyAssembler
 
-    /// Precondition: `value.kind.isCollection`.
+    /// Prepares to read the collection at `key`, whose pages are in `store`. `value.kind.isCollection` must be true.
     init(_ value: NewValue, key: Bytes, in store: any RecordStore) throws(DatabaseError) {
         guard let contents = try CollectionContents(value, key: key, in: store),
             let type = KeyType(rawValue: "\(value.kind.typeName)")
@@ -28,7 +28,9 @@ struct ArchivedCollection {
         if case .stream(_, _, let stored) = contents { groups = try ArchivedGroups(stored) }
     }
 
-    /// Reads the next elements, and returns an entry of the key file if they complete one.
+    /// Reads the next elements, and returns an entry of the key file if they complete one, or else nil. `isAtEnd` tells
+    /// whether more remain. `withStreamCounters` also exports a stream's greatest deleted ID and count of added
+    /// entries.
     mutating func advance(withStreamCounters: Bool) throws(DatabaseError) -> KeyEntry? {
         let page = try nextPage()
         guard page.count == 0 else { return parts.add(page) }

@@ -2,7 +2,7 @@ import CollectionCore
 import KVBase
 import RecordFiles
 
-/// Turns the stored consumer groups of a stream into the parts that a key file has.
+/// Reads the stored consumer groups of a stream for a key file, splitting a large group into several `StreamGroup`s.
 struct ArchivedGroups {
     private struct OpenGroup {
         let header: StreamGroup
@@ -15,7 +15,8 @@ struct ArchivedGroups {
 
     init(_ groups: StreamGroups) throws(DatabaseError) { self.groups = try groups.all() }
 
-    /// Returns the next part of a group; nil after the last.
+    /// Returns the next consumer group, or the next part of a group that is too large for one. Nil after the last
+    /// group.
     mutating func next() throws(DatabaseError) -> StreamGroup? {
         if open == nil { open = try openNext() }
         guard let group = open.take() else { return nil }

@@ -16,12 +16,13 @@ struct ArchivedKeys {
         var database = DatabaseID.zero
         var pattern: GlobPattern
         var recoveryPoint: Sequencer
-        /// Replaces `recoveryPoint` with the points just before a flush or drop of the database.
+        /// If set, keys are read as of just before this flush or drop of the database, and not at `recoveryPoint`.
         var deletion: DeletionQuery?
         /// The recovery point was given as a time, not as a record's sequencer.
         var isTime: Bool
         var cluster: UInt64
-        /// The tables that are active now. If the backup lacks one of them, it is out of date.
+        /// The tables that are active in the cluster now. If the backup lacks one that the query needs, the backup is
+        /// out of date and the read fails.
         var liveTables: [Table]
         var includesStreamCounters = true
     }
@@ -41,7 +42,8 @@ struct ArchivedKeys {
 
     /// The size in bytes of one batch of records read from the backup, and the size at which a response is complete.
     private static let batchBytes = 256 << 10
-    /// The most bytes of collection pages in memory when they are loaded for many collections, and for a single one.
+    /// The most bytes of collection pages to hold in memory when the pages of many collections are loaded together.
+    /// `ownPagesBytesMax` is the limit for a single collection.
     private static let sharedPagesBytesMax = 64 << 20
     private static let ownPagesBytesMax = 512 << 20
 
@@ -58,14 +60,14 @@ struct ArchivedKeys {
     private var matches: ArraySlice<RecordChange> = []
     /// The tables whose names matched the pattern. They are read in full before the next record of `matches`.
     private var tables: [Scan] = []
-    /// The table that `keyspace` scans. It stays set after that scan has ended.
+    /// The table that holds the database's keys, which `keyspace` scans. It stays set after the scan has ended.
     private var keyspaceTable: Table?
     /// The collection pages in memory, which are incomplete while `pageScan` is loading them.
     private var pages: ArchivedPages?
     private var pageScan: Scan?
     /// A key range with too many collection pages to load at once.
     private var oversizedRange: KeyRange?
-    /// The collection being read, which must be finished before the next of `matches`.
+    /// The collection being read, which must be finished before the next record of `matches` is processed.
     private var collection: ArchivedCollection?
     /// The key file lines of the next response.
     private var lines: Bytes = []
@@ -135,7 +137,8 @@ struct ArchivedKeys {
         }
     }
 
-    /// Sets `points`, and returns the database's table if it had one.
+    /// Sets `points` to the recovery points to read at. Returns the table that held the database's keys at that time,
+    /// or nil if there was none.
     private mutating func resolveRecoveryPoint() throws(DatabaseError) -> Table? {
         points = RecoveryPoints(query.recoveryPoint)
         let loaded = try loadedCatalog()
@@ -160,7 +163,8 @@ struct ArchivedKeys {
             keyspace = Scan(table: table, range: Self.range(ofPrefix: prefix))
             return
         }
-        // Until its first string or inline hash, a cluster has only tables, and no claims that list them.
+        // Until its first string or inline hash, a cluster has only tables, and no keyspace records that list their
+        // names.
         let (pattern, database) = (query.pattern, query.database)
         func isWanted(_ table: Table) -> Bool {
             let key = Bytes(table.name.utf8)
@@ -220,7 +224,8 @@ struct ArchivedKeys {
 
     private mutating func follow(_ claim: TableID, named name: String) throws(DatabaseError) {
         let catalog = try loadedCatalog()
-        // Claims lag behind a swap. Any other mismatch means that the catalog is out of date.
+        // A claim, the keyspace record that reserves a table's name, lags behind a swap of tables. Any other mismatch
+        // means that the catalog is out of date.
         if let table = catalog.tables.first(where: { $0.name == name }),
             table.id == claim || table.renamedAt != 0
         {
@@ -259,8 +264,8 @@ struct ArchivedKeys {
         KeyLine.append(KeyEntry(key: key, .table(fields), hasMore: !hasEnded), to: &lines)
     }
 
-    /// Decodes the record's value for `body`. Throws `.refused`, which is not retried, because a retry would skip the
-    /// invalid record.
+    /// Decodes the record's value and passes it to `body`. Any error is rethrown as `.refused`, which callers do not
+    /// retry, because a retry would skip the invalid record.
     private static func withValue<Result>(
         of record: RecordChange, _ body: (StoredValue) throws(DatabaseError) -> Result
     ) throws(DatabaseError) -> Result {
@@ -288,7 +293,8 @@ struct ArchivedKeys {
         if owner != 0 {
             let shared = ArchivedPages(of: nil, key: key, in: keyspaceTable.partitioning, at: time)
             guard let pages, pages.range == store.range || pages.range == shared.range else {
-                // Each scan looks through all recent changes, so from the second collection on, one serves many.
+                // Each scan looks through all recent changes, so from the second collection on, one scan loads the
+                // pages of many.
                 let next = pages == nil || oversizedRange == shared.range ? store : shared
                 (pages, pageScan) = (next, Scan(table: keyspaceTable, range: next.range))
                 return

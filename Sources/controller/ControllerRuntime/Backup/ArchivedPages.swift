@@ -39,8 +39,8 @@ final class ArchivedPages: RecordStore {
         now = time
     }
 
-    /// Adds a record if it is a page, and ignores others, such as scripts. `key` excludes the prefix of its virtual
-    /// range.
+    /// Adds the record if it is a collection page, and ignores other records, such as scripts. `key` must not include
+    /// the virtual range prefix.
     func add(_ value: StoredValue, key: Bytes) {
         guard value.kind == .page, let page = key.withUnsafeBytes({ ReservedKey.parsePage($0) })
         else { return }

@@ -25,7 +25,8 @@ final class JobProgress: Sendable {
     func stop() { state.withLock { $0.isStopped = true } }
 }
 
-/// Holds the newest jobs and their results. Confined to the event loop thread.
+/// Holds the progress and results of the most recent backup jobs, such as planning a restore, for clients to poll.
+/// Confined to the event loop thread.
 final class BackupJobs {
     private struct Job {
         var id: UInt64

@@ -11,15 +11,16 @@ import Synchronization
 import SystemdSupport
 import Threads
 
-/// Writes the metadata backup. The loop feeds it events while the controller is active, and it asks the loop for a
-/// watch and for snapshots.
+/// Writes the metadata backup on its own thread. While the controller is active, the event loop feeds it metadata
+/// changes, and it asks the loop to start a metadata watch and to supply snapshots.
 final class BackupService: Sendable {
-    /// A message from the thread to the loop. `session` is the number that `begin` returned.
+    /// A message from the backup thread to the event loop. `session` is the number that `begin` returned.
     enum Request: Sendable {
-        /// Requests the events from this revision on, or, if it is nil, only those after the next snapshot.
+        /// Asks the loop to watch the metadata for changes from revision `from` on. If `from` is nil, only the changes
+        /// after the next snapshot are needed.
         case watch(session: UInt64, from: Revision?)
         case snapshot(session: UInt64)
-        /// The work that `force` requested has ended.
+        /// Reports that the backup requested with `force(job:)` has ended. The error is nil on success.
         case forced(job: UInt64, DatabaseError?)
     }
 
@@ -45,10 +46,10 @@ final class BackupService: Sendable {
         /// The ID of the cluster to back up, or nil on a standby.
         var cluster: UInt64?
         var events: [BackupEvent] = []
-        /// When the first of the events arrived.
+        /// When the oldest unread event arrived; nil if none has.
         var since: Instant?
         var changeCount = 0
-        /// Events before this revision were dropped since the thread last read the inbox.
+        /// If set, events before this revision were dropped since the backup thread last read the inbox.
         var lostBefore: Revision?
         /// The last events of the previous session, which the thread had not read when that session ended.
         var rest: (session: UInt64, events: [BackupEvent]) = (0, [])
@@ -58,7 +59,8 @@ final class BackupService: Sendable {
         var isClosing = false
     }
 
-    /// If more changes wait for the thread, they are dropped and a snapshot closes the gap.
+    /// The most metadata changes that may wait for the backup thread. Beyond that they are dropped, and a snapshot
+    /// closes the gap.
     private static let changesMax = 100_000
     /// A change waits this long to be batched with others, which leaves time to store it within the recovery point
     /// objective of 1 s.
@@ -73,7 +75,8 @@ final class BackupService: Sendable {
 
     let archive: BackupArchive
     var destination: any ObjectStore { archive.destination }
-    /// Whether the backup is encrypted and waits for format version 6. Until then it stores nothing, not plaintext.
+    /// Whether the backup must be encrypted and the cluster has not reached format version 6, which that requires.
+    /// While true, nothing is stored, not even as plaintext.
     private let awaitsFormat: Atomic<Bool>
     private let wanted: Mutex<BackupSettings>
     private let log: ComponentLog
@@ -85,7 +88,7 @@ final class BackupService: Sendable {
     private let storing = Mutex<BackupProgress?>(nil)
     private let thread: Mutex<NamedThread?> = Mutex(nil)
 
-    /// `receive` is called on the loop's thread.
+    /// Starts the backup thread. `receive` handles its requests, on the event loop thread.
     init(
         to destination: any ObjectStore, keys: ArchiveKeys = .none, settings: BackupSettings,
         loop: EventLoop,
@@ -108,7 +111,7 @@ final class BackupService: Sendable {
     /// The progress of the snapshot that is being stored, or nil if none is.
     var progress: BackupProgress? { storing.withLock { $0 } }
 
-    /// The backup's intervals. A change takes effect with the thread's next action.
+    /// The backup's snapshot interval and retention period. A change takes effect when the backup thread next wakes.
     var settings: BackupSettings {
         get { wanted.withLock { $0 } }
         set { wanted.withLock { $0 = newValue } }
@@ -131,7 +134,8 @@ final class BackupService: Sendable {
         }
     }
 
-    /// Ends the session. Pending events are still stored, if the first attempt succeeds.
+    /// Ends the session when this controller stops being active. The thread makes at most one attempt to store the
+    /// pending events.
     func end() {
         metrics.enabled.isOn = false
         send { inbox in
@@ -155,7 +159,8 @@ final class BackupService: Sendable {
         }
     }
 
-    /// Reports that the events before `revision` are no longer available.
+    /// Discards the queued events, and tells the backup thread that the events before `revision` are no longer
+    /// available, so that it needs a snapshot.
     func loseEvents(before revision: Revision) {
         send { inbox in
             inbox.events = []
@@ -164,7 +169,7 @@ final class BackupService: Sendable {
         }
     }
 
-    /// Reports that this cluster cannot continue the backup, and why.
+    /// Makes the backup fail with `error` for the rest of the session, because this cluster cannot continue it.
     func refuse(_ error: DatabaseError) { send { $0.refusal = error } }
 
     /// Responds to a request for a snapshot. `make` is called on the backup's thread.
@@ -172,7 +177,8 @@ final class BackupService: Sendable {
         send { $0.snapshot = make }
     }
 
-    /// Stores all pending events and a snapshot now. A `.forced` message reports the result.
+    /// Asks the backup thread to store all pending events and a snapshot now. A `.forced` message with the same `job`
+    /// reports the result.
     func force(job: UInt64) { send { $0.forced.append(job) } }
 
     func close() {
@@ -216,13 +222,13 @@ final class BackupService: Sendable {
         var lastSuccess: UInt64 = 0
         var problem: String?
         var failures: UInt64 = 0
-        /// The bytes that have already been added to the metrics.
+        /// The part of the writer's byte count that has already been added to the metrics.
         var bytes: UInt64 = 0
         var objects: UInt64 = 0
     }
 
-    /// Milliseconds since 1970, used only to date what is stored. Schedules use the monotonic clock, or the backup
-    /// would stall after the wall clock was set back.
+    /// The time in milliseconds since 1970, which dates stored objects and so determines their age. Retries, batching
+    /// and checks use the monotonic clock, or the backup would stall after the wall clock was set back.
     private static var wallClock: UInt64 { EventLoop.wallClockNanoseconds() / 1_000_000 }
 
     private func run() {

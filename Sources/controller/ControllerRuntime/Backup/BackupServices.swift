@@ -80,7 +80,8 @@ struct BackupServices {
 
     // MARK: Maintenance
 
-    /// Starts a maintenance round of the data backup if one is due. Called twice a second.
+    /// Starts a maintenance round of the data backup if this controller is active and one is due, and updates the data
+    /// backup's metrics. Called twice a second.
     func maintainData(_ sessions: SessionTable) {
         guard let data, let controller = core.controller, controller.isActive else { return }
         data.maintain(

@@ -2,8 +2,8 @@ import ControllerCore
 import EventLoop
 import KVBase
 
-/// Runs verifications serially on their own queue, so that a long one delays no listing. It keeps the progress and
-/// result of the newest one. Confined to the event loop thread.
+/// Runs backup verifications one at a time on their own queue, so that a long verification does not delay other backup
+/// requests. It keeps the progress and result of the newest verification. Confined to the event loop thread.
 final class BackupVerifications<View: Encodable & Sendable> {
     typealias Found = (view: View, outcome: Result<String, DatabaseError>)
 
@@ -37,7 +37,8 @@ final class BackupVerifications<View: Encodable & Sendable> {
             case .success(let found):
                 record(found.view)
                 if operation == id { result = found.view }
-            // It was cancelled, or the next active controller, which may be this one, requests it again.
+            // `.notLeader` means that the verification was cancelled, or that the next active controller, which may be
+            // this one, will request it again.
             case .failure(let error): guard error.code != .notLeader else { return }
             }
             ended(found.flatMap(\.outcome))

@@ -14,12 +14,13 @@ import ShardCore
 
 /// Runs the maintenance rounds of the data backup, and holds its state. Confined to the event loop thread.
 final class DataBackupManager {
-    /// The usual time between two maintenance rounds. A new or dropped table, for example, starts one earlier.
+    /// The usual time between two maintenance rounds. Events such as a new or dropped table start a round earlier.
     static let interval = Nanoseconds.seconds(300)
-    /// The time between two rounds while an operator waits for the first copies of a table.
+    /// The time between two maintenance rounds while an operator's request waits for a new table's data to reach the
+    /// backup.
     private static let arrivalInterval = Nanoseconds.seconds(1)
     /// How soon a maintenance round runs after a group reports a gap in its backed-up log. By then the entries after
-    /// the gap are stored, so that the gap shows as a hole in the backup.
+    /// the gap are stored, so that the round finds the affected key ranges as `BackupHole`s.
     private static let gapDelay = Nanoseconds.seconds(15)
     private static let retryInterval = Nanoseconds.seconds(15)
 
@@ -30,29 +31,33 @@ final class DataBackupManager {
     let verifications: BackupVerifications<DataVerificationView>
     private let upkeep: BackgroundJobs
     let metrics: DataBackupMetrics
-    /// The planned restores by job, so that exactly the plan that was shown is started.
+    /// The restore plans and when each was made, by job ID. They are kept so that a restore runs exactly the plan that
+    /// the operator saw.
     private var plans: [UInt64: (at: Instant, requests: [RestoreRequest])] = [:]
 
     private(set) var summary: DataBackupSummary?
     private(set) var problem: String?
-    /// The time of the last round before the destination was found empty, in milliseconds since 1970; nil if nothing is
-    /// missing.
+    /// If the backup destination was found emptied, the time of the last maintenance round before that, in milliseconds
+    /// since 1970. Nil if there is no such loss to report.
     private(set) var emptiedAfter: UInt64?
     private var tables: [Table] = []
-    /// When each table was first seen, since nothing of a new table may be stored yet.
+    /// When this controller first saw each active table. A recently seen table may have nothing in the backup yet,
+    /// which is not treated as a loss.
     private var tablesSeen: [TableID: Instant] = [:]
     private var isTorn = false
     private var gaps: [LogIndex] = []
-    /// The gaps in each group's backed-up log that do no harm: they were already reported when a maintenance round that
-    /// an operator requested last found every table restorable.
+    /// The gaps in each group's backed-up log that are known to be harmless, because every table was restorable despite
+    /// them in an operator-requested maintenance round.
     private(set) var harmlessGaps: [GroupID: LogIndex] = [:]
     private var nextAt = Instant.origin
     private var isRunning = false
     /// Whether the running round began before this controller last became a standby, so that its result is ignored.
     private var isOutdated = false
-    /// The operations that wait for a catalogue. `since` is the start of their first round, or nil before it.
+    /// The operations that wait for a maintenance round to store the backup's catalogue. `since` is when the
+    /// operation's first round started, or nil if none has yet.
     private var waiting: [(operation: OperationID, since: Instant?)] = []
-    /// The last entry that each group had uploaded, as reported at an earlier round.
+    /// The last log index that each group had reported as uploaded at the time `at`. A later round checks that those
+    /// entries are visible in the backup.
     private var storedBefore: (at: Instant, groups: [GroupID: LogIndex])?
 
     init(_ destination: DataBackupDestination, metrics: DataBackupMetrics, _ loop: EventLoop) {
@@ -73,7 +78,8 @@ final class DataBackupManager {
         upkeep.close()
     }
 
-    /// Forgets everything, because another controller may change the backup before this one is active again.
+    /// Stops verifications and key reads, and forgets all state, when this controller becomes a standby. Another
+    /// controller may change the backup before this one is active again.
     func standDown() {
         verifications.stop()
         keyReads.endAll()
@@ -98,7 +104,8 @@ final class DataBackupManager {
 
     private static let planTime = Nanoseconds.seconds(600)
 
-    /// Changes the catalogue on the same queue as the rounds, so that neither undoes the other's write.
+    /// Runs `work`, which may change the backup's catalogue, on the background queue of the maintenance rounds, so that
+    /// neither undoes the other's write.
     func change<Value: Sendable>(
         _ name: String, _ work: @escaping @Sendable () throws(DatabaseError) -> Value,
         _ completion: @escaping (Result<Value, DatabaseError>) -> Void
@@ -110,7 +117,8 @@ final class DataBackupManager {
     /// shard would read all of them.
     static let foldBytesMin: UInt64 = 256 << 20
 
-    /// Stores a catalogue as soon as possible, and then reports the end of the operation.
+    /// Requests a maintenance round, which stores the backup's catalogue, as soon as possible. The `ended` callback of
+    /// `maintain` then reports the result for `operation`.
     func storeCatalogue(for operation: OperationID) {
         waiting.append((operation, nil))
         nextAt = .origin
@@ -201,7 +209,8 @@ final class DataBackupManager {
         }
     }
 
-    /// The result of an operation that waits until everything is stored.
+    /// The result for operations that waited for a maintenance round: a failure if any table cannot be restored to its
+    /// current state, and otherwise a success message.
     private var outcome: Result<String, DatabaseError> {
         let lacking = Set((summary?.holes ?? []).map(\.table))
         guard let table = tables.first(where: { lacking.contains($0.id) }) else {
@@ -216,8 +225,8 @@ final class DataBackupManager {
                     + "completes: see kvctl backup status --scope data"))
     }
 
-    /// Records that the destination was found emptied. The warning lasts a day, unless the earlier recovery points
-    /// reappear, as when a mount was missing.
+    /// Updates `emptiedAfter` from a round's summary. It is set if the catalogue has vanished from the destination, and
+    /// cleared after a day or when the earlier recovery points reappear, as when a mount was missing.
     private func recordEmptying(_ found: DataBackupSummary) {
         if let last = summary, last.oldest != 0, !found.hadCatalogue {
             emptiedAfter = emptiedAfter ?? last.at
@@ -230,8 +239,8 @@ final class DataBackupManager {
         }
     }
 
-    /// Returns the last log entry that each group reports as uploaded. It omits lost replicas, whose uploads may be
-    /// gone.
+    /// Returns the last log index that each group reports as uploaded. It omits inactive groups and the quorum replicas
+    /// that other replicas cover for, whose uploads may be gone.
     private static func stored(as controller: Controller) -> [GroupID: LogIndex] {
         var stored: [GroupID: LogIndex] = [:]
         for backup in controller.dataBackup.elements
@@ -257,8 +266,8 @@ final class DataBackupManager {
         return before.groups.filter { stored[$0.key] ?? .none > $0.value }
     }
 
-    /// Waits until the archive shows what the nodes report as stored. Throws otherwise, because each machine may have
-    /// its own directory of that name.
+    /// Blocks until the archive contains each group's log up to its index in `stored`. Throws after
+    /// `mountCacheTimeout`: the destination may then be a local directory on each machine, and not a shared one.
     private static func expect(
         _ stored: [GroupID: LogIndex], in archive: DataArchive
     ) throws(DatabaseError) {
@@ -279,8 +288,13 @@ final class DataBackupManager {
     /// A network file system may show stale content for this long.
     private static let mountCacheTimeout = Nanoseconds.seconds(40)
 
-    /// Merges changes, deletes expired objects and summarizes the backup. `streams` are those that quorum tables
-    /// require, and `stored` is what nodes report to have uploaded.
+    /// Runs one maintenance round: merges change objects, deletes expired objects, stores the catalogue and summarizes
+    /// the backup.
+    ///
+    /// - `keep`: the retention period in nanoseconds.
+    /// - `inUse`: the oldest recovery point that a restore or read still needs.
+    /// - `streams`: the backup streams of quorum tables' replicas, with the key ranges that each must contain.
+    /// - `stored`: the log index that each group reports as uploaded.
     static func runRound(
         _ archive: DataArchive, _ present: [Table], _ clocks: RetentionClocks, keep: UInt64,
         inUse: Sequencer?, streams: [(stream: TableID, range: KeyRange)] = [],
@@ -368,7 +382,7 @@ final class DataBackupManager {
     private static let foldAfter: UInt64 = 600_000_000_000
     /// The time within which the log entry that creates a table reaches the backup.
     private static let firstStoreTime = Nanoseconds.seconds(30)
-    /// The longest delay of a watermark, in nanoseconds. Idle groups log one each minute, and it takes time to be
-    /// uploaded.
+    /// The longest time until a watermark, which shows up to when a group's backup is complete, reaches the backup, in
+    /// nanoseconds. Idle groups log one each minute, and it takes time to be uploaded.
     private static let markTime: UInt64 = 120_000_000_000
 }

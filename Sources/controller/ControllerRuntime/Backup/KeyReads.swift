@@ -8,8 +8,8 @@ import ReplicationCore
 import ShardCore
 import Synchronization
 
-/// Open reads of Redis keys from the data backup, one per connection. It reads one page ahead of each client, on a
-/// background thread, and is itself confined to the event loop thread.
+/// Tracks the open reads of Redis keys from the data backup, one per connection. It reads one page ahead of each client
+/// on a background thread, and is itself confined to the event loop thread.
 final class KeyReads {
     typealias Filter = @Sendable (Bytes) -> Bool
 
@@ -28,7 +28,7 @@ final class KeyReads {
 
     init(_ loop: EventLoop) { threads = BackgroundJobs(loop) }
 
-    /// Recovery points that retention must keep.
+    /// The recovery points of the open reads, which backup retention must not delete.
     var recoveryPoints: [Sequencer] { reads.values.map(\.recoveryPoint) }
 
     /// Opens a read of keys from the backup, replacing the connection's previous one. Call the returned function to
@@ -56,7 +56,9 @@ final class KeyReads {
         }
     }
 
-    /// Delivers the connection's next page, and starts reading the one after it with the filter for its database.
+    /// Returns the connection's next page of keys, or an empty page if it is not ready yet. It then starts reading the
+    /// following page, with the permission check that `filter` returns, or ends the read after the last page or an
+    /// error.
     func popPage(
         for connection: ConnectionID, filter: (DatabaseID) -> Filter
     ) throws(DatabaseError) -> KeyPageView {
@@ -101,7 +103,8 @@ final class KeyReads {
     }
 
     private final class Worker: Sendable {
-        /// How often a failing read is attempted. Each retry reloads the catalog.
+        /// The most consecutive attempts of a read that fails with an error other than `.unavailable` or `.refused`.
+        /// Each retry reloads the catalog.
         private static let attemptsMax = 8
 
         private let keys: Mutex<ArchivedKeys?>

@@ -20,7 +20,7 @@ final class MetadataBackupManager {
     private let core: CoreDriver
     private let sharedDestination: String?
     private let isMigrating: () -> Bool
-    /// The service's session; 0 on a standby.
+    /// The session number that `BackupService.begin` returned; 0 on a standby.
     private var session: UInt64 = 0
     private var watch: WatchID?
 
@@ -77,7 +77,7 @@ final class MetadataBackupManager {
             startWatch(from: from)
         case .snapshot(let session):
             guard session == self.session, let state = core.backend.state else { return }
-            // A copy shares its memory: the records are gathered on the backup's thread.
+            // Copying `state` is cheap, since it shares its memory. The records are gathered on the backup's thread.
             service.supply {
                 MetadataSnapshot(revision: state.revision, records: state.range(prefix: []))
             }
@@ -165,7 +165,8 @@ final class MetadataBackupManager {
         return "the backup in \(service.destination.description) fails: \(problem)"
     }
 
-    /// Returns why the backup still lacks a revision below `revision`, or nil once it has them all.
+    /// Returns nil if the backup contains every revision below `revision`, and otherwise a message that says why it
+    /// does not.
     func obstacle(before revision: Revision) -> String? {
 
         let held = service.status.writer.revision

@@ -4,7 +4,8 @@ import KVBase
 import ShardCore
 
 extension BackupHole {
-    /// Limits the renewals per round, because the event loop looks up the shards of each.
+    /// The most key ranges that one maintenance round selects for a new full copy. It is limited because the event loop
+    /// looks up the shards of each range.
     private static let renewalsMax = 256
 
     /// Returns the key ranges most overdue for a new full copy, which lets deleted records expire from the backup.

@@ -37,9 +37,11 @@ struct RecoveryPointParser {
         return sequencer
     }
 
-    /// As `pastSequencer`, but also accepts `before-flush` and `before-drop`, alone or followed by a colon and an upper
-    /// bound. For those, `point` is the present or that bound. `live`: the table that has the wanted name now.
-    /// The caller adds the commit positions to `deletion`.
+    /// Parses like `pastSequencer`, but also accepts `before-flush` and `before-drop`, optionally followed by a colon
+    /// and an upper bound. For those, `point` is the earlier of now and the bound, and `deletion` is the query that
+    /// finds the flush or drop; the caller must add the commit positions to it.
+    ///
+    /// `live` is the table that currently has the requested name, if any.
     func recoveryPoint(
         _ text: String, live: TableID?
     ) throws(DatabaseError) -> (point: Sequencer, deletion: DeletionQuery?) {

@@ -1,4 +1,4 @@
-// Reads from a backup what a `SitePlan` is made from.
+// Builds a `SitePlan`, the plan to restore a lost cluster, by reading its backup.
 
 import BackupCore
 import ControllerCore
@@ -11,7 +11,7 @@ import ShardCore
 
 extension SitePlan {
     struct Options: Sendable {
-        /// The cluster to restore. Nil selects the only other cluster in the source backup.
+        /// The ID of the cluster to restore. Nil selects the only cluster in the source backup other than `ownCluster`.
         var cluster: UInt64?
         var ownCluster: UInt64
         /// The point to restore. Nil selects the latest recovery point of each key range.
@@ -60,7 +60,7 @@ extension SitePlan {
         if let limit = options.replicasMax { limitReplicas(to: limit) }
     }
 
-    /// Predicts which collections the nodes will find incomplete when they skip the backup's gaps.
+    /// Adds to the plan's report the collections that will be incomplete if the restore skips the gaps in the backup.
     private mutating func findIncompleteCollections(
         in archive: DataArchive, _ known: Archive, _ poll: () throws(DatabaseError) -> Void
     ) throws(DatabaseError) {

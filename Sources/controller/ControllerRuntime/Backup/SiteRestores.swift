@@ -10,8 +10,8 @@ import SecurityCore
 import ShardCore
 import Trust
 
-/// Plans restores of lost clusters, and holds the plans until they are started. It works without a backup destination
-/// for this cluster, and is confined to the event loop thread.
+/// Plans restores of lost clusters, and holds the plans until they expire. It works even if this cluster has no backup
+/// destination of its own. Confined to the event loop thread.
 final class SiteRestores {
     private struct Planned {
         var requests: [RestoreRequest]
@@ -29,7 +29,7 @@ final class SiteRestores {
     private let keyring: Keyring
     /// This cluster's own data backup, if it has one.
     private let destination: DataBackupDestination?
-    /// All jobs that `data-backup.job` polls.
+    /// The jobs that clients poll with `data-backup.job`, shared with the `DataBackupManager` if there is one.
     private let jobs: BackupJobs
     private var threads: BackgroundJobs?
     /// The running planning jobs by job ID, which is also the key of `plans`.
@@ -48,7 +48,8 @@ final class SiteRestores {
         threads?.close()
     }
 
-    /// Discards unused plans, because they hold secrets. Called twice a second.
+    /// Discards plans that were unused for `planLifetime`, because they hold secrets. On a standby it discards all
+    /// plans and stops the planning jobs. Called twice a second.
     func expire() {
         let (now, isActive) = (core.loop.now, core.controller?.isActive == true)
         plans = plans.filter { isActive && now - $0.value.usedAt < Self.planLifetime }
@@ -111,7 +112,8 @@ final class SiteRestores {
         call.succeed(NothingView())
     }
 
-    /// Responds with a job's state. Any viewer can poll any job, but only admins see the keys of a lost cluster.
+    /// Responds with a job's state. Any viewer can poll any job, but the keys of incomplete collections in a cluster
+    /// restore plan are shown only to admins.
     func showJob(_ call: APICall<API.ShowDataBackupJob>) throws(DatabaseError) {
         var view = try jobs.view(call.request.job)
         if !isAdmin(call.caller.principal), var fields = view.result?.fields,
@@ -122,7 +124,8 @@ final class SiteRestores {
         call.succeed(view)
     }
 
-    /// Returns the restore requests that the job planned, or nil unless it planned a site restore.
+    /// Returns the restore requests that `job` planned, and extends the plan's lifetime. Nil if there is no cluster
+    /// restore plan for that job. Throws if the plan requires an admin and `caller` is not one.
     func requests(of job: UInt64, for caller: Principal) throws(DatabaseError) -> [RestoreRequest]?
     {
         guard let plan = plans[job] else { return nil }
@@ -245,7 +248,7 @@ final class SiteRestores {
         for (table, collection) in plan.incompleteCollections where bytes < listedKeyBytesMax {
             let key = KeyText.text(collection.key)
             keys.append(.init(table: table, key: key, state: collection.state.rawValue))
-            // With the other fields in JSON.
+            // The 48 bytes allow for the entry's other JSON fields.
             bytes += key.utf8.count + 48
         }
         return keys.isEmpty ? nil : keys
@@ -270,7 +273,7 @@ final class SiteRestores {
         if arguments.replaceKeys == true,
             let index = requests.firstIndex(where: { $0.name == Table.keyspace })
         {
-            // First, so that little time passes after the caller has found it empty.
+            // The keyspace is restored first, so that little time passes after the caller has found it empty.
             requests.insert(requests.remove(at: index), at: 0)
             let active = controller.tables.elements.filter { $0.state == .active }
             requests[0].replaces = active.first { $0.name == Table.keyspace }?.id

@@ -10,7 +10,8 @@ import SecurityCore
 import ShardCore
 import Trust
 
-/// Plans restores of single tables from this cluster's backup, and starts these plans and those of `SiteRestores`.
+/// Plans restores of single tables from this cluster's backup. It also starts the planned restores, including the
+/// whole-cluster restores that `SiteRestores` plans.
 final class TableRestores {
 
     private let context: AdminContext
@@ -66,7 +67,7 @@ final class TableRestores {
         let (id, progress) = try backup.jobs.add(call.context.verb)
         let isDry = call.context.isDry
         let isTime = Sequencer(arguments.at) == nil
-        // Names tables that are newer than the catalog.
+        // The live tables supply the names of tables that are newer than the backup's catalog.
         let live = MetadataTables(Array(controller.tables.elements), nextID: .none, asOf: .highest)
         func plan(_ inquiry: RestoreInquiry) {
             startPlanning(
@@ -149,7 +150,8 @@ final class TableRestores {
             })
     }
 
-    /// Runs `work`, and retries it while the writes that it needs have not reached the backup yet.
+    /// Runs `work` on a background thread. Until `deadline`, it retries every 500 ms while `work` fails with
+    /// `.unavailable`, which means that the writes it needs have not reached the backup yet.
     private func runPlanning(
         until deadline: Instant,
         _ work: @escaping @Sendable () throws(DatabaseError) -> RestoreRequest,
@@ -182,7 +184,8 @@ final class TableRestores {
         return try inquiry.plan(in: known)
     }
 
-    /// Starts exactly the plan that the operator saw.
+    /// Starts restoring one table from the stored plan of the job that the call names, so that exactly the plan that
+    /// the operator saw is run.
     func restoreTable(_ call: APICall<API.RestoreTable>) throws(DatabaseError) {
         let job = call.request.job
         let plans =

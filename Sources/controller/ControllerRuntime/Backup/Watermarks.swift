@@ -12,16 +12,17 @@ final class Watermarks {
     /// The clock skew that a recovery point tolerates, in nanoseconds.
     static let clockDifferenceMax: UInt64 = 2_000_000_000
     private static let pollInterval = Nanoseconds.milliseconds(50)
-    /// How long to wait for groups that do not hold the table. They matter only if it has just moved away from them.
+    /// How long `awaitCommitPositions` waits for groups that have no shard of the table. They matter only if a shard
+    /// has just moved away from them.
     private static let otherGroupsTimeout = Nanoseconds.seconds(2)
 
     private let core: CoreDriver
 
     init(core: CoreDriver) { self.core = core }
 
-    /// Makes idle groups log a watermark, so that the backup reaches the present. `repeatedly` asks again for 7 s, as a
-    /// restore to before a flush or drop needs: a group may have no leader yet, or one whose clock has not reached the
-    /// time of another group's flush.
+    /// Makes idle groups log a watermark, an entry that shows their backup to be complete up to the present.
+    /// `repeatedly` asks again over 7 s, which a restore to before a flush or drop needs: a group may have no leader
+    /// yet, or a leader whose clock has not reached the time of another group's flush.
     func request(repeatedly: Bool) {
         core.step(.markLogs)
         guard repeatedly else { return }

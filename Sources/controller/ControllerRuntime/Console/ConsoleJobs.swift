@@ -1,8 +1,9 @@
 import EventLoop
 import KVBase
 
-/// A bounded queue of work for browsers, which runs serially off the loop. It is never closed, so that a daemon that
-/// hangs cannot delay a shutdown. Each family of verbs has its own, so that such a daemon delays only that family.
+/// A bounded queue of work for the web console, which runs serially off the event loop. It is never closed, so that a
+/// job waiting for a hung daemon cannot delay a shutdown. Each family of verbs has its own queue, so that a hung daemon
+/// delays only that family.
 final class ConsoleJobs {
     private static let waitingMax = 8
 

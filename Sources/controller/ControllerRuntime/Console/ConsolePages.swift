@@ -9,7 +9,7 @@ import Synchronization
 struct ConsoleRequest: Sendable {
     var request: AdminHTTP.AdminRequest
     var reply: AdminReply
-    /// The call, for a request below /api/v1. Nil for a request of the console.
+    /// The resolved API call if the path is below /api/v1; nil for a request from the web console.
     var route: APIRoute?
 }
 
@@ -41,8 +41,9 @@ final class ConsolePages: Sendable {
     /// The data for the page that a standby serves in place of the console.
     private let standby = Mutex(StandbySnapshot())
 
-    /// Registers the console and the HTTP API with the admin server, which must not have started. `hosts` are the names
-    /// of this controller. `isActive` reflects a takeover sooner than the published snapshot does.
+    /// Registers the console and the HTTP API with the admin server, which must not have started. `hosts` are this
+    /// controller's host names, against which requests are checked. `isActive` tells whether this controller is active,
+    /// and reflects a takeover sooner than the published `StandbySnapshot` does.
     func add(to daemon: DaemonContext, hosts: [String], isActive: @escaping @Sendable () -> Bool) {
         daemon.addPage("/console") { [self] request in
             (isActive() ? nil : elsewhere(request)) ?? .console(at: "console/")
@@ -116,7 +117,7 @@ final class ConsolePages: Sendable {
 }
 
 extension AdminResponse {
-    /// Encodes an error as the admin protocol does.
+    /// Returns an HTTP response with `error` in the JSON format of the admin protocol.
     static func failure(
         _ error: DatabaseError, status: Int = 200, activeController: String = ""
     ) -> AdminResponse {

@@ -9,9 +9,10 @@ import SecurityCore
 import Trust
 import WireProtocol
 
-/// The event loop side of the web console. It handles logins, and runs the same admin calls for pages as for kvctl.
+/// The event loop side of the web console. It handles logins, and runs the browser's requests through the same admin
+/// calls that kvctl uses.
 final class ConsoleService {
-    /// The timeout of an HTTP call, which is longer than any verb takes.
+    /// How long an HTTP call may wait before it fails with an unknown outcome. It is longer than any verb takes.
     private static let timeout = Nanoseconds.seconds(150)
 
     private let core: CoreDriver
@@ -24,7 +25,7 @@ final class ConsoleService {
     private let pages: ControllerPages
     private let gateway: APIGateway
     private var tickets = ConsoleTickets()
-    /// When this controller last knew of an active one, including itself.
+    /// When this controller last knew of an active controller, which may be itself; nil if it never has.
     private var activeSeenAt: Instant?
 
     init(
@@ -56,7 +57,8 @@ final class ConsoleService {
             })
     }
 
-    /// Called twice a second. Updates where a standby redirects browsers, and fails HTTP calls that will get no response.
+    /// Publishes the `StandbySnapshot`, which tells a standby where to redirect browsers. Also fails the pending HTTP
+    /// calls that have timed out, or all of them if this controller is not active. Called twice a second.
     func maintain() {
         pages.console.publish(standbySnapshot())
         for call in sessions.httpCalls.values
@@ -100,7 +102,8 @@ final class ConsoleService {
         }
     }
 
-    /// Returns the authenticated or anonymous caller. Nil if the caller is anonymous and authentication is required.
+    /// Returns the user of the request's valid session cookie. Without one, returns `.anonymous`, or nil if
+    /// authentication is required.
     private func speaker(_ request: AdminHTTP.AdminRequest, of cluster: UInt64) -> RemotePeer? {
         let state = keyring.state
         if let holder = ticketHolder(request, of: cluster),
@@ -203,7 +206,7 @@ final class ConsoleService {
     }
 }
 
-/// The identity of a console session.
+/// The response that tells the web console who is logged in, and whether a login is possible.
 struct ConsoleSessionView: Encodable {
     var controller: String
     var version: String

@@ -2,9 +2,10 @@ import Cryptography
 import KVBase
 import SecurityCore
 
-/// The session cookies of the console. Only the process that issued one can verify it.
+/// Issues and verifies tickets, the signed session cookies of the web console. A ticket is valid only in the process
+/// that issued it.
 struct ConsoleTickets {
-    /// A ticket lasts as long as a certificate from `kvctl user login`.
+    /// The lifetime of a ticket, the same as for a certificate from `kvctl user login`.
     private static let seconds: UInt64 = 12 * 3_600
     /// How many milliseconds in the future a ticket's issue time may be, in case the clock was set back. A ticket dated
     /// further ahead is refused, because it would outlast a revocation.
@@ -17,8 +18,9 @@ struct ConsoleTickets {
     /// The issue times of the tickets that were logged out, by user and in ascending order.
     private var loggedOut: [String: [UInt64]] = [:]
 
-    /// Returns the value of `Set-Cookie`. Times are in milliseconds since 1970. The ticket is bound to `password`, the
-    /// verifier that matched, so it is not valid for a later user of the same name.
+    /// Returns the `Set-Cookie` value with a new ticket for `user`, issued at `now` (milliseconds since 1970). The
+    /// ticket is bound to `password`, the stored password verifier that matched at login, so it is not valid for a
+    /// later user of the same name.
     func cookie(for user: String, password: Bytes, of cluster: UInt64, isSecure: Bool, now: UInt64)
         -> String
     {
@@ -27,7 +29,7 @@ struct ConsoleTickets {
             + Self.attributes(isSecure, seconds: Self.seconds)
     }
 
-    /// Invalidates a ticket and every copy of it.
+    /// Invalidates the user's ticket that was issued at `since` (milliseconds since 1970), including any copies of it.
     mutating func logOut(_ user: String, since: UInt64) {
         loggedOut[user] = (loggedOut[user, default: []] + [since]).sorted().suffix(Self.logoutsMax)
     }
@@ -42,8 +44,8 @@ struct ConsoleTickets {
         name(cluster) + "=" + attributes(isSecure, seconds: 0)
     }
 
-    /// Returns the user and the issue time of a valid ticket in the `Cookie` field. `passwords` returns a user's
-    /// current verifiers.
+    /// Returns the user and the issue time of the first valid ticket in `cookies`, the `Cookie` header, or nil if there
+    /// is none. `passwords` returns a user's current password verifiers.
     func holder(
         in cookies: String?, of cluster: UInt64, now: UInt64, passwords: (String) -> [Bytes]
     ) -> (identity: Identity, since: UInt64)? {

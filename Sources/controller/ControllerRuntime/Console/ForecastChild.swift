@@ -8,8 +8,8 @@ import SecurityCore
 import Threads
 
 extension API {
-    /// The request for a forecast. It is declared here because it uses the simulator's types, which AdminAPI does not
-    /// link.
+    /// Requests a forecast, which simulates a failure or change on a copy of the cluster. It is declared here because
+    /// it uses the simulator's types, which AdminAPI does not link.
     struct RunForecast: APIRequest {
         typealias Response = Forecast
         static let endpoint = Endpoint(
@@ -46,11 +46,11 @@ struct ForecastOrder: Codable, Sendable {
     }
 }
 
-/// The child process that computes a forecast. It reads the order as JSON and the copy of the cluster from standard
-/// input, each with a length prefix, and writes an error or the response. Parent and child are the same program, so the
-/// format has no version.
+/// The child process that computes a forecast. It reads a `ForecastOrder` as JSON and a `ClusterCopy` from standard
+/// input, each with a length prefix, and writes an error or the response to standard output. Parent and child are the
+/// same program, so the format has no version.
 enum ForecastChild {
-    /// This is the child's only command-line argument.
+    /// The sole command-line argument that makes `kvcontrollerd` run as the forecast child.
     static let argument = "--internal-forecast"
 
     static func run() -> Never {

@@ -5,7 +5,7 @@ import Glibc
 import KVBase
 import Synchronization
 
-/// Tracks whether a forecast is still awaited.
+/// A flag, shared between threads, that cancels a forecast when a newer request supersedes it.
 final class ForecastCancellation: Sendable {
     let isWithdrawn = Atomic(false)
 }
@@ -16,13 +16,14 @@ enum ForecastProcess {
     /// The timeout of a forecast, including its time in the queue. It is shorter than `ConsoleService.timeout`, so that
     /// the caller learns the reason.
     static let timeout = Nanoseconds.seconds(140)
-    /// This much of the child's standard error is kept.
+    /// The most bytes of the child's standard error that are kept for an error message.
     private static let errorBytesMax = 300
 
     /// The time between two checks for cancellation.
     private static let pollInterval = Nanoseconds.milliseconds(200)
 
-    /// Runs the child, and returns its response as JSON. Blocks, and leaves the calling thread at the lowest priority.
+    /// Runs a forecast in a child process, and returns its response as JSON. Blocks, and leaves the calling thread at
+    /// the lowest scheduling priority.
     static func run(
         _ order: ForecastOrder, for cancellation: ForecastCancellation, until deadline: Instant,
         about copy: () throws(DatabaseError) -> ClusterCopy

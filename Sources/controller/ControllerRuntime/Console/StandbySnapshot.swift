@@ -6,7 +6,7 @@ import KVBase
 /// loop publishes it, and the admin server's thread reads it.
 struct StandbySnapshot: Sendable {
     var name = "This controller"
-    /// When this controller last knew of an active one, including itself.
+    /// When this controller last knew of an active controller, which may be itself; nil if it never has.
     var activeKnownAt: Instant?
     /// Why this controller is not active. Nil until the event loop has published a snapshot.
     var reason: String?

@@ -10,18 +10,18 @@ final class CoreDriver {
     let loop: EventLoop
     let backend: any MetadataBackend
     let address: AdvertisedAddress
-    /// Carries out one effect. It may call `step` again.
+    /// The callback that carries out one effect of the core. It may call `step` again.
     var perform: (ControllerEffect) -> Void = { _ in }
     /// Sees each step before its effects are carried out, so that the simulator can check invariants.
     var stepObserver: ((ControllerEvent, [ControllerEffect]) -> Void)?
 
-    /// The core, which is nil on a standby. `Election` installs and removes it.
+    /// The core state machine, which is nil on a standby. `Election` installs and removes it.
     private(set) var controller: Controller?
     private(set) var isStopping = false
     /// Whether the effect being performed comes from a core that has resigned. If the effect fails a request, the
     /// request's change may nevertheless have been stored.
     private(set) var isResigning = false
-    /// Holds the effects of the outermost step and of the steps nested in it, until all are carried out.
+    /// The effects of the outermost `step` call and of the calls nested in it, kept in order until all are carried out.
     private var due: [(effect: ControllerEffect, isResigning: Bool)] = []
 
     init(name: String, loop: EventLoop, backend: any MetadataBackend, address: AdvertisedAddress) {
@@ -33,7 +33,7 @@ final class CoreDriver {
 
     func install(_ controller: Controller?) { self.controller = controller }
 
-    /// Ignores all later events.
+    /// Makes `step` ignore all later events, for shutdown.
     func stop() { isStopping = true }
 
     func step(_ event: ControllerEvent) {
@@ -59,7 +59,7 @@ final class CoreDriver {
 
     // MARK: Role
 
-    /// This controller is active, and no other one can be at this instant.
+    /// Whether this controller is active, and it is certain that no other controller can be active at this instant.
     var isActive: Bool {
         guard let controller, controller.isActive, !isStopping else { return false }
         return backend.isAlone(at: loop.now)
@@ -81,7 +81,8 @@ final class CoreDriver {
             address: isOwn ? "" : leader?.address ?? "")
     }
 
-    /// The error for a request that needs the active controller.
+    /// The `.notLeader` error with which to refuse a request while this controller is not active. It gives the reason
+    /// or names the active controller, if known.
     var notActiveError: DatabaseError {
         let role = role
 

@@ -12,9 +12,10 @@ final class Election {
     /// A controller that resigned, but still leads the metadata group, takes over again after this time.
     private static let retryInterval = Nanoseconds.milliseconds(500)
 
-    /// Returns whether the metadata has migrated to another backend, which ends a takeover before it changes anything.
+    /// A callback that returns whether the metadata has migrated to another backend. If so, a takeover ends before it
+    /// changes anything.
     var hasMetadataMoved: () -> Bool = { false }
-    /// Called in place of a takeover or a stand-down while `isFrozen`.
+    /// Called by `leadershipChanged` while `isFrozen`, instead of taking over or standing down.
     var onChangeWhileFrozen: () -> Void = {}
     var onStandDown: (_ reason: DatabaseError) -> Void = { _ in }
     /// Called if the metadata cannot be read.
@@ -28,12 +29,14 @@ final class Election {
     private let settings: ControllerSettings
     private let log: ComponentLog
     private let newCluster: () -> NewCluster
-    /// The queue on which a takeover builds the core. It is separate, so that it never waits behind a snapshot.
+    /// The background queue on which a takeover builds the core. It is not shared, so that a takeover never waits
+    /// behind a snapshot.
     private let jobs: BackgroundJobs
     private let warmShards: WarmShards
     /// Increases with each takeover and stand-down, so that the store's responses to an earlier attempt are dropped.
     private var attempt: UInt64 = 0
-    /// The `MetadataBackend.leadership` in which this controller is active or taking over.
+    /// The value of `MetadataBackend.leadership` under which this controller is active or taking over; nil on a
+    /// standby.
     private var attemptTerm: UInt64?
     private var lease: LeaseID = .none
 
@@ -79,8 +82,8 @@ final class Election {
         takeOver()
     }
 
-    /// Starts a takeover. The leases of earlier controllers can be revoked at once, because those can no longer store
-    /// anything.
+    /// Starts a takeover: revokes the leases of earlier controllers, gets a new lease, and builds the core. Revoking at
+    /// once is safe, because earlier controllers can no longer store anything.
     private func takeOver() {
         guard let store = core.backend.metadata, !core.isStopping else { return }
         attempt += 1
@@ -109,8 +112,9 @@ final class Election {
         resigned(DatabaseError(.unavailable, error.description))
     }
 
-    /// Builds the core from this controller's copy of the state, off the loop: with a million shards that
-    /// were not decoded before, that takes a second, and a leader that is silent for so long is deposed.
+    /// Builds the core from this controller's copy of the metadata, and starts it unless `number` is no longer the
+    /// current `attempt`. The build runs off the event loop: decoding a million shards takes a second, and a leader
+    /// that is silent for so long is deposed.
     private func read(_ number: UInt64) {
         guard let state = core.backend.state else { return }
         let (candidate, newCluster) = (core.backend.clusterCandidate, newCluster())
@@ -189,7 +193,8 @@ final class Election {
         }
     }
 
-    /// Called twice a second. A standby keeps its shards decoded, and the active controller renews its lease.
+    /// Keeps the shards decoded if this controller is a standby, and otherwise renews its lease. If `lacksResources` is
+    /// true or the renewal fails, the core is told that its lease is lost. Called twice a second.
     func maintain(_ store: any MetadataStore, _ state: RevisionedState, lacksResources: Bool) {
         if attemptTerm == nil { warmShards.follow(store, state) }
         // Pending requests fail now, and new ones are refused with the reason.

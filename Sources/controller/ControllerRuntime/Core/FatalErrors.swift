@@ -4,7 +4,7 @@ import SystemdSupport
 
 /// Ends or restarts the process after the first error from which the controller cannot recover.
 final class FatalErrors {
-    /// A controller that ran out of disk space, descriptors or threads restarts after this time.
+    /// The delay before a controller that ran out of disk space, file descriptors or threads restarts.
     private static let restartDelay = Nanoseconds.seconds(2)
 
     private let core: CoreDriver

@@ -48,10 +48,10 @@ final class PendingRequests {
             return session.respond(
                 token, DatabaseError(.overloaded, "too many table requests are pending"))
         }
-        // Another controller may have created tables since this one was last alone.
+        // Unless this is certainly the only active controller, another one may have created tables meanwhile.
         guard core.isActive else { return session.respond(token, core.notActiveError) }
-        // No response may overtake the map: a router looks there for a table that it created, and takes a
-        // table that a confirmed map lacks for missing.
+        // No response may overtake the map: a router looks there for a table that it created, and treats a table as
+        // missing if a confirmed map lacks it.
         guard session.followsMap else { return session.held.append((request, origin, token)) }
         audit.begin(request, for: origin, token, of: session)
         submit(
@@ -61,7 +61,8 @@ final class PendingRequests {
             of: session, user: origin?.user)
     }
 
-    /// The users of a router share its pending requests. Its own requests count as those of one more user.
+    /// Returns whether the router's session may queue another table request for `user`. Once the session's limit is
+    /// reached, its users get fair shares of it; the router's own requests (nil) count as one more user.
     private func hasRoom(for user: String?, in session: ControllerSession) -> Bool {
         let (count, limit) = (
             session.requestsWaiting + session.held.count, ControllerSession.requestsWaitingMax
@@ -75,7 +76,7 @@ final class PendingRequests {
         return shares.admits(1, for: user ?? "", limit: limit, used: count)
     }
 
-    /// Submits the requests that waited until the session had its map.
+    /// Submits the table requests that were held back until the router's session had received the cluster map.
     func submitHeld(of session: ControllerSession) {
         for (request, origin, token) in session.popHeld() {
             submit(request, for: origin, token: token, of: session)
@@ -222,8 +223,8 @@ final class PendingRequests {
         caller.adminSuccess(token, CreatedView(table: view))
     }
 
-    /// Marks an error as an unknown outcome if it comes from a resigning core, whose accepted requests may have been
-    /// stored.
+    /// Returns `.unknownOutcome` in place of an `.unavailable` error from a core that has resigned, because the request
+    /// may have been stored. Returns any other error unchanged.
     private func uncertain(_ error: DatabaseError?) -> DatabaseError? {
         guard core.isResigning, let error, error.code == .unavailable else { return error }
         return DatabaseError(

@@ -4,8 +4,8 @@ import KVBase
 import MetadataCore
 import MetadataStore
 
-/// Keeps the shards decoded on a standby, so that a takeover is fast even with a million shards. Only the initial load
-/// runs off the loop.
+/// Keeps a decoded copy of the metadata's shard records on a standby, so that a takeover is fast even with a million
+/// shards. Only the initial load runs off the event loop.
 final class WarmShards {
     /// The most metadata events that are buffered during the initial load. Beyond that, the load restarts.
     private static let waitingMax = 10_000
@@ -14,7 +14,8 @@ final class WarmShards {
     private var shards: StandbyShards?
     private var store: (any MetadataStore)?
     private var watch: WatchID?
-    /// Increases with each restart, so that the events and the load of an earlier one are dropped.
+    /// Increases each time a watch starts or ends, so that late events and load results of an earlier watch are
+    /// dropped.
     private var generation: UInt64 = 0
     private var waiting: [MetadataEvent] = []
 
@@ -22,7 +23,8 @@ final class WarmShards {
 
     func close() { jobs.close() }
 
-    /// Starts to follow `store`, whose current state is `state`. Does nothing if it already follows it.
+    /// Loads the shards from `state`, the current state of `store`, and watches the store for later changes. Does
+    /// nothing if a watch is already running.
     func follow(_ store: any MetadataStore, _ state: RevisionedState) {
         guard watch == nil else { return }
         generation += 1

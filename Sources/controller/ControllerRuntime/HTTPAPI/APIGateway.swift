@@ -12,7 +12,7 @@ import WireProtocol
 
 /// Serves /api/v1 on the event loop: it authenticates and validates a request, then dispatches it as the console does.
 final class APIGateway {
-    /// The caller's name in the audit log.
+    /// The tool name under which HTTP API calls appear in the audit log.
     private static let tool = "http-api"
     /// The minimum length of a token. Clients choose tokens and guesses are not throttled, so short ones never
     /// authenticate.
@@ -116,8 +116,8 @@ final class APIGateway {
         return .token(token)
     }
 
-    /// Checks the caller's role, and returns the parsed arguments. `AdminService` checks the role too, but only after
-    /// an idempotency key would be reserved or replayed.
+    /// Checks that the caller's role permits the call, and returns the parsed arguments. `AdminService` checks the role
+    /// too, but that would be too late to prevent reserving or replaying an idempotency key.
     private func admit(
         _ route: APIRoute, _ principal: Principal, from address: SocketAddress
     ) throws(HTTPFailure) -> JSONValue {
@@ -190,8 +190,9 @@ final class APIGateway {
         return AdminJSON.encode(AdminFailure(DatabaseError(.unknownOutcome, failure.message)))
     }
 
-    /// Returns how the response completes or releases the idempotency key. Nil leaves the key reserved without a
-    /// response.
+    /// Returns the change that stores the response `json` under the idempotency key, or that releases the key after an
+    /// error that can be retried. Nil, for an unknown outcome or an oversized response, leaves the key reserved without
+    /// a response.
     static func conclusion(of key: String, _ json: Bytes) -> APIChange? {
         switch APIRoute.errorCode(in: json) {
         case .unknownOutcome: nil
@@ -206,7 +207,8 @@ final class APIGateway {
         requests.submit(.api(change)) { [self] error in later { completion(error) } }
     }
 
-    /// Runs `body` after the current handler or core step, which may still freeze the metadata or resign.
+    /// Runs `body` on the event loop once the current handler or core step has returned, because that may still freeze
+    /// the metadata or resign.
     private func later(_ body: @escaping () -> Void) {
         core.loop.schedule(after: .zero) { body() }
     }

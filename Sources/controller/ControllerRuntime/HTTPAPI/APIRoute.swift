@@ -3,7 +3,7 @@ import AdminHTTP
 import BuildInfo
 import KVBase
 
-/// An error that the transport reports before a call reaches its handler.
+/// An HTTP error response, thrown before an API call reaches its handler.
 struct HTTPFailure: Error {
     private(set) var response: AdminResponse
 
@@ -19,7 +19,7 @@ struct APIRoute: Sendable {
     private static let documentPath = prefix + "openapi.json"
     private static let operationsPrefix = prefix + "operations/"
 
-    /// The calls of the HTTP API, which are all that are not internal. They are derived from the verb catalog at the
+    /// The calls of the HTTP API: every admin verb that is not internal. They are derived from the verb catalog at the
     /// first request, on the admin server's thread.
     static let calls = Result {
         try AdminVerb.catalog.filter { !$0.endpoint.isInternal }.map { try PublishedCall($0) }
@@ -34,7 +34,8 @@ struct APIRoute: Sendable {
     /// The client's idempotency key, which is always nil for calls that only read.
     let idempotencyKey: String?
 
-    /// The OpenAPI document, if the request is for it. It reveals nothing about the cluster.
+    /// Returns the OpenAPI document if the request is for its path, and otherwise nil. The document reveals nothing
+    /// about the cluster.
     static func document(for request: AdminHTTP.AdminRequest) throws(HTTPFailure) -> AdminResponse?
     {
         guard request.path == documentPath else { return nil }
@@ -129,7 +130,7 @@ struct APIRoute: Sendable {
 
     func response(_ json: Bytes) -> AdminResponse {
         if let code = Self.errorCode(in: json) {
-            // That call is refused only for an unknown operation.
+            // `API.ShowOperation` is refused only for an unknown operation.
             let isMissing =
                 code == .refused && call.endpoint.verb == API.ShowOperation.endpoint.verb
             return .api(json, isMissing ? 404 : code.httpStatus)

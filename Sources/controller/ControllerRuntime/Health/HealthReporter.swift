@@ -24,7 +24,7 @@ final class HealthReporter {
     private var monitor = HealthMonitor()
     /// The telemetry of nodes and routers. Standbys collect it too, so that its history survives a failover.
     private(set) var telemetry: ClusterTelemetry
-    /// The traffic of the databases, which standbys collect too.
+    /// The routers' reports on whether each database's traffic would survive sharding. Standbys collect them too.
     private(set) var sharding = ShardingHistory()
     /// The findings of the last report, for views that need not run the checks again.
     private(set) var latestFindings: [Finding] = []
@@ -43,7 +43,8 @@ final class HealthReporter {
             now: core.loop.now, wallClock: Timestamp(milliseconds: EventLoop.wallClockMillis()))
     }
 
-    /// Runs the health checks periodically, so that metrics and the start times of findings stay current.
+    /// Runs the health checks if this controller is active, and otherwise clears the health metrics. Called
+    /// periodically, so that metrics and the start times of findings stay current.
     func refresh() {
         guard core.isActive, let views = try? source.views() else {
             // Also while a lease has lapsed: `doctor` is refused then, and the last report may be outdated.

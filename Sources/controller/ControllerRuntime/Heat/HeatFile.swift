@@ -17,8 +17,8 @@ struct HeatFile: Sendable {
     let path: String
     let cluster: UInt64
 
-    /// Returns the file for one kind of history. Each has its own, because older controllers would treat records of an
-    /// unknown kind as corrupt.
+    /// Returns the file for the per-node or per-client history, or this file if `kind` is nil. Each kind has its own
+    /// file, because older controllers would treat records of an unknown kind as corrupt.
     func of(_ kind: HeatPart.Kind?) -> HeatFile {
         switch kind {
         case nil: self
@@ -27,8 +27,8 @@ struct HeatFile: Sendable {
         }
     }
 
-    /// Returns no records if the file is missing or belongs to another cluster. Throws `.newer` if a later release
-    /// wrote it, and `.damaged` if it is corrupt.
+    /// Reads the file's records, or returns none if it is missing or belongs to another cluster. Throws `.newer` if a
+    /// later release wrote it, and `.damaged` if it is corrupt.
     func read() throws(DatabaseError) -> [HeatRecord] {
         guard let bytes = try DurableFile.read(path, bytesMax: Self.bytesMax) else { return [] }
         do throws(DatabaseError) {

@@ -10,14 +10,14 @@ import Threads
 /// This controller's load history: ingestion, queries and persistence. Jobs run serially off the event loop, because a
 /// month's heat map covers thousands of columns.
 final class HeatStore {
-    /// The approximate size of one response to another controller.
+    /// The approximate size limit of one response that copies load history to another controller.
     private static let copyBytesMax = 256 << 10
     /// The time before a failed read of the file is retried.
     private static let readInterval = Nanoseconds.seconds(60)
     private static let saveInterval = Nanoseconds.seconds(300)
     private static let askInterval = Nanoseconds.seconds(15)
     private static let copyTimeout = Nanoseconds.seconds(5)
-    /// Further queries are refused while this many wait.
+    /// The most queries that may be pending. Further queries fail with `.overloaded`.
     private static let waitingMax = 16
 
     /// The values of `by` and `kind` in `API.CopyHeat` with which a controller asks for per-node and per-client
@@ -40,7 +40,8 @@ final class HeatStore {
     private let jobs: BackgroundJobs
     /// The queue for reading and saving the history files. It is separate from `jobs`, because a disk may stall.
     private let files: BackgroundJobs
-    /// When to read the file next. It is never read again after a success, or if it is damaged or newer.
+    /// When to read the history files next. `.distantFuture` once a read has started, unless it fails for a reason
+    /// other than a damaged file or one from a later release.
     private var readsAt = Instant.origin
     private var savedAt: Instant
     private var waiting = 0
@@ -49,15 +50,16 @@ final class HeatStore {
     private final class HistoryBox: Sendable {
         private struct State {
             var history = HeatHistory()
-            /// The file of the history, which is nil until it was read. It stays nil if a later release wrote the file,
-            /// which is then left untouched.
+            /// The file to save the history to; nil until the existing files have been read. It stays nil if a later
+            /// release wrote them, so that they are left untouched.
             var file: HeatFile?
             /// The value of `history.newestChange` when the history was last saved.
             var savedChange: UInt64 = 0
         }
 
         private let state = Mutex(State())
-        /// Identifies this process's copy of the history.
+        /// A random ID of this process's copy of the history. It is part of the position (`mark`) that other
+        /// controllers copy from, so that a position from an earlier process is ignored.
         private let name = Host.randomSeed()
 
         var value: HeatHistory { state.withLock { $0.history } }
@@ -84,7 +86,7 @@ final class HeatStore {
             if let damage { throw damage }
         }
 
-        /// Writes the whole history, unless the file is up to date.
+        /// Writes the whole history to its files, unless it is unchanged or the files have not been read yet.
         func save() throws(DatabaseError) {
             let due = state.withLock {
                 state -> (file: HeatFile, records: [HeatRecord], change: UInt64)? in
@@ -188,7 +190,8 @@ final class HeatStore {
         ask({ $0.value.knows(client: client) }, completion)
     }
 
-    /// Responds to another controller with the history after the position in its request.
+    /// Passes to `completion` the next batch of load history for another controller, starting after the position
+    /// `question.mark`.
     func copy(
         for question: API.CopyHeat,
         _ completion: @escaping (Result<HeatCopy, DatabaseError>) -> Void
@@ -221,7 +224,8 @@ final class HeatStore {
 
     // MARK: Other controllers
 
-    /// Pulls new load history from every other controller, so that it survives while one has it. Called twice a second.
+    /// Requests new load history from each reachable controller that is due to be asked, so that the history survives
+    /// as long as any controller has it. Called twice a second.
     func replicate(from peers: ControllerPeers) {
         for view in peers.reachable() {
             guard let request = request(to: view.name) else { continue }

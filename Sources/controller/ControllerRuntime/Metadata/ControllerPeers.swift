@@ -24,7 +24,7 @@ final class ControllerPeers {
         metadataRaft = core.backend as? MetadataRaftNode
     }
 
-    /// Describes all controllers, including this one.
+    /// Returns a description of every controller, including this one.
     func views() -> [ControllerView] {
         core.backend.controllerViews(acting: activeTerm, admin: adminAddress).map(\.placed)
     }
@@ -39,7 +39,7 @@ final class ControllerPeers {
         return view
     }
 
-    /// This controller's term, or nil unless it is active.
+    /// The controller term if this controller is active, and otherwise nil.
     private var activeTerm: UInt64? { core.isActive ? core.controller?.term.rawValue ?? 0 : nil }
 
     func hello() -> Hello {

@@ -20,18 +20,20 @@ protocol MetadataBackend: AnyObject {
     var state: RevisionedState? { get }
     /// The cluster's ID, or 0 while it is unknown.
     var cluster: UInt64 { get }
-    /// The ID that a new cluster gets.
+    /// The cluster ID to use if the metadata is empty and a new cluster is created.
     var clusterCandidate: UInt64 { get }
     /// The value of `Hello.node`: this controller's replica ID in the embedded backend, and otherwise none.
     var helloNode: NodeID { get }
 
     /// A distinct number for each period in which this controller may be active; nil while it may not.
     var leadership: UInt64? { get }
-    /// Whether it is certain that no other controller can be active at `now`. Meaningful only with `leadership`.
+    /// Returns whether it is certain that no other controller can be active at `now`. Meaningful only while
+    /// `leadership` is not nil.
     func isAlone(at now: Instant) -> Bool
-    /// The controller that may be active, if it is known.
+    /// The elected leader of the controllers, which is active or about to be; nil if none is known.
     var leader: (name: String, address: String)? { get }
-    /// Why this controller cannot become active, unless the only reason is that another one is.
+    /// Why this controller cannot become active. Nil if nothing prevents it, or if the only reason is that another
+    /// controller is active.
     var obstacle: String? { get }
 
     /// Reads the records with one of `prefixes` from the store itself, not from a cache.
@@ -42,7 +44,8 @@ protocol MetadataBackend: AnyObject {
     func start() throws(DatabaseError)
     /// Sends the store requests that were batched during this turn of the event loop.
     func endTurn()
-    /// Lets another controller take over at once. Returns false if there is no successor to wait for.
+    /// Gives up the leadership at shutdown, so that another controller can take over at once. Returns true if a
+    /// transfer to a successor has begun, which the caller should give time to finish.
     func handOver() -> Bool
     func close()
 

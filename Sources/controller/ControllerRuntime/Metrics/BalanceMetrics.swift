@@ -12,7 +12,7 @@ final class BalanceMetrics: Sendable {
         var costs: [MetricSample] = []
         var imbalance: [MetricSample] = []
         var risks: [MetricSample] = []
-        /// The last seen number of balancing predictions checked with each verdict, in the order of `verdicts`.
+        /// The core's count of balancing predictions with each verdict at the last update, in the order of `verdicts`.
         var checks = BalanceMetrics.verdicts.map { _ in TermTotal() }
     }
 
@@ -59,7 +59,7 @@ final class BalanceMetrics: Sendable {
         overloaded.set(Int64(controller.overloads.count))
         budget.set(Int64(clamping: controller.balanceBudget))
         budgetUsed.set(Int64(balancer.budgetUsed))
-        // The balancer knows no spares, and rarely looks at an idle cluster.
+        // The balancer has no costs for spare nodes, and rarely examines an idle cluster.
         let known = Dictionary(balancer.nodeLoads.map { ($0.id, $0.cost) }, uniquingKeysWith: max)
         let costs = controller.nodes.elements.map { node in
             MetricSample(

@@ -13,7 +13,8 @@ struct ControllerMetrics: Sendable {
     static let shardHealths = ["ok", "under_replicated", "unavailable", "misplaced"]
     static let groupHealths = ["ok", "under_replicated", "no_leader", "no_quorum"]
 
-    /// The totals last seen for the four counters that `update` copies from the core.
+    /// The core's last seen totals of heartbeats, ignored heartbeats, leader changes and nominations, from which
+    /// `update` computes the counters' increments.
     private final class TermTotals: Sendable {
         let list = Mutex([TermTotal](repeating: TermTotal(), count: 4))
     }
@@ -52,7 +53,7 @@ struct ControllerMetrics: Sendable {
     /// Exports the cluster's metrics only while this controller is active, because a standby's view is incomplete.
     private let active = MetricsSwitch()
 
-    /// The per-node series, which appear and disappear with their nodes.
+    /// The samples of one per-node metric, which appear and disappear with their nodes.
     private final class Samples: Sendable {
         let list = Mutex<[MetricSample]>([])
     }
@@ -207,7 +208,8 @@ struct ControllerMetrics: Sendable {
         active.isOn = controller.isActive
     }
 
-    /// Hides the metrics of the cluster, which the next active controller exports.
+    /// Marks this controller as not active, and stops exporting the cluster's metrics, which the next active controller
+    /// exports.
     func standDown() {
         isServing.set(0)
         isLeader.set(0)
@@ -223,7 +225,7 @@ struct ControllerMetrics: Sendable {
         return obstacle ?? (hasLeader.value == 1 ? nil : "no active controller is known")
     }
 
-    /// One line for `systemctl status`.
+    /// Returns a one-line summary of the controller's state for `systemctl status`.
     func sentence(_ raft: MetadataRaftMetrics, obstacle: String?) -> String {
         guard isServing.value == 1 else {
             if let obstacle { return "cannot become active: \(obstacle)" }

@@ -50,8 +50,8 @@ final class HealthMetrics: Sendable {
         return report?.digests(omitting: allowsNames ? [] : [.table, .client]) ?? []
     }
 
-    /// Exports the report, which is nil on a standby. `allowsNames` permits labels with the names of tables and
-    /// clients.
+    /// Sets the health report that the metrics export; nil, as on a standby, exports nothing. `allowsNames` permits
+    /// labels with the names of tables and clients.
     func publish(_ report: HealthReport?, allowsNames: Bool = false) {
         latest.withLock { $0 = (report, allowsNames) }
     }

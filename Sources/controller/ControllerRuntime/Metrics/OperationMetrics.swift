@@ -13,7 +13,7 @@ struct OperationMetrics: Sendable {
         .swapTables, .verifyTables, .decommission,
     ]
     static let results: [OperationRecord.Step] = [.done, .cancelled, .failed]
-    /// The load of this many groups and shards is exported.
+    /// How many of the busiest groups, and of the busiest shards, have their load exported.
     static let ranksMax = 10
 
     /// What has been counted already, so that each event increments a counter once.

@@ -5,7 +5,8 @@ import QuorumCore
 import ShardCore
 import Synchronization
 
-/// The metrics of quorum tables: owners that lack copies, and work that waits for unresponsive owners.
+/// The metrics of quorum tables: shards with too few live owners, stored hints and tombstones, and repairs that wait
+/// for unresponsive owners.
 struct OwnerMetrics: Sendable {
     static let states = ["whole", "changing", "short"]
 
@@ -45,7 +46,7 @@ struct OwnerMetrics: Sendable {
     func update(_ controller: Controller, now: Instant, wallClock: UInt64) {
         var counts = [Int64](repeating: 0, count: Self.states.count)
         var (kept, since, oldest) = (UInt64(0), now, UInt64.max)
-        // For look-up only.
+        // The number of shards that wait for each node. It is only looked up, never iterated.
         var silent: [NodeID: Int] = [:]
         for status in controller.records.owners.elements {
             counts[state(of: status, controller)] += 1
@@ -69,7 +70,8 @@ struct OwnerMetrics: Sendable {
         awaited.samples.withLock { $0 = samples }
     }
 
-    /// Returns the shard's index in `states`: `short` if it has too few live owners, else `changing` or `whole`.
+    /// Returns the index in `states` of the shard's state: `short` if it has too few live owners, `changing` while its
+    /// owners are being changed, and otherwise `whole`.
     private func state(of status: OwnerStatus, _ controller: Controller) -> Int {
         let group = controller.records.groups[status.group]
         let live = status.placement.readers.count { replica in

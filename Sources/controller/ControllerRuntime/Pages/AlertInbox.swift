@@ -63,7 +63,8 @@ final class AlertInbox: Sendable {
         }
     }
 
-    /// Converts a posted alert, whose name becomes, for example, `KVDiskLow (disk 0, instance node-3:7400)`.
+    /// Converts an alert from Alertmanager's format. Its labels become part of its name, as in `KVDiskLow (disk 0,
+    /// instance node-3:7400)`.
     private static func alert(_ alert: Notification.Alert) -> Alert {
         let labels = alert.labels.filter { !common.contains($0.key) }.sorted { $0.key < $1.key }
             .map { "\($0.key) \($0.value)" }

@@ -15,7 +15,8 @@ final class ControllerPages: Sendable {
     let alerts = AlertInbox()
     let console = ConsolePages()
 
-    /// Why the controller cannot become active, unless the only reason is that another one is.
+    /// Why this controller cannot become active. Nil if nothing prevents it, or if the only reason is that another
+    /// controller is active.
     var obstacle: String? { reason.withLock { $0 } }
 
     /// Adds `/debug/queues`, `/alerts`, `/alerts/heartbeat`, `/targets/JOB` and `/runbooks/`.

@@ -27,8 +27,9 @@ struct ScrapeTarget: Hashable, Encodable {
 }
 
 extension ScrapeTarget {
-    /// Returns the targets of the `stored` routers, and of those in `seen` whose name is not stored yet. Of routers
-    /// that share a name, all but the first get their address appended, or their series would collide.
+    /// Returns the scrape targets of the routers that are `stored` in the metadata, plus any router in `seen` whose
+    /// name is not stored yet. If routers share a name, all but the first get their address appended to it, or their
+    /// series would collide.
     static func routers(stored: [RouterIdentity], seen: [RouterIdentity]) -> [ScrapeTarget] {
         let known = Set(stored.map(\.name))
         let all = Set(stored + seen.filter { !known.contains($0.name) })
@@ -41,7 +42,8 @@ extension ScrapeTarget {
     }
 }
 
-/// Remembers targets whose address is known only while they are connected.
+/// Remembers scrape targets for a day after they were last seen, for daemons whose address is known only while they are
+/// connected.
 struct RecentTargets {
     private static let length = Nanoseconds.seconds(86_400)
 
@@ -58,13 +60,14 @@ struct RecentTargets {
 
 /// Builds the lists of targets from this controller's copy of the metadata.
 struct ScrapeTargetFinder {
-    /// The time between two updates. It is also the delay of the first list, by which time all running daemons have
-    /// connected.
+    /// The time between two updates of the scrape targets. The first update waits this long too, so that all running
+    /// daemons have connected.
     static let interval = Nanoseconds.seconds(5)
 
     private var controllers = RecentTargets()
 
-    /// Returns the targets by Prometheus job. `routers` are listed in addition to the stored ones.
+    /// Returns the scrape targets by Prometheus job name. `routers` are listed in addition to the routers stored in
+    /// `state`.
     mutating func targets(
         in state: RevisionedState, routers: [Hello], controllers members: [ControllerView],
         now: Instant

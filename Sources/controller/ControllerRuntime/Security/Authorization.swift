@@ -8,8 +8,8 @@ import SecurityCore
 import ShardCore
 
 extension SecurityState {
-    /// Returns the peer's operator role, or nil. Unauthenticated callers get here only if authentication is optional,
-    /// and have full access.
+    /// Returns the peer's operator role, or nil if it has none. An anonymous peer is an admin, because it gets this far
+    /// only if authentication is optional.
     func role(ofPeer speaker: RemotePeer) -> OperatorRole? {
         switch speaker {
         case .anonymous: return .admin
@@ -18,7 +18,8 @@ extension SecurityState {
         }
     }
 
-    /// Refuses a restore that would disclose records which its caller may not read.
+    /// Throws if some user could read the restored copy but not its source table. Admins, and callers who may read the
+    /// whole source, are exempt.
     func authorize(_ restore: RestoreRequest, by principal: Principal) throws(DatabaseError) {
         func scope(_ name: String) -> RecordScope {
             DatabaseID(tableName: name).map { .database($0.number) } ?? .table(name)
@@ -43,7 +44,7 @@ extension SecurityState {
                 + "permission on \(source) or the role admin; choose another name, or ask an admin")
     }
 
-    /// The error for a caller without the required role; nil if the call is allowed.
+    /// Returns the error for a caller that lacks the role that `endpoint` requires, or nil if the call is allowed.
     func refusal(of endpoint: Endpoint, to principal: Principal) -> DatabaseError? {
         switch principal {
         case .peer(let speaker): return refusal(of: endpoint, toPeer: speaker)

@@ -128,7 +128,8 @@ final class CertificateService {
         ) { [unowned self] in respond(to: requester, $0) }
     }
 
-    /// Whether a daemon of this name is connected from the machine of `session`, and from no other one.
+    /// Returns whether a daemon with this identity is connected from the same host as `session`, and from no other
+    /// host.
     private func isPresent(_ identity: Identity, _ session: ControllerSession) -> Bool {
         let hosts = Set(
             sessions.values.filter {

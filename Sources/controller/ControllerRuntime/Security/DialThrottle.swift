@@ -1,7 +1,7 @@
 import KVBase
 import SecurityCore
 
-/// Tracks TLS probes of other daemons, so that each has at most one, and one that failed is not repeated at once.
+/// Limits TLS connection attempts to other daemons: at most one per daemon at a time, and a pause after a failure.
 final class DialThrottle {
     private static let retryInterval = Nanoseconds.seconds(3)
 

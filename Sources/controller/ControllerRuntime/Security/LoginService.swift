@@ -25,7 +25,9 @@ final class LoginService {
 
     func close() { queue.jobs.close() }
 
-    /// Checks a user's password off the loop. Completes with the verifier (salted hash) that matches, or an empty one.
+    /// Checks a user's password off the event loop, after a delay if recent attempts failed. `completion` gets the
+    /// stored verifier (salted hash) that matches, or empty bytes if none does. Throws `.overloaded` if too many checks
+    /// are waiting.
     func verify(
         _ password: Bytes, of identity: Identity, from address: SocketAddress, tool: String,
         _ completion: @escaping (Result<Bytes, DatabaseError>) -> Void
@@ -65,15 +67,17 @@ final class LoginService {
     }
 }
 
-/// Pending password checks, each of which is slow.
+/// Limits the number of pending password checks, which are slow, and delays them after failed logins.
 final class PasswordQueue {
     /// The most checks that may wait. Each takes 50 ms.
     static let waitingMax = 200
-    /// Extra capacity for addresses with nothing waiting, so that a few addresses cannot block all logins.
+    /// How many checks beyond `waitingMax` are admitted from networks that have none waiting, so that a few networks
+    /// cannot block all logins.
     static let waitingReserve = 200
     /// The most waiting checks per client network, so that password guessing does not delay other clients.
     static let waitingPerNetworkMax = 10
-    /// The longest delay of a check. It is capped because a legitimate user may share the attacker's address.
+    /// The longest delay of a password check after failed logins. It is capped because a legitimate user may share the
+    /// attacker's address.
     private static let delayMax = Nanoseconds.seconds(10)
 
     let jobs: BackgroundJobs
@@ -82,7 +86,8 @@ final class PasswordQueue {
 
     init(_ loop: EventLoop) { jobs = BackgroundJobs(loop) }
 
-    /// Returns the delay before the password may be checked. The caller must call `leave` afterwards.
+    /// Admits a password check, and returns how long to delay it because of earlier failures. The caller must call
+    /// `leave` afterwards. Throws `.overloaded` if too many checks are waiting.
     func enter(
         _ user: String, from address: SocketAddress, now: Instant
     ) throws(DatabaseError) -> Nanoseconds {

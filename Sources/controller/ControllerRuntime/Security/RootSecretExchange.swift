@@ -8,8 +8,9 @@ import SystemdSupport
 import Trust
 import WireProtocol
 
-/// Holds the signing keys of the CAs, and distributes the root secret from which they derive. Controllers push it to
-/// their peers' registered addresses. It cannot be requested, even with a certificate forged from a stolen secret.
+/// Holds the signing keys of the CAs, and distributes the root secret from which they derive. Controllers only push the
+/// secret to their peers' registered addresses: nobody can request it, even with a certificate forged from a stolen
+/// secret.
 final class RootSecretExchange {
     /// Caches the signing keys, which are derived again when the secret or the CAs change.
     private struct DerivedKeys {
@@ -56,10 +57,12 @@ final class RootSecretExchange {
         return keys.signers
     }
 
-    /// The signing CA. Nil if there is none or this controller lacks its root secret.
+    /// The signing key of the CA that currently issues certificates. Nil if there is no such CA, or this controller
+    /// lacks its root secret.
     var signer: Signer? { keyring.state.signing.flatMap { signers[$0.number] } }
 
-    /// Returns the CAs that a controller can sign for, or nil if it has not responded over TLS.
+    /// Returns which CAs the named controller can sign for and which security state it has, or nil if it has not
+    /// responded over TLS.
     func status(ofController name: String) -> RootSecretView? {
         name == core.name ? ownStatus() : responses[name]?.view
     }
@@ -68,8 +71,8 @@ final class RootSecretExchange {
         RootSecretView(name: core.name, number: keyring.state.number, signs: signers.keys.sorted())
     }
 
-    /// Sends the root secret to controllers that cannot sign for all CAs that this one can, and
-    /// learns their progress. Standbys do so too, since the active controller may lack the secret.
+    /// Sends the root secret to each reachable controller that lags behind this one or is due for a refresh, and
+    /// records which CAs it can then sign for. Standbys do so too, since the active controller may lack the secret.
     func exchange() {
         guard keyring.state.signing != nil, keyring.secureDialling != nil else { return }
         let own = ownStatus()
@@ -94,7 +97,7 @@ final class RootSecretExchange {
         }
     }
 
-    /// Discards the secrets of retired CAs.
+    /// Removes the secrets of retired CAs from the stored root secret, once only one CA remains.
     func trim(to state: SecurityState) {
         guard let rootSecret = keyring.rootSecret, rootSecret.count > RootSecret.secretByteCount,
             state.authorities.count == 1
@@ -109,7 +112,8 @@ final class RootSecretExchange {
         }
     }
 
-    /// Stores a root secret sent by another controller.
+    /// Merges the root secret that another controller sent into this controller's own, and responds with the CAs that
+    /// it can now sign for. Refuses any caller but an authenticated controller.
     func receive(_ call: APICall<API.ShareRootSecret>) throws(DatabaseError) {
         guard case .peer(.member(let identity)) = call.caller.principal,
             identity.kind == .controller
@@ -127,7 +131,8 @@ final class RootSecretExchange {
     }
 }
 
-/// Connects only to controllers, as this controller, and uses TLS in every security mode.
+/// The RPC transport that sends the root secret. It connects only to controllers, authenticates as this controller, and
+/// uses TLS in every security mode.
 private final class RootSecretClient: ConnectionSecurity {
     let transport: RPCTransport
     private let keyring: Keyring

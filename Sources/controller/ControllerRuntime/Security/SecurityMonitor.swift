@@ -49,14 +49,16 @@ final class SecurityMonitor {
         self.log = log
     }
 
-    /// Sends a newly stored state to nodes and routers. Standbys find it in their copy of the metadata.
+    /// Adopts a newly stored security state, and sends it to the connected nodes and routers. Standbys find it in their
+    /// copy of the metadata.
     func distribute(_ state: SecurityState) {
         keyring.learn(state)
         rootSecret.trim(to: state)
         for session in sessions.values { session.send(state) }
     }
 
-    /// Refreshes the security state, and reports the daemons' progress to the core. Called twice a second.
+    /// Reloads the security state and shares the CA root secret. The active controller also reports to the core how far
+    /// each daemon has adopted the state, and probes nodes for TLS. Called twice a second.
     func check() {
         readState()
         rootSecret.exchange()
@@ -129,7 +131,7 @@ final class SecurityMonitor {
             guard daemon.kind == .controller else {
                 // A daemon that has a certificate accepts TLS.
                 if !known.isEmpty, !member.isPlain { member.takesTLS = true }
-                // A node that is refused must not replace the key of the one that has the name.
+                // A node whose registration is refused must not replace the key of the registered node of that name.
                 let admitted = known.filter {
                     daemon.kind != .node || core.controller?.nodes.id(on: $0.id) != nil
                 }
@@ -149,7 +151,8 @@ final class SecurityMonitor {
         }
     }
 
-    /// The certificate that a daemon presented, unless the metadata already records it.
+    /// Returns the record to store for a certificate that a daemon presented. Nil if the metadata needs no new record
+    /// of it, or if no CA of this cluster issued it.
     private func unrecordedHolder(
         _ certificate: Certificate, of identity: Identity, _ state: SecurityState
     ) -> CertificateHolder? {
@@ -165,7 +168,8 @@ final class SecurityMonitor {
             authority: authority.number)
     }
 
-    /// Checks that the node can be reached over TLS. Daemons dial with TLS only once that holds for all nodes.
+    /// Starts a TLS probe of the node, unless probes are throttled, and adds it to `verifiedNodes` on success. Daemons
+    /// switch to TLS for outgoing connections only once all nodes accept it.
     private func dial(_ identity: Identity, _ state: SecurityState, _ controller: Controller) {
         guard identity.kind == .node, dials.count < Self.dialsMax,
             dials.mayDial(identity, now: core.loop.now),
@@ -185,7 +189,8 @@ final class SecurityMonitor {
 
     // MARK: Unauthenticated peers
 
-    /// Records the peers that requiring authentication would lock out.
+    /// Records the connected peers that are unauthenticated, which requiring authentication would lock out, and forgets
+    /// those not seen for a day.
     private func recordUnauthenticatedPeers() {
         let now = EventLoop.wallClockMillis()
         unauthenticated = unauthenticated.filter {
@@ -203,7 +208,8 @@ final class SecurityMonitor {
         }
     }
 
-    /// Records the peer of a new connection if it is unauthenticated. Tools disconnect before the next `check`.
+    /// Records the peer of a new connection if it is unauthenticated. This catches tools such as kvctl, which
+    /// disconnect before the next periodic `check`.
     func recordIfUnauthenticated(_ session: ControllerSession) {
         guard session.connection.speaker == .anonymous, let peer = session.connection.peer else {
             return

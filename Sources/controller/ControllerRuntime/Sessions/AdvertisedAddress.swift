@@ -21,7 +21,8 @@ final class AdvertisedAddress {
 
     var text: String { SocketAddress.text(configured, reachedAt: host ?? "127.0.0.1") }
 
-    /// Returns the peer's machine, which is empty if it is this one, and the host at which other machines reach it.
+    /// Returns where the connection's peer runs. `machine` is its remote host, or empty if it runs on this controller's
+    /// machine. `host` is the host at which other machines reach the peer, if known.
     func sighting(of connection: RPCConnection) -> NodeRegistration.Origin {
         let there = connection.remoteAddress
         guard !there.isLoopback, there.host != connection.localAddress?.host else {
@@ -30,8 +31,8 @@ final class AdvertisedAddress {
         return NodeRegistration.Origin(machine: there.host, host: there.host)
     }
 
-    /// Learns `host` from the local address of a connection from another machine, and returns true if it was not known
-    /// before. Connections of tools do not count, because they may take a route that daemons lack.
+    /// Sets `host`, if it is still unknown, to the local address of a connection from another machine. Returns whether
+    /// it did. Connections of tools do not count, because they may take a route that daemons lack.
     func learn(from connection: RPCConnection) -> Bool {
         guard host == nil, let role = connection.peer?.role, role != .operatorTool,
             !sighting(of: connection).machine.isEmpty,

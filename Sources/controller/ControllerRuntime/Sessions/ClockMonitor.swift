@@ -4,8 +4,8 @@ import KVBase
 import RPC
 import WireProtocol
 
-/// Compares wall clocks. A standby measures its offset from the active controller, which learns the offset of every
-/// connected daemon.
+/// Compares wall clocks across the cluster. A standby measures its offset from the active controller, and the active
+/// controller learns the offset of every connected daemon.
 final class ClockMonitor {
 
     private let core: CoreDriver
@@ -22,7 +22,8 @@ final class ClockMonitor {
         self.offset = offset
     }
 
-    /// Measures the clock offsets. Called twice a second.
+    /// Pings the active controller to measure the clock offset if this is a standby, and tells the core which peers'
+    /// clocks are too far ahead. Called twice a second.
     func compare() {
         let role = core.role
         if role.isActive { offset.becomeReference(now: core.loop.now) }
@@ -37,8 +38,8 @@ final class ClockMonitor {
         core.step(.clocksAhead(clocksAhead()))
     }
 
-    /// Returns the connections whose peer's clock is too far ahead. Each stays listed until its offset is within half
-    /// the bound.
+    /// Returns the connections whose peer's clock is ahead by more than `ClockOffset.warningBound`. A connection stays
+    /// listed until its offset is within half that bound.
     private func clocksAhead() -> [ConnectionID] {
         for session in sessions.values {
             let bound = ClockOffset.warningBound.count / (session.isClockAhead ? 2 : 1)

@@ -6,7 +6,7 @@ import ShardCore
 import TelemetryCore
 import WireProtocol
 
-/// Receives what happens on a `ControllerSession`.
+/// Receives the events of a `ControllerSession`: its opening, its incoming frames and its closing.
 protocol ControllerSessionDelegate: AnyObject {
     func didOpen(_ session: ControllerSession)
     func receive(
@@ -23,19 +23,20 @@ final class ControllerSession: RPCConnectionDelegate {
     let id: ConnectionID
     let connection: RPCConnection
     private unowned let delegate: any ControllerSessionDelegate
-    /// The peer gets every update of the map.
+    /// Whether the peer is subscribed to updates of the cluster map.
     var followsMap = false
     /// The peer asked for the whole map, which is being encoded.
     var waitsForMap = false
     var mapScope = MapScope.whole
-    /// The unsent bytes when the peer began to get map updates. Its backlog limit excludes them, since a map is large.
+    /// The connection's unsent bytes when the peer began to get map updates. They do not count towards its backlog
+    /// limit, since a whole map is large.
     var wholeMapBytes = 0
     /// Table requests that wait until the map has been sent.
     var held: [(request: TableRequest, origin: RequestOrigin?, token: UInt32)] = []
     var requestsWaiting = 0
     /// Whether the last check by `ClockMonitor` found the peer's clock too far ahead.
     var isClockAhead = false
-    /// The peer's replica of the metadata group, once it has introduced itself.
+    /// If the peer is a controller, its replica ID in the metadata group, once it has introduced itself; nil otherwise.
     var member: ReplicaID?
     /// The latest registration of the node on this connection.
     var registration: NodeRegistration?
@@ -76,7 +77,8 @@ final class ControllerSession: RPCConnectionDelegate {
         }
     }
 
-    /// Whether the peer has stopped reporting, as a frozen process does while its connection stays open.
+    /// Returns whether the peer has stopped sending telemetry, as a frozen process does while its connection stays
+    /// open. False for a peer that never sent any.
     func isSilent(now: Instant) -> Bool {
         reportedAt.map { now - $0 > DaemonSample.staleAfter } ?? false
     }
@@ -87,7 +89,8 @@ final class ControllerSession: RPCConnectionDelegate {
 
     // MARK: Sending
 
-    /// Tells a node or router whether this controller is active. A standby serves no map and accepts no registration.
+    /// Tells a node or router whether this controller is active. If it is not, this also ends the peer's map updates
+    /// and fails its held table requests, since a standby serves no map and accepts no registration.
     func sendRole(of core: CoreDriver) {
         guard let role = connection.peer?.role, role == .node || role == .router else { return }
         var controllerRole = core.role

@@ -7,8 +7,9 @@ import WireProtocol
 
 /// Sends the cluster map to nodes and routers: first a whole map, then every update.
 ///
-/// A whole map is encoded off the loop, once for all who wait. With a million shards that takes most of a second, all
-/// followers ask a new active controller at the same time, and a leader that is silent for so long is deposed.
+/// A whole map is encoded off the event loop, once for all sessions that wait for it. With a million shards, encoding
+/// takes most of a second, all daemons ask a new active controller at the same time, and a leader that is silent for so
+/// long is deposed.
 final class MapFeed {
     private struct EncodedMap: Sendable {
         var revision: Revision
@@ -18,7 +19,8 @@ final class MapFeed {
 
     /// An encoded map that is unused for this long is dropped.
     private static let cacheLifetime = Nanoseconds.seconds(30)
-    /// A subscriber to map updates with more unsent bytes is disconnected. It asks for the map again when it returns.
+    /// The most unsent bytes of map updates for one subscriber. Beyond that it is disconnected, and asks for the map
+    /// again when it reconnects.
     private static let followerBytesMax = 64 << 20
 
     private let core: CoreDriver
@@ -60,7 +62,8 @@ final class MapFeed {
         }
     }
 
-    /// Sends the map to all sessions that wait for it, now or once it is encoded.
+    /// Sends the whole map of this scope to all sessions that wait for it, at once if a usable encoding is cached, and
+    /// otherwise after encoding it.
     private func sendWholeMap(_ scope: MapScope) {
         let waiting = sessions.values.filter { $0.waitsForMap && $0.mapScope == scope }
         guard let controller = core.controller, controller.isActive, !waiting.isEmpty else {

@@ -7,7 +7,8 @@ import WireProtocol
 
 /// Sends routers their shares of the quotas. A cluster without quotas exchanges no frames about them.
 final class QuotaFeed {
-    /// A router with more unsent bytes is skipped until it catches up.
+    /// The most unsent bytes on a router's connection. Beyond that, the router gets no new quota shares until it
+    /// catches up.
     private static let pendingBytesMax = 1 << 20
 
     private let core: CoreDriver
@@ -47,7 +48,8 @@ final class QuotaFeed {
         }
     }
 
-    /// Divides the quotas among the routers, and returns the shares that have changed. It records them as sent.
+    /// Divides the quotas among the routers, and returns each router whose shares have changed with its new shares,
+    /// recording them as sent. Routers with more than `pendingBytesMax` unsent bytes are left out.
     private func updates(
         of quotas: [Quota], for routers: [ControllerSession], now: Instant
     ) -> [(ControllerSession, [QuotaShare])] {
@@ -55,7 +57,8 @@ final class QuotaFeed {
         let updates = zip(routers, shares).filter { router, shares in
             guard router.connection.pendingBytes <= Self.pendingBytesMax else { return false }
             if let last = sent[router.id] { return shares != last }
-            // A router that reports still has quotas from an earlier connection or controller.
+            // A router that reports usage still has quotas from an earlier connection or controller, which must be
+            // cleared.
             return !shares.isEmpty || allocator.hasReport(from: router.id)
         }
         for (router, shares) in updates { sent[router.id] = shares }

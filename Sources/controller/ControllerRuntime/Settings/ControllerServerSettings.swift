@@ -29,7 +29,8 @@ struct ControllerServerSettings: Sendable {
     /// The backend that the settings name, which a migration may have superseded.
     var configured: MetadataBackendKind
     var configuredEtcd: (endpoints: [String], prefix: String)
-    /// This controller's records of migrations, and the backend that they select.
+    /// This controller's on-disk records of metadata migrations. `startAction` is the backend that they select at
+    /// startup.
     var files: MoveFiles
     var startAction: MetadataStartAction
     /// Returns the etcd settings for other endpoints and another prefix, with the configured credentials.
@@ -133,7 +134,7 @@ extension ControllerServerSettings {
             address: try settings.address("announce.rpc")?.description ?? own?.address
                 ?? listening.description, peers: peers,
             directory: data + "/quorum", olderDirectory: data + "/metadata")
-        // Where others reach it is also where its pages are.
+        // The host at which others reach this controller also serves its HTTP pages.
         keyring.addHosts(nil, try SocketAddress.parse(metadataRaft.address))
         let (address, admin) = (metadataRaft.address, adminAddress)
         configured = settings.string("metadata") == "etcd" ? .etcd : .embedded
@@ -159,7 +160,8 @@ extension ControllerServerSettings {
         if case .embedded = startAction { metadataRaft.mayFound = false }
     }
 
-    /// The name stored in the data directory. It is empty if the directory records none, and nil for a new controller.
+    /// Returns the controller's name as stored in the data directory. It is empty if the controller uses etcd, which
+    /// stores no name there, and nil for a new controller.
     private static func knownName(in data: String) -> String? {
         if let identity = try? MetadataRaftFiles.identity(in: data + "/quorum") {
             return identity.name
@@ -180,7 +182,7 @@ extension ControllerServerSettings {
     /// Advice on what to change if the settings name a backend that the metadata has left, and otherwise nil.
     var staleness: String? { MetadataStartAction.objection(to: configured, after: move) }
 
-    /// Where others reach this controller.
+    /// The RPC address at which other daemons and tools reach this controller.
     var ownAddress: String { metadataRaft.address }
 
     private static func refusePeers(_ settings: Settings, _ why: String) -> DatabaseError {

@@ -16,8 +16,8 @@ struct DaemonVersions {
         routers = routers.filter { $0.value.hello.name != name }
     }
 
-    /// Records the connected routers. A disconnected one is remembered for `wait`, or until one of its name connects
-    /// from another address.
+    /// Records the connected routers. A disconnected router is remembered for `wait`, or until a router of the same
+    /// name connects from another address.
     mutating func record(_ connected: [Hello], keeping wait: Nanoseconds, now: Instant) {
         routers = routers.filter { _, router in
             now - router.seenAt <= wait && !connected.contains { $0.name == router.hello.name }
@@ -28,8 +28,8 @@ struct DaemonVersions {
     }
 }
 
-/// Drives format upgrades: it reports the versions of controllers and routers to the core, marks this controller's copy
-/// of the metadata, and disconnects daemons that are too old.
+/// Drives format upgrades: it reports the versions of controllers and routers to the core, stores the format version
+/// marker in this controller's copy of the metadata, and disconnects daemons that are too old.
 final class UpgradeCoordinator {
     private static let markTimeout = Nanoseconds.milliseconds(500)
 
@@ -39,9 +39,10 @@ final class UpgradeCoordinator {
     private let defaultWait: Nanoseconds
     private let versionGauge: Gauge
     private var versions = DaemonVersions()
-    /// The number of the upgrade finalization that each controller has recorded on its disk, by controller name.
+    /// For each other controller, by name, the number of the upgrade finalization attempt whose format version marker
+    /// it has stored on its disk.
     private var marked: [String: UInt64] = [:]
-    /// The controllers that have not yet responded with their marker.
+    /// The controllers that were asked for their format version marker and have not responded yet.
     private var asked: Set<String> = []
 
     init(
@@ -55,7 +56,8 @@ final class UpgradeCoordinator {
         self.versionGauge = versionGauge
     }
 
-    /// The routers that the metadata may lack. Below format version 6 it stores none, so remembered ones count too.
+    /// The routers that may be missing from the metadata: those connected now and, below format version 6, in which the
+    /// metadata stores no routers, also those that disconnected recently.
     var unstoredRouters: [Hello] {
         core.backend.formatUpgrade.formatVersion >= .routerMembers
             ? sessions.routers : versions.routers.values.map(\.hello)
@@ -63,7 +65,8 @@ final class UpgradeCoordinator {
 
     func forget(router name: String) { versions.forget(router: name) }
 
-    /// Advances the format upgrade. It must be called at least twice a second.
+    /// Stores the format version marker, disconnects daemons that are too old and, if this controller is active,
+    /// reports the versions of controllers and routers to the core. It must be called at least twice a second.
     func check() {
         let upgrade = core.backend.formatUpgrade
         versionGauge.set(Int64(upgrade.formatVersion.rawValue))
@@ -77,7 +80,8 @@ final class UpgradeCoordinator {
         core.step(.daemons(controllerDaemons() + routerDaemons(now)))
     }
 
-    /// Marks this controller's copy of the metadata, and sends the changed format version to every daemon.
+    /// Stores the format version marker in this controller's copy of the metadata, and sends the changed format version
+    /// to the connected nodes and routers that support format versions.
     func announce() {
         markCopy()
         for session in sessions.values where session.knowsFormatVersions {
@@ -93,7 +97,7 @@ final class UpgradeCoordinator {
     }
 
     /// Asks each other controller whether it has stored the new format version marker in its copy of the metadata. This
-    /// is repeated, because one may return with an empty disk.
+    /// is repeated, because a controller may return with an empty disk.
     private func askForMarks() {
         guard peers.metadataRaft != nil else { return }
         for view in peers.views() where view.name != core.name {
@@ -116,12 +120,13 @@ final class UpgradeCoordinator {
             return FormatUpgrade.Daemon(
                 kind: .controller, name: view.name, version: greeting?.version ?? "",
                 formatVersions: greeting?.formatVersions, isUp: view.reachable,
-                // In etcd the metadata carry the mark themselves.
+                // With etcd, the marker is part of the metadata, so controllers store none of their own.
                 marked: peers.metadataRaft == nil ? nil : marker)
         }
     }
 
-    /// Returns the latest hello of a standby, each of which connects to the active controller with either backend.
+    /// Returns the hello from the named standby's newest connection, or nil if it is not connected. Every standby
+    /// connects to the active controller, with either backend.
     private func hello(ofController name: String) -> Hello? {
         sessions.values.filter {
             $0.connection.peer?.role == .controller && $0.connection.peer?.name == name

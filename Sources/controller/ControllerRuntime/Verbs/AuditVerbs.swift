@@ -34,8 +34,8 @@ struct AuditVerbs {
         }
     }
 
-    /// Verifies the hash chain of the stored audit log. It must contain `anchor`, which the operator gave, if any, and
-    /// `known`, the head that this controller remembers.
+    /// Verifies the hash chain of the stored audit log, and returns the result. The chain must include `anchor`, an
+    /// entry that the operator may have given, and `known`, the newest entry that this controller remembers.
     private static func verdict(
         on stored: [MetadataRecord], _ anchor: AuditAnchor?, known: AuditHead
     ) throws(DatabaseError) -> AuditVerdictView {

@@ -43,7 +43,8 @@ struct DataBackupVerbs {
         }
     }
 
-    /// Pins or unpins a recovery point. A pinned one is exempt from retention.
+    /// Starts a job that pins a recovery point, which exempts it from backup retention, or unpins it if the request's
+    /// `enabled` is false.
     func pinRecoveryPoint(_ call: APICall<API.KeepRecoveryPoint>) throws(DatabaseError) {
         let note = call.request.value ?? ""
         let ends = call.request.enabled == false

@@ -5,7 +5,8 @@ import EventLoop
 import KVBase
 import ShardCore
 
-/// Handles `database.sharding`, from which `kvctl database list` takes its verdicts.
+/// Handles `database.sharding`, which reports for each unsharded database whether its traffic would survive sharding.
+/// `kvctl database list` shows the result.
 struct DatabaseVerbs {
     let context: AdminContext
     let health: HealthReporter

@@ -140,7 +140,8 @@ struct HeatVerbs {
         }
     }
 
-    /// Returns the requests that match the question, and adds notes about the filters to it.
+    /// Returns the slow requests in the routers' debug pages that match the table, node and client filters of
+    /// `question`, and appends notes about those filters to `question`.
     private static func slowRequests(
         _ routers: [DaemonPage], _ known: some Sequence<Table>, _ question: inout HeatQuery
     ) -> [HeatMap.SlowRequest] {
@@ -182,7 +183,8 @@ struct HeatVerbs {
         context.ifKnown(.table(name), call.context) { call.succeed($0.heat(map, question)) }
     }
 
-    /// Responds to another controller with this one's load history after the requested position, for replication.
+    /// Responds to another controller with this controller's load history after the requested position, for
+    /// replication.
     func copyHeat(_ call: APICall<API.CopyHeat>) throws(DatabaseError) {
         heat.copy(for: call.request) { call.finish($0) }
     }

@@ -69,8 +69,9 @@ struct KeyReadVerbs {
             })
     }
 
-    /// Returns the caller's rules for keys, or nil if it is unrestricted. No role grants access to records, so
-    /// a user's own rules apply. Anonymous callers have those of the user `default`.
+    /// Returns the caller's access rules for keys, or nil if it is unrestricted. No role grants access to records, so a
+    /// user's own rules apply; anonymous callers get the rules of the user `default`, if it exists. Throws for HTTP
+    /// callers and daemons.
     private func keyRules(of caller: any AdminCaller) throws(DatabaseError) -> [AccessRule]? {
         guard sessions[caller.id] != nil, case .peer(let peer) = caller.principal else {
             throw DatabaseError(.refused, "keys cannot be read over HTTP; use kvctl keys")

@@ -5,14 +5,15 @@ import HealthCore
 import KVBase
 import OperatorClient
 
-/// Handles the verbs that combine the debug pages of many daemons, with the same functions as kvctl.
+/// Handles the verbs behind `kvctl load who` and `kvctl load slow`. They fetch and combine the debug pages of many
+/// daemons, with the same code that kvctl uses.
 final class LoadVerbs {
 
     private let context: AdminContext
     private let pages: DaemonPages
     private let jobs: ConsoleJobs
-    /// Caches the table sizes, which take a walk over all shards, because each open console page calls `who` every few
-    /// seconds.
+    /// The cached table views with their sizes. Computing them walks all shards, and each open console page calls the
+    /// verb `who` every few seconds.
     private var tableCache = CachedCheck<[TableView]>()
 
     init(context: AdminContext, pages: DaemonPages) {

@@ -28,7 +28,9 @@ struct OperationVerbs {
         try finishDryRun(of: operation, with: try views.plan(operation), call)
     }
 
-    /// Responds with the plan if the controller and the nodes would accept the request.
+    /// Responds to a dry run with `plan` if the controller would accept the request. For a split of the still unsplit
+    /// `_keys` table, it first asks the shard's leader too, and adds a warning to the plan if the leader gives no
+    /// answer.
     private func finishDryRun<Request: PlannableRequest>(
         of request: OperationRequest, with plan: PlanDocument, _ call: APICall<Request>
     ) throws(DatabaseError) where Request.Plan == PlanDocument {
@@ -90,7 +92,7 @@ struct OperationVerbs {
         context.submit(.reverse(OperationID(call.request.operation)), call)
     }
 
-    /// Starts what a rule proposed, or shows what that would do now.
+    /// Starts the operation that a rule proposed or, for a dry run, responds with its plan as of now.
     func applyProposal(_ call: APICall<API.ApplyProposal>) throws(DatabaseError) {
         let id = OperationID(call.request.operation)
         guard call.isDry else { return context.submit(.apply(id), call) }

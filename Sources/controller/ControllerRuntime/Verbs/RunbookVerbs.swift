@@ -3,7 +3,7 @@ import ClusterReports
 import HealthCore
 import KVBase
 
-/// Handles the verb that shows a runbook with the facts of this cluster.
+/// Handles the verb that shows a runbook, together with the current state of its alert or finding in this cluster.
 struct RunbookVerbs {
     let context: AdminContext
     let health: HealthReporter

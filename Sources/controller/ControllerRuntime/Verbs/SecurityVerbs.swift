@@ -136,7 +136,7 @@ struct SecurityVerbs {
 
     func rotateCA(_ call: APICall<API.RotateCA>) throws(DatabaseError) {
         let security = try context.controller().security
-        // A controller that had their root secret would have shared it by now.
+        // These CAs are lost: a controller that had their root secret would have shared it by now.
         let lost = Set(
             security.state.authorities.map(\.number).filter { rootSecret.signers[$0] == nil })
         // Checked before a new secret is generated.
@@ -227,7 +227,8 @@ struct SecurityVerbs {
         return role
     }
 
-    /// Returns the password change that the request asks for. It carries a verifier (salted hash), never plaintext.
+    /// Returns the password change that the request asks for. The request carries a verifier (salted hash), never the
+    /// plaintext password.
     private func password(_ request: API.ChangeUser) throws(DatabaseError) -> UserChange.Password {
         let verifier = try request.secret.map { (text) throws(DatabaseError) in
             try HexText.decode(text)

@@ -78,7 +78,8 @@ struct SeriesVerbs {
         return daemon
     }
 
-    /// Whether the daemon is a member, even one that sends no telemetry, or a former member with a history.
+    /// Returns whether metrics can be requested for the daemon: it has a telemetry history, even as a former member, or
+    /// it is a registered node or router.
     private func hasSeries(_ daemon: DaemonName) -> Bool {
         if health.telemetry.latest(of: daemon, now: context.core.loop.now) != nil { return true }
         return switch daemon.kind {

@@ -12,7 +12,7 @@ final class SplitChecks {
     enum Verdict {
         case accepted
         case refused(DatabaseError)
-        /// The leader did not decide in time, or is of a release that cannot be asked.
+        /// The leader did not answer in time, or runs a release that does not support split checks.
         case unknown
     }
 
@@ -27,7 +27,7 @@ final class SplitChecks {
 
     private let core: CoreDriver
     private let sessions: SessionTable
-    /// The pending checks, by the ID of their command.
+    /// The pending split checks, by the ID of the `NodeCommand` that asks the leader.
     private var pending: [UInt64: Check] = [:]
     /// The next command ID. It counts down, so that it never collides with the core's IDs, which count up from 1.
     private var nextID = UInt64.max

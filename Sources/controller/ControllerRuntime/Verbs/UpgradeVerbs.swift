@@ -20,7 +20,8 @@ struct UpgradeVerbs {
     func removeRouter(_ call: APICall<API.RemoveRouter>) throws(DatabaseError) {
         context.core.observeRouters(in: sessions)
         let name = call.request.name
-        // Otherwise it would hold back an upgrade, and stay a scrape target until that is finalized.
+        // Otherwise the removed router would hold back an upgrade, and stay a scrape target until the upgrade is
+        // finalized.
         if try context.views().controller.routers.all.contains(where: { $0.identity.name == name })
         {
             upgrades.forget(router: name)

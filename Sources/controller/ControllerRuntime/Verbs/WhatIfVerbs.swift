@@ -19,7 +19,7 @@ final class WhatIfVerbs {
     private let log: ComponentLog
     private let copies: ClusterCopies
     private let forecasts: ConsoleJobs
-    /// The newest pending forecast of each console page.
+    /// The cancellation flag of each console page's newest pending forecast, by page ID.
     private var pending: [UInt32: ForecastCancellation] = [:]
 
     init(core: CoreDriver, peers: ControllerPeers, log: ComponentLog) {
@@ -119,7 +119,8 @@ private final class ClusterCopies {
 
     func close() { jobs.close() }
 
-    /// Responds to `call` with the JSON that `make` builds off the loop, or with that of a copy already in progress.
+    /// Responds to `call` with the JSON that `make` builds off the event loop. If a copy is already being made, `make`
+    /// is not called, and `call` gets that copy.
     func respond(
         _ call: APICall<API.CopyCluster>,
         _ make: @escaping @Sendable () throws(DatabaseError) -> Bytes
@@ -141,7 +142,7 @@ private final class ClusterCopies {
 
 extension ClusterRecords {
     fileprivate var leaderlessGroups: [LeaderlessGroup] {
-        // For look-up only.
+        // The quorum tables of each group. It is only looked up, never iterated.
         var held: [GroupID: Set<TableID>] = [:]
         for status in owners.elements {
             if let shard = shards[status.shard] {

@@ -4,7 +4,8 @@ import KVBase
 import ShardCore
 
 extension Fleet {
-    /// Returns whether the node accepts a batch of commands. It does not if it has heard from a newer controller.
+    /// Returns whether the node accepts a batch of commands, and records the batch's controller term if so. It refuses
+    /// a batch from an older term than it has already seen.
     public mutating func accept(_ batch: NodeCommands, on node: Int) -> Bool {
         guard batch.controllerTerm >= nodes[node].seenControllerTerm else { return false }
         nodes[node].seenControllerTerm = batch.controllerTerm
@@ -126,7 +127,8 @@ extension Fleet {
         }
     }
 
-    /// Starts or ends the background work of a command that the group has committed.
+    /// Simulates the effects of a shard command that the group has committed, such as starting or ending a shard copy,
+    /// or computing digests.
     mutating func apply(_ command: ShardCommand, in id: GroupID) {
         guard let group = groups[id] else { return }
         traffic?.apply(command)
@@ -160,7 +162,8 @@ extension Fleet {
         }
     }
 
-    /// The digest that each running member computes at the group's last entry, in node order.
+    /// Returns the simulated digest of the shard that each running member computes at the group's last entry, ordered
+    /// by node index.
     func digests(
         of shard: ShardID, _ epoch: Epoch, in id: GroupID
     ) -> [(node: Int, digest: ShardDigest)] {

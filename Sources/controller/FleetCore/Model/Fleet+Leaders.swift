@@ -17,7 +17,8 @@ extension Fleet {
 
     // MARK: Quorums
 
-    /// Whether a majority of `voters` (default: the group's) runs on one side of the network.
+    /// Returns whether a majority of `voters` (by default the group's) are running, and on the same side of any network
+    /// partition.
     func hasMajority(_ id: GroupID, of voters: [Placement]? = nil) -> Bool {
         majoritySide(id, of: voters ?? groups[id]?.voters ?? []) != nil
     }
@@ -85,7 +86,7 @@ extension Fleet {
                 term: group.term.next(), node: node))
     }
 
-    /// Holds the elections that are due until one is won, and returns the winner's node.
+    /// Runs the due elections until one is won, and returns the index of the winner's node. Nil if none of them is won.
     mutating func nextWinner() -> Int? {
         while let index = elections.firstIndex(where: { [now] in $0.endsAt <= now }) {
             let due = elections.remove(at: index)
@@ -96,8 +97,8 @@ extension Fleet {
         return nil
     }
 
-    /// Returns whether the candidate won. As in Raft, a voter votes once per term, and only for
-    /// a log that is at least as recent as its own.
+    /// Runs an election of `replica` for `term`, makes it the leader if it wins, and returns whether it won. As in
+    /// Raft, a voter votes once per term, and only for a log that is at least as recent as its own.
     @discardableResult
     mutating func elect(
         _ replica: ReplicaID, of id: GroupID, term: Term, on node: Int
@@ -122,7 +123,7 @@ extension Fleet {
                 term: term, lastTerm: term, lastIndex: own.lastIndex.next())
         }
         groups.update(id) { $0.term = term }
-        // Timed replicas derive their logs from the group's.
+        // With `timings`, replicas derive their logs from the group's log.
         if timings != nil { groups.update(id) { $0.append() } }
         setLeader(replica, of: id, on: node)
         return true
@@ -142,12 +143,14 @@ extension Fleet {
         if hasWon, group.leader != replica { transferCount += 1 }
     }
 
-    /// Transfers the leadership of a replica that is no longer a voter, or steps down if no voter can win.
+    /// Transfers the group's leadership to another voter, or makes the leader step down if none can win. Used when the
+    /// leader is no longer a voter.
     mutating func handOver(_ id: GroupID) {
         if groups[id] != nil, transferToAnyFollower(id) == nil { stepDown(id) }
     }
 
-    /// The leader hands over to the first follower that can win. Returns that follower's node.
+    /// Transfers the group's leadership to the first other voter that can win an election. Returns the index of that
+    /// voter's node, or nil if none can.
     mutating func transferToAnyFollower(_ id: GroupID) -> Int? {
         guard let group = groups[id] else { return nil }
         for voter in group.voters where voter.replica != group.leader {

@@ -21,14 +21,15 @@ public struct CopyAdvance: Sendable {
 extension Fleet {
     // MARK: Writes
 
-    /// The percentage of its requests that a group can serve. It needs its leader and a majority.
+    /// Returns the percentage of its requests that a group can serve, which slow links and full disks of its leader or
+    /// of a majority of its voters reduce. It is 0 without a leader or a reachable majority.
     public func servedPercent(of group: SimulatedGroup) -> UInt64 {
         guard let leader = group.leaderNode else { return 0 }
         let intakes = group.voters.map { intakePercent(of: $0, in: group) }.sorted(by: >)
         return min(nodes[leader].linkPercent, intakes[intakes.count / 2])
     }
 
-    /// Whether a voter is reachable, and lacks at most `entries`.
+    /// Returns whether a voter is reachable, and is at most `entries` log entries behind the leader.
     public func isCurrent(_ voter: Placement, in group: SimulatedGroup, within entries: UInt64)
         -> Bool
     {
@@ -63,7 +64,7 @@ extension Fleet {
 
     // MARK: Copies
 
-    /// When the next copy that makes progress can end at the earliest; nil if there is none.
+    /// The earliest end time of any replica or shard copy that is currently making progress; nil if there is none.
     public var nextCopyEnd: Instant? {
         var ends: [Instant] = []
         for group in groups.elements {
@@ -77,8 +78,8 @@ extension Fleet {
         return ends.filter { $0 > now }.min()
     }
 
-    /// Delays each copy by the part of `time` in which its receiver cannot take data, and returns
-    /// their progress. Call this before `time` passes.
+    /// Returns the bytes that each running copy transfers in the next `time`, and postpones its end by the share of
+    /// `time` in which its receiver cannot take data. Call this before `time` passes.
     public mutating func advanceCopies(by time: Nanoseconds) -> [CopyAdvance] {
         var advances: [CopyAdvance] = []
         func advance(_ copy: inout SimulatedCopy, atPercent percent: UInt64) -> UInt64 {

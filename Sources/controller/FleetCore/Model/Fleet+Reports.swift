@@ -23,7 +23,8 @@ extension Fleet {
         return heartbeat
     }
 
-    /// Returns the nodes that lead this node's groups, and the members of the groups that it leads.
+    /// Returns the indexes of the nodes that this node replicates with: the leaders of its groups, and the members of
+    /// the groups that it leads.
     private func partners(of node: Int) -> [Int] {
         nodes[node].replicas.compactMap { groups[$0.group] }.flatMap { group -> [Int] in
             guard let leader = group.leaderNode else { return [] }

@@ -24,15 +24,15 @@ public struct FleetTimings: Hashable, Sendable {
 }
 
 public struct Fleet {
-    /// The durations of elections and copies. If nil, background work makes no progress by itself: the driver
-    /// advances copies and delivers digests, and a replica that missed entries stays behind until it votes.
+    /// The durations of elections and copies. If nil, background work makes no progress by itself: the code that drives
+    /// the fleet advances copies and delivers digests, and a replica that missed entries stays behind until it votes.
     let timings: FleetTimings?
     var now = Instant(nanoseconds: 1_000_000_000)
     /// Simulated requests and records. If nil, nodes report none.
     public var traffic: (any FleetTraffic)?
 
     public internal(set) var nodes: [SimulatedNode] = []
-    /// The Raft groups. Those of quorum tables have no log, and are left out.
+    /// The Raft groups. Groups of quorum tables have no log, and are left out.
     public internal(set) var groups = SortedRecords<GroupID, SimulatedGroup>()
     /// Maps each node ID to its index in `nodes`. Its iteration order is never used.
     public private(set) var indexOfNode: [NodeID: Int] = [:]
@@ -43,7 +43,7 @@ public struct Fleet {
 
     /// The outages of groups, in the order in which they began.
     public internal(set) var outages: [SimulatedOutage] = []
-    /// Bytes of finished and running copies.
+    /// The total size in bytes of all copies started so far, each counted once regardless of its receivers.
     private(set) var copiedBytes: UInt64 = 0
     /// The bytes of finished and running copies, counted once for each replica that receives them.
     public private(set) var receivedBytes: UInt64 = 0
@@ -60,7 +60,8 @@ public struct Fleet {
         indexOfNode[id] = node
     }
 
-    /// Ends the node's process. Its identity, replicas and terms are durable.
+    /// Stops the node's process, which loses its leaderships and digests. Its identity, replicas and terms are kept for
+    /// a restart.
     mutating func stop(_ node: Int) {
         nodes[node].isRunning = false
         stepDown(node: node)
@@ -73,7 +74,7 @@ public struct Fleet {
         nodes[node].sequence = 0
     }
 
-    /// The node's link carries this percentage of its traffic from now on.
+    /// Limits the node's network link to `percent` of its traffic from now on; 100 is a healthy link.
     public mutating func setLink(of node: Int, percent: UInt64) {
         nodes[node].linkPercent = percent
         links.setSlow(node, percent < 100, now: now)
@@ -81,7 +82,8 @@ public struct Fleet {
 
     func isLive(_ id: NodeID) -> Bool { indexOfNode[id].map { nodes[$0].isRunning } ?? false }
 
-    /// Where a member's replica is, or nil if it does not exist, has failed, or its node is stopped.
+    /// Returns the index of the member's node, and the index of its replica in that node's `replicas`. Nil if the
+    /// replica does not exist, its disks have failed, or its node is stopped.
     func locate(_ member: Placement, of group: GroupID) -> (node: Int, slot: Int)? {
         guard let node = indexOfNode[member.node], nodes[node].isRunning,
             !nodes[node].hasFailedDisks,
@@ -100,7 +102,8 @@ public struct Fleet {
 
     // MARK: Copies
 
-    /// Starts a copy at `rate` bytes per second. With 0 it is complete at once, and with nil it stalls.
+    /// Starts a simulated copy of `bytes` at `rate` bytes per second, and adds it to the byte counters. With a rate of
+    /// 0 it is complete at once. With nil it never progresses, and is not counted.
     mutating func startCopy(_ bytes: UInt64, at rate: UInt64?, receivers: Int = 1) -> SimulatedCopy
     {
         guard let rate else { return .stalled }

@@ -1,7 +1,8 @@
 import KVBase
 import ShardCore
 
-/// Supplies simulated load. Forecasts replay a real cluster's, and the scoreboard generates it.
+/// Supplies the load and data sizes of a simulated fleet. Forecasts replay a real cluster's traffic, and the balancing
+/// scoreboard generates synthetic traffic.
 public protocol FleetTraffic {
     /// Applies changes of the cluster map that the controller has published.
     mutating func follow(_ changes: [MapChange])
@@ -12,7 +13,7 @@ public protocol FleetTraffic {
 
     /// The load report for the next heartbeat of `node`, which leads `groups`; nil if none is due.
     mutating func load(of node: NodeID, leading groups: [GroupID]) -> LoadReport?
-    /// The shard sizes that have changed since they were last taken.
+    /// Returns the sizes of these groups' shards that have changed since they were last returned, for a heartbeat.
     mutating func takeSizes(of groups: [GroupID]) -> [ShardReport]
 
     mutating func bytes(of group: GroupID) -> UInt64

@@ -97,7 +97,7 @@ public struct SimulatedGroup: Sendable {
         learners.first { $0.place.replica == replica }
     }
 
-    /// True for voters, and for learners whose copy is complete.
+    /// Returns whether the replica has the group's data: it is a voter, or a learner whose copy is complete.
     func hasData(_ replica: ReplicaID, now: Instant) -> Bool {
         isVoter(replica) || learner(replica)?.copy.isWhole(now) == true
     }

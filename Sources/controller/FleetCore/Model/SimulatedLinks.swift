@@ -2,8 +2,8 @@ import KVBase
 import ShardCore
 
 /// Simulates what nodes measure on their links to each other. Nodes are addressed by their index in the fleet. To save
-/// time, links are reported only while one is slow or down, and for a while afterwards, since healthy links matter only
-/// for comparison.
+/// time, links are reported only while some link is slow or down, and for a while afterwards, since healthy links
+/// matter only for comparison.
 struct SimulatedLinks {
     private struct Trouble {
         var isSlow = false
@@ -23,7 +23,7 @@ struct SimulatedLinks {
     private static let slowLossPercent: UInt64 = 10
     private static let roundTrip = Nanoseconds.microseconds(200)
 
-    // Both for look-up and sorting only.
+    // Both are keyed by node index, and their iteration order is never used.
     private var troubles: [Int: Trouble] = [:]
     private var measuredAt: [Int: Instant] = [:]
 
@@ -45,15 +45,17 @@ struct SimulatedLinks {
         troubles[node] = trouble
     }
 
-    /// Begins a node's next report. Returns the time of its previous one, or nil if no links are to be reported.
+    /// Records `now` as the time of the node's latest link report, and returns the time of its previous one. Nil if
+    /// there was none, or if no link has recently been slow or down, so that nothing needs reporting.
     mutating func beginReport(of node: Int, now: Instant) -> Instant? {
         let previous = measuredAt.updateValue(now, forKey: node)
         if !troubles.isEmpty { troubles = troubles.filter { $0.value.isRecent(now: now) } }
         return troubles.isEmpty ? nil : previous
     }
 
-    /// Returns a node's link measurements. As on real nodes, troubled links come first, and the
-    /// others take turns. `partners` share a group with `node`.
+    /// Returns a node's link measurements for the period since `since`. As on real nodes, a report holds a limited
+    /// number: slow or broken links come first, then links to `partners`, which share a group with `node`, and the
+    /// others take turns.
     func report(
         of node: Int, since: Instant, partners: [Int], among nodes: [SimulatedNode], now: Instant
     ) -> [LinkMeasurement] {

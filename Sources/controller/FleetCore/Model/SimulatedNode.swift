@@ -20,13 +20,13 @@ public struct SimulatedNode: Sendable {
 
     /// The node's side of a network partition. It reaches only the nodes with the same number.
     var side = 0
-    /// Whether the node's followers respond, but append no entries.
+    /// Whether the node's replicas, as followers, respond to their leaders but append no entries.
     public var isDeaf = false
     /// Whether the node's disks report no free space.
     public var isFull = false
     /// Whether the node's disks have failed, and all its replicas with them. The process still runs.
     public internal(set) var hasFailedDisks = false
-    /// The percentage of its traffic that its network link can carry.
+    /// The percentage of the node's traffic that its network link can carry; 100 for a healthy link.
     var linkPercent: UInt64 = 100
     public internal(set) var latestDisks: [DiskReport] = []
 
@@ -36,7 +36,7 @@ public struct SimulatedNode: Sendable {
     public internal(set) var leads: [GroupID] = []
     /// Removed replicas, which a late command must not recreate. Its iteration order is never used.
     var removed: Set<ReplicaID> = []
-    /// The node's initial disk reports, and the bytes of records on each disk at that time.
+    /// The node's initial disk reports. `bytesBefore` has the bytes of records on each disk at that time.
     var disks: [DiskReport]
     var bytesBefore: [UInt64]
 
@@ -87,7 +87,8 @@ public struct SimulatedNode: Sendable {
         if let slot = slot(of: group) { change(&replicas[slot]) }
     }
 
-    /// Creates a replica. Repeating the call has no effect.
+    /// Adds the replica to the node, unless it already has it. Throws if the replica was removed, or if the node has
+    /// another replica of the group.
     mutating func create(_ new: SimulatedReplica) throws(DatabaseError) {
         guard !removed.contains(new.id) else {
             throw DatabaseError(.fenced, "replica \(new.id) was removed")

@@ -16,7 +16,7 @@ public struct SimulatedReplica: Sendable {
     public let engine: EngineKind
     /// False for a replica of quorum tables.
     public let isRaftGroup: Bool
-    /// Index of the data directory.
+    /// The index of the node's disk (data directory) that holds the replica.
     let disk: UInt8
     public internal(set) var log = SimulatedLog()
     /// The latest digest of each recently verified shard. A restart loses them.

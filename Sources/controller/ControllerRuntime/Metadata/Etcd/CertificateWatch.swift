@@ -11,7 +11,7 @@ import SystemdSupport
 /// because they are replaced while the controller runs, and on a background thread, because their file system may hang.
 final class CertificateWatch {
     struct File: Sendable {
-        /// The value of the metric's label `use`.
+        /// What the certificate is for, such as `etcd_ca`. It is the value of the expiry metric's `use` label.
         var use: String
         var path: String
     }
@@ -57,7 +57,7 @@ final class CertificateWatch {
     /// The expiry of each file in seconds since 1970, or 0 if it is unreadable.
     var latest: [(use: String, seconds: Int64)] { zip(files, expiries.values).map { ($0.use, $1) } }
 
-    /// Waits for the read in progress.
+    /// Ends the background reads, waiting for any that is in progress.
     func close() { jobs.close() }
 
     private func refresh() {

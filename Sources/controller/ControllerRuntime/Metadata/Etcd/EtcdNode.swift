@@ -21,7 +21,7 @@ final class EtcdNode: MetadataBackend {
         /// Where nodes, routers and tools reach this controller.
         var address: String
         var adminAddress: String
-        /// How long this controller still counts as active after it has died, in seconds.
+        /// The TTL of the etcd session, in seconds: how long this controller still counts as active after it has died.
         var sessionSeconds: UInt64
         /// The directory for the lock file and the lease ID of the last session.
         var directory: String
@@ -31,7 +31,8 @@ final class EtcdNode: MetadataBackend {
 
     private static let tickInterval = Nanoseconds.milliseconds(100)
     private static let keepAliveInterval = Nanoseconds.milliseconds(500)
-    /// The time between two inspections of the prefix, while its content is not usable.
+    /// The time between two checks of what the etcd key prefix holds, while its content is not usable or etcd does not
+    /// respond.
     private static let inspectionInterval = Nanoseconds.milliseconds(500)
 
     private let settings: Settings
@@ -49,9 +50,10 @@ final class EtcdNode: MetadataBackend {
     private var leaseWritten: UInt64 = 0
     private var keepAliveAt = Instant.origin
     private var leaderships: UInt64 = 0
-    /// The create revision of the election key in which this controller leads.
+    /// The create revision of the etcd election key while this controller is the elected leader; nil otherwise.
     private var leadsIn: UInt64?
-    /// The create revision of the election key that this controller has lost, while its session may still report it.
+    /// The create revision of the last election key that this controller lost. It is ignored if the etcd session still
+    /// reports it as held.
     private var lostIn: UInt64 = 0
     private var outageSince: Instant?
     private var loggedDuplicateName = ""
@@ -62,8 +64,8 @@ final class EtcdNode: MetadataBackend {
     /// Whether the etcd key prefix holds usable metadata, or is empty and may be initialized.
     private var isValid = false
     private var isInspecting = false
-    /// Whether an inspection of the etcd key prefix has ended without finding data of a newer release, even if only
-    /// because etcd did not respond. The session is not written there before.
+    /// Whether a check of the etcd key prefix has ended without finding data of a newer release, even if only because
+    /// etcd did not respond. Until then, this controller does not write its session to etcd.
     private var hasInspected = false
     private var inspectAt = Instant.origin
     /// Whether the store may be used. Metadata that is migrated to etcd is not read before the migration commits.
@@ -219,7 +221,8 @@ final class EtcdNode: MetadataBackend {
 
     // MARK: A history that is lost
 
-    /// Compares the content of etcd, once, with what an earlier process saw there.
+    /// Checks, once, that etcd's content is not older than what an earlier process of this controller saw. Sets
+    /// `isRecognized` if it passes, and otherwise abandons the store.
     private func recognize() {
         guard !isRecognized, store.failure == nil else { return }
         if let objection = rollbackDetector.objection(
@@ -382,8 +385,9 @@ final class EtcdNode: MetadataBackend {
 
     // MARK: The lease of the last session
 
-    /// Returns the etcd lease of the previous process on this directory, which has exited, since this one holds the
-    /// lock. Revoking that lease spares a restart the wait for its expiry.
+    /// Returns the ID of the etcd lease that the previous process saved at `path`, or 0 if there is none. That process
+    /// has exited, since this one holds the directory lock, so its lease can be revoked without waiting for it to
+    /// expire.
     private static func earlierLease(_ path: String) throws(DatabaseError) -> UInt64 {
         guard let bytes = try DurableFile.read(path) else { return 0 }
         return UInt64(String(decoding: bytes, as: UTF8.self)) ?? 0

@@ -13,7 +13,8 @@ final class EtcdRollbackDetector {
         var prefix: String
     }
 
-    /// The time between two writes of the file. A restart does not notice the loss of more recent changes.
+    /// The time between two writes of the `seen` file. After a restart, a rollback that loses only changes since the
+    /// last write goes unnoticed.
     private static let interval = Nanoseconds.seconds(10)
 
     private let path: String
@@ -39,13 +40,15 @@ final class EtcdRollbackDetector {
         }
     }
 
-    /// The prefix under which this controller found its metadata; nil if it has seen none.
+    /// Returns the etcd key prefix under which this controller last saw its metadata, from the `seen` file in
+    /// `directory`; nil if it has seen none.
     static func knownPrefix(in directory: String) -> String? {
         let bytes = try? DurableFile.read(directory + "/seen")
         return bytes.flatMap { Record(String(decoding: $0, as: UTF8.self)) }?.prefix
     }
 
-    /// Saves the final revision. If it is nil, the file stays as it is.
+    /// Ends the background writes, and saves `last` as the last seen cluster and revision. If `last` is nil, the file
+    /// stays as it is.
     func close(_ last: (cluster: UInt64, revision: Revision)?) {
         jobs.close()
         guard let last, last.cluster != 0 else { return }
@@ -59,7 +62,8 @@ final class EtcdRollbackDetector {
         return writtenAt.map { now - $0 >= Self.interval } ?? true
     }
 
-    /// Nil if what etcd holds can be a successor of the saved state, and otherwise the reason why not.
+    /// Returns why etcd's current `cluster` and `revision` show that it was emptied, replaced or rolled back since they
+    /// were last saved. Nil if they are consistent with the saved state, or if none is saved.
     func objection(cluster: UInt64, revision: Revision) -> String? {
         guard let saved, saved.cluster != 0 else { return nil }
         let before =
@@ -76,7 +80,7 @@ final class EtcdRollbackDetector {
             + "\(revision.rawValue): \(before); was an older backup of etcd restored?"
     }
 
-    /// Saves the current cluster and revision.
+    /// Saves the cluster ID and revision to the `seen` file in the background, if they have changed.
     func record(cluster: UInt64, revision: Revision, now: Instant) {
         let new = Record(cluster: cluster, revision: revision, prefix: prefix)
         guard cluster != 0, new != saved else { return }

@@ -6,8 +6,8 @@ import KVBase
 import MetadataCore
 import MetadataStore
 
-/// Does this controller's share of a metadata migration, whichever controller runs it: it checks that the target is
-/// usable from here, and stages a copy of the metadata on its disk.
+/// Performs the steps that every controller has in a metadata migration, whichever controller leads it: checking that
+/// the target backend is usable from here, and staging a copy of the metadata on this controller's disk.
 final class MigrationParticipant {
 
     private let core: CoreDriver
@@ -28,7 +28,8 @@ final class MigrationParticipant {
             lastMove: settings.move)
     }
 
-    /// Fails if this controller could not use the target.
+    /// Checks that this controller can use the migration's target backend: its data directory for the embedded backend,
+    /// or etcd at `endpoints` and `prefix`.
     func checkTarget(
         _ to: MetadataBackendKind, _ endpoints: [String], _ prefix: String,
         _ completion: @escaping (Result<Void, DatabaseError>) -> Void
@@ -67,7 +68,8 @@ final class MigrationParticipant {
         }
     }
 
-    /// Writes this controller's replica of the new metadata group, once its copy has reached the migration's revision.
+    /// Writes this controller's replica of the new embedded metadata group to disk, once its copy of the metadata has
+    /// reached the migration's revision. `since` is when the wait for that revision began.
     func prepare(
         _ arguments: API.PrepareMigration, since: Instant? = nil,
         _ completion: @escaping (Result<PreparedView, DatabaseError>) -> Void

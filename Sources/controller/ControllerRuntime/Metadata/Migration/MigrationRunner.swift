@@ -10,7 +10,7 @@ import Synchronization
 import SystemdSupport
 import Threads
 
-/// Learns when a migration needs the controller to stop writing, and how the migration ends.
+/// Receives a metadata migration's request that the controller stop writing, and the migration's outcome.
 protocol MigrationRunnerDelegate: AnyObject {
     func freeze(_ reason: DatabaseError)
     func didFinish(_ move: MetadataMove)
@@ -21,7 +21,7 @@ protocol MigrationRunnerDelegate: AnyObject {
 final class MigrationRunner {
     private typealias Participant = MetadataMigration.Participant
 
-    /// Records written to etcd, counted by the thread that copies.
+    /// The number of records written to etcd so far, which the copying thread updates.
     private final class Progress: Sendable { let count = Atomic<Int>(0) }
 
     private static let checkTimeout = Nanoseconds.seconds(15)
@@ -234,7 +234,7 @@ final class MigrationRunner {
 }
 
 enum MoveDigest {
-    /// SHA-256 of everything a state holds, in hexadecimal.
+    /// Returns the SHA-256 digest of the whole encoded state, in hexadecimal.
     static func of(_ state: RevisionedState) -> String {
         var writer = ByteWriter(reserving: state.records.byteCount + state.records.count * 16 + 64)
         state.encode(into: &writer)

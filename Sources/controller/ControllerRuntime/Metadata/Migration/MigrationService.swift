@@ -8,10 +8,11 @@ import MetadataCore
 import MetadataStore
 import SystemdSupport
 
-/// Moves the metadata between the embedded backend and etcd. It handles the verbs, runs a migration on the active
-/// controller, and restarts any controller on the new backend once one has finished.
+/// Moves the metadata between the embedded backend and etcd. It handles the migration verbs and runs a migration on the
+/// active controller. On every controller, it restarts the process on the new backend after a migration.
 final class MigrationService: MigrationRunnerDelegate {
-    /// A controller without a leader for this long asks the others whether the metadata was migrated.
+    /// How long a controller may know of no leader before it asks the other controllers whether the metadata was
+    /// migrated.
     private static let leaderTimeout = Nanoseconds.seconds(2)
 
     private let core: CoreDriver
@@ -28,7 +29,8 @@ final class MigrationService: MigrationRunnerDelegate {
     private var runner: MigrationRunner?
     /// A failed migration, which is added to the audit log when this controller is active again.
     private var unaudited: (error: DatabaseError, request: MigrationMarker.Request)?
-    /// The finished migration whose backend this controller is about to restart on, and when it learned of it.
+    /// The finished migration that this controller is about to restart for, and when the controller learned of it; nil
+    /// if there is none.
     private var following: (move: MetadataMove, since: Instant)?
     private var isLeaving = false
     private var leaderlessSince: Instant?
@@ -187,7 +189,9 @@ final class MigrationService: MigrationRunnerDelegate {
 
     // MARK: Following
 
-    /// Looks for a migration marker in this controller's own copy. Returns true if there is one to follow.
+    /// Looks in this controller's copy of the metadata for the marker of a finished migration to etcd, and calls
+    /// `follow` if there is one. Returns true if the metadata is known to have moved, or if the marker cannot be read,
+    /// which is a fatal error.
     @discardableResult
     func followMarker() -> Bool {
         guard following == nil else { return true }
@@ -200,7 +204,8 @@ final class MigrationService: MigrationRunnerDelegate {
         return true
     }
 
-    /// Records the new backend on disk, for the restart. The old backend is not changed any more.
+    /// Switches to the backend of a finished migration: keeps this controller a standby, so that the old backend is not
+    /// changed any more, and records the new backend on disk. `restartIfMoved` then restarts the process.
     func follow(_ move: MetadataMove) {
         guard following == nil, !core.isStopping else { return }
         do throws(DatabaseError) {
@@ -270,7 +275,8 @@ final class MigrationService: MigrationRunnerDelegate {
         }
     }
 
-    /// Handles the report of another controller that the metadata was migrated.
+    /// Handles another controller's report that the metadata was migrated, and switches to the new backend if this
+    /// controller missed that migration.
     private func learn(_ move: MetadataMove) {
         guard core.backend.leader == nil, core.backend.leadership == nil,
             move.to != settings.backendKind

@@ -16,7 +16,8 @@ final class MetadataRaftLink: RPCConnectionDelegate {
     private unowned let links: MetadataRaftLinks
     /// Whether the peer has confirmed that it is the replica which this link should reach.
     private(set) var isIntroduced = false
-    /// Why there is no usable connection.
+    /// Why the connection last closed, if that is known. It is cleared when the peer confirms its identity on a new
+    /// connection.
     private(set) var lastError: DatabaseError?
 
     init(
@@ -115,8 +116,8 @@ final class MetadataRaftLinks {
         for place in places where !links.contains(where: { $0.place == place }) {
             do throws(DatabaseError) {
                 var addresses = [try SocketAddress.parse(place.address)]
-                // When all machines have new addresses, the roster learns them only once the controllers have
-                // found each other.
+                // Also try the address from the settings: when all machines have new addresses, the roster learns them
+                // only once the controllers have found each other.
                 if let peer = peers.first(where: { $0.name == place.name }),
                     let address = try? SocketAddress.parse(peer.address), address != addresses[0]
                 {

@@ -17,7 +17,7 @@ extension MetadataRaftNode: MetadataBackend {
     var clusterCandidate: UInt64 { cluster }
     var helloNode: NodeID { NodeID(identity?.replica.rawValue ?? 0) }
 
-    /// The term of the metadata group that this controller's replica leads and serves.
+    /// The metadata group's Raft term while this controller's replica is its serving leader; nil otherwise.
     var leadership: UInt64? {
         guard let replica, replica.isServing else { return nil }
         return replica.core.term.rawValue
@@ -46,7 +46,8 @@ extension MetadataRaftNode: MetadataBackend {
 
     func updateMetrics() { metrics.update(replica, reachable: reachableCount) }
 
-    /// Transfers the leadership to the live voter with the least lag. Returns false if there is none.
+    /// Starts transferring the metadata group's leadership to the live voter with the least lag. Returns false if this
+    /// controller is not the leader, or no other voter is live.
     func handOver() -> Bool {
         guard let replica, replica.isLeader else { return false }
         let voters = replica.core.membership.voters.map(\.replica)

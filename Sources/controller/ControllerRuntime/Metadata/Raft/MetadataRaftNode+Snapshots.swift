@@ -11,7 +11,7 @@ import Threads
 import WireProtocol
 
 extension MetadataRaftNode {
-    /// After a snapshot could not be written for lack of resources, none is accepted for this long.
+    /// How long snapshots from the leader are refused after one could not be written for lack of resources.
     private static let shortagePause = Nanoseconds.seconds(10)
 
     func sendImage(to target: ReplicaID) {
@@ -68,7 +68,7 @@ extension MetadataRaftNode {
         let applied = replica?.image.position.index ?? .none
         jobs.run("meta-install") { () throws(DatabaseError) -> MetadataImage in
             let image = try MetadataRaftFiles.decode(bytes, now: now)
-            // An older one must not replace a newer file.
+            // An older snapshot must not replace a newer file.
             if image.position.index > applied {
                 _ = try files.write(encoded: bytes, index: image.position.index)
             }
@@ -83,7 +83,7 @@ extension MetadataRaftNode {
             case .failure(let error) where error.code == .malformed:
                 log.error(
                     "a metadata snapshot cannot be read", [LogField("reason", error.message)])
-            // The leader sends all of it again as long as this controller lacks it.
+            // The leader sends the whole snapshot again as long as this controller lacks it.
             case .failure(let error) where error.fault?.isTransient == true:
                 log.warning(
                     "cannot write a metadata snapshot; will retry",

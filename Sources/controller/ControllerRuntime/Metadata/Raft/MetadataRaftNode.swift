@@ -15,20 +15,21 @@ import SystemdSupport
 import Threads
 import WireProtocol
 
-/// The embedded metadata backend.
+/// The embedded metadata backend: this controller's replica of the controllers' Raft group.
 final class MetadataRaftNode {
     struct Settings: Sendable {
         var name: String
-        /// Where the others reach this controller.
+        /// The address at which other controllers reach this one.
         var address: String
         /// The initial members, including this controller. Empty for a single controller.
         var peers: [Peer]
-        /// Whether a controller without metadata may bootstrap a new group. It is false after a migration to this
-        /// backend, so that lost metadata is not replaced by a new cluster.
+        /// Whether a controller without metadata may bootstrap (found) a new Raft group. It is false after a migration
+        /// to this backend, so that lost metadata is not replaced by a new cluster.
         var mayFound = true
         /// The format version of a new cluster. Only the simulator lowers it.
         var initialFormatVersion = FormatVersion.highest
-        /// The directories of the replica and of the single-process store that it replaced.
+        /// The directory of this controller's replica. `olderDirectory` holds the single-process store that preceded
+        /// it, which is converted at startup.
         var directory: String
         var olderDirectory: String
         var logStorage: any MetadataLogStorage = MetadataLogFiles()
@@ -46,7 +47,8 @@ final class MetadataRaftNode {
     struct Stray {
         var place: ControllerIntroduction.Place
         var heardAt: Instant
-        /// Its group was created after this one, so this controller is the outdated one.
+        /// Whether the stray's Raft group was created after this controller's group, which makes this controller the
+        /// outdated one.
         var isNewer: Bool
     }
 
@@ -59,14 +61,17 @@ final class MetadataRaftNode {
     let jobs: BackgroundJobs
     private(set) var links: MetadataRaftLinks
     private(set) var identity: MetadataRaftIdentity?
-    /// The number of the upgrade finalization whose format version marker is stored in the directory, or 0.
+    /// The number of the upgrade finalization attempt for which the format version marker is stored in the directory,
+    /// or 0 while the required marker is not stored.
     private(set) var marked: UInt64 = 0
     private var isMarking = false
-    /// Whether the last write of the identity failed, so that the file may have either the old or the new marker.
+    /// Whether the last write of the identity file failed, so that it may hold either the old or the new format version
+    /// marker.
     private var isMarkUnsure = false
     /// The store, which is nil until this controller is a member of the group.
     private(set) var store: RaftMetadataStore?
-    /// Called at the end of an event loop turn in which this controller gained or lost the leadership.
+    /// Called at the end of an event loop turn in which this controller's Raft role or the roster changed, or a member
+    /// confirmed its connection.
     var onChange: () -> Void = {}
     var onFailure: (DatabaseError) -> Void = { _ in }
     var onMove: (MetadataMove) -> Void = { _ in }
@@ -91,7 +96,8 @@ final class MetadataRaftNode {
     /// The members for which a snapshot is being encoded.
     var encoding: Set<ReplicaID> = []
     var receiver: MetadataSnapshotReceiver?
-    /// No snapshot from the leader is accepted while this is set.
+    /// Whether a snapshot from the leader is being installed, or one has just failed for lack of resources. No other
+    /// snapshot is accepted meanwhile.
     var isInstalling = false
     var isChanged = false
     private var isClosed = false
@@ -99,7 +105,8 @@ final class MetadataRaftNode {
     private(set) var waitReason = ""
     /// A stray controller that has not introduced itself for this long counts as gone.
     private static let strayTimeout = Nanoseconds.seconds(10)
-    /// Introductions are repeated, because a controller without metadata may have ignored the first.
+    /// The time between repeated introductions to a connected controller that has not confirmed one. A controller
+    /// without metadata may have ignored the first.
     private static let introductionInterval = Nanoseconds.milliseconds(250)
     private var introducedAt = Instant.origin
 
@@ -160,7 +167,7 @@ final class MetadataRaftNode {
         } while isChanged
     }
 
-    /// Writes the submitted records, and closes the log.
+    /// Closes the connections, the background jobs and the log, which first writes the records already submitted to it.
     func close() {
         guard !isClosed else { return }
         isClosed = true
@@ -179,13 +186,14 @@ final class MetadataRaftNode {
 
     // MARK: Founding and opening
 
-    /// Whether this controller bootstraps the group, as the first by name does. The others wait to be admitted.
+    /// Whether this controller is the one that bootstraps the group: the initial member whose name sorts first. The
+    /// others wait to be admitted.
     private var isFounder: Bool {
         settings.peers.map(\.name).min() == settings.name
     }
 
-    /// Creates the group. Its first image has the format version, so that every member marks its directory when it
-    /// joins.
+    /// Bootstraps the metadata group of a new cluster, and opens this controller's replica. The initial state includes
+    /// the format version, so that every member stores the format version marker when it joins.
     private func found(_ cluster: UInt64) throws(DatabaseError) {
         let state = RevisionedState(
             formatVersion: settings.initialFormatVersion, program: BuildInfo.version)
@@ -281,8 +289,8 @@ final class MetadataRaftNode {
 
     // MARK: Disk
 
-    /// Marks the directory for formats up to `formatVersion`, which is finalized or being finalized by
-    /// attempt `number`. Called repeatedly until the marker is stored.
+    /// Stores the marker for `formatVersion` in the directory in the background, and sets `marked` to `number` once it
+    /// is stored. The version is finalized, or being finalized by attempt `number`. Call it repeatedly until then.
     func mark(_ formatVersion: FormatVersion, for number: UInt64) {
         guard let identity, let replica else { return }
         let known = identity.mark?.formatVersion ?? FormatVersion.first.rawValue
@@ -355,7 +363,7 @@ final class MetadataRaftNode {
             isWritingSnapshot = false
             switch result {
             case .failure(let error) where error.fault?.isTransient == true:
-                // The log has everything: the next one is due when as much has come again.
+                // The log still has everything, so the next snapshot can wait until the log has grown as much again.
                 log.warning(
                     "cannot write a metadata snapshot; will retry",
                     [LogField("reason", error.message)])
@@ -368,8 +376,8 @@ final class MetadataRaftNode {
         }
     }
 
-    /// The error that stalls the log: a lack of disk space or descriptors, which is transient. Nil otherwise. A
-    /// controller that still leads in this state is needed for a majority.
+    /// The transient error, a lack of disk space or file descriptors, that is stalling the metadata log; nil if there
+    /// is none. A controller that still leads in this state is needed for a majority.
     var resourceShortage: DatabaseError? {
         replica?.isStalled(at: loop.now) == true ? replicated?.writeLatency.obstacle : nil
     }
@@ -377,7 +385,7 @@ final class MetadataRaftNode {
     private func checkLog() {
         if let warning = replicated?.takeWarning() { log.warning(warning) }
         let writeLatency = replicated?.writeLatency
-        // A log looks for its files when it writes.
+        // The log notices missing files only when it writes, so an idle log is probed.
         if writeLatency?.wantsProbe(every: .seconds(5), at: EventLoop.runningNow()) == true {
             replicated?.probe()
         }
@@ -427,7 +435,7 @@ final class MetadataRaftNode {
 
     // MARK: Network
 
-    /// Connects to the members of the roster or, before there is one, to those that the leader's welcome named.
+    /// Updates the connections to the other controllers if the roster has changed and is not empty.
     private func followRoster() {
         guard let replica, let identity else { return }
         let roster = replica.image.roster
@@ -473,7 +481,7 @@ final class MetadataRaftNode {
         guard let introduction = introduction(to: link.place, mayAdopt: false) else {
             return maybeFound()
         }
-        // One that is empty and did not join yet waits for the leader's welcome.
+        // A controller that has no metadata and has not joined yet waits for the leader's welcome.
         if link.peer?.node == NodeID.none,
             replica?.image.roster[link.place.replica]?.isJoined == false
         {
@@ -492,8 +500,9 @@ final class MetadataRaftNode {
         for sender in senders where sender.target == link.place.replica { end(sender, false) }
     }
 
-    /// Handles the introduction of a controller that connected. Returns its replica, or nil if its messages cannot be
-    /// accepted yet.
+    /// Handles the introduction of a controller that connected, and first joins its group if this controller has no
+    /// replica and is invited. Returns the sender's replica ID, or nil while this controller is not a member. Throws if
+    /// the sender is of another cluster, was removed, or addressed another replica.
     func receive(
         _ introduction: ControllerIntroduction, on connection: RPCConnection
     ) throws(DatabaseError) -> ReplicaID? {
@@ -548,7 +557,8 @@ final class MetadataRaftNode {
         strays.filter { now - $0.heardAt < Self.strayTimeout }
     }
 
-    /// Becomes the replica that the leader assigns, if this directory is empty.
+    /// Creates and opens this controller's replica with the ID that the introduction assigns. Does so only if the
+    /// leader invites it (`mayAdopt`), and otherwise logs what it waits for.
     private func adopt(
         _ introduction: ControllerIntroduction, _ formatVersions: FormatVersionRange
     ) throws(DatabaseError) {
