@@ -41,7 +41,7 @@ extension SimulatedFleet {
 
     private mutating func load(_ record: Group, _ heartbeats: [NodeID: NodeHeartbeat]) {
         var group = SimulatedGroup(record.id, voters: record.placements)
-        // An operation may be bringing in one more, which is there from these steps on.
+        // A replacement that has reached one of these steps has already created an additional replica.
         let replacement = controller.storedOperations.map(\.record).first {
             $0.group == record.id && $0.work == nil
                 && [.adding, .catchingUp, .swapping, .retracting].contains($0.step)
@@ -53,8 +53,8 @@ extension SimulatedFleet {
             let report = heartbeats[placement.node]?.replicas.first {
                 $0.replica == placement.replica
             }
-            // A failed replica does not exist. A stopped node returns with its data, and a new
-            // replica is reported with the next heartbeat.
+            // Failed replicas are left out. A replica without a report is kept if its node is stopped, and will return
+            // with its data, or if it is new, and will appear in the next heartbeat.
             guard
                 report.map({ $0.state != .failed })
                     ?? (!model.nodes[node].isRunning || placement == incoming)
@@ -84,7 +84,7 @@ extension SimulatedFleet {
                 model.traffic?.bytes(of: record.id) ?? 0, at: model.timings?.replica)
             group.learners = [.init(place: incoming, copy: copy)]
         }
-        // It has caught up, and may be a voter already. The controller repeats the change.
+        // The new replica has caught up, and may be a voter already. The controller repeats the membership change.
         if let incoming, replacement?.step == .swapping, group.learners.isEmpty {
             let bytes = model.traffic?.bytes(of: record.id) ?? 0
             group.learners = [.init(place: incoming, copy: .complete(bytes))]

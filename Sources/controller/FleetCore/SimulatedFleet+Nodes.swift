@@ -4,7 +4,7 @@ import ControllerCore
 import ShardCore
 
 extension SimulatedFleet {
-    /// The node's process dies: its connections break.
+    /// Kills the process of the node at `index`. The controller sees its connection close.
     public mutating func kill(_ index: Int) { kill([index]) }
 
     /// Kills several nodes at the same instant.
@@ -20,7 +20,7 @@ extension SimulatedFleet {
         }
     }
 
-    /// The node hands over its leaders where it can, announces its shutdown, and exits.
+    /// Shuts a node down gracefully: it transfers its leaderships where it can, notifies the controller, and exits.
     public mutating func shutDown(_ index: Int) {
         guard model.nodes[index].isRunning else { return }
         for successor in model.nodes[index].leads.compactMap({ model.transferToAnyFollower($0) }) {
@@ -30,7 +30,7 @@ extension SimulatedFleet {
         kill(index)
     }
 
-    /// The machine loses power, so nothing closes its connections.
+    /// Stops a node as a power loss would. Unlike after `kill`, the controller does not see its connection close.
     public mutating func powerOff(_ index: Int) {
         model.stop(index)
         model.checkQuorums(of: index)
@@ -43,7 +43,8 @@ extension SimulatedFleet {
         model.checkQuorums(of: index)
     }
 
-    /// Isolates a node from all other nodes and the controller, or ends that. Its connections stay open.
+    /// Isolates a node from all other nodes and the controller, or ends the isolation if `isCutOff` is false. The
+    /// node's connections stay open.
     public mutating func setCutOff(_ index: Int, _ isCutOff: Bool) {
         model.nodes[index].side = isCutOff ? index + 1 : 0
         model.links.setDown(index, isCutOff, now: now)
@@ -57,7 +58,7 @@ extension SimulatedFleet {
         register(index)
     }
 
-    /// Starts to count outages, including those of groups that already have no majority.
+    /// Clears the recorded outages, and opens a new one for each group that already has no majority.
     mutating func beginOutages() {
         model.outages = []
         for id in model.groups.elements.map(\.id)

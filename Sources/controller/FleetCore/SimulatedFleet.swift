@@ -15,7 +15,7 @@ public struct SimulatedFleet {
     public private(set) var stepCount = 0
     /// Why the simulation cannot continue, or nil.
     public private(set) var failure: String?
-    /// Whether any controller is left.
+    /// Whether a controller is active. While this is false, events for the controller are dropped.
     public internal(set) var isControlled = true
 
     /// Reads the clock with which `costs` are measured, in any unit.
@@ -28,7 +28,8 @@ public struct SimulatedFleet {
     private var requestsIssued: UInt64 = 0
     private var connectionsIssued: UInt64 = 0
     private var heartbeatsSentAt = Instant.origin
-    /// The wall clock at the origin, in milliseconds since 1970. If nil, the controller gets none.
+    /// The simulated wall clock at `Instant.origin`, in milliseconds since 1970. If nil, the controller is never told
+    /// the wall clock time.
     private var clockOrigin: UInt64?
     private var clockSentAt = Instant.origin
 
@@ -134,7 +135,7 @@ public struct SimulatedFleet {
         return model.nodes.count - 1
     }
 
-    /// Connects the node as a new process.
+    /// Starts a new process for the node at `index`, with a new connection to the controller. Does not register it.
     mutating func connect(_ index: Int) {
         connectionsIssued += 1
         model.start(index, incarnation: connectionsIssued)
@@ -144,7 +145,8 @@ public struct SimulatedFleet {
     /// The current contents of the metadata store.
     public var snapshot: MetadataSnapshot { store.snapshot }
 
-    /// Replaces the controller with one that starts from the store. Nodes must register again.
+    /// Simulates a controller failover: replaces the controller with a new one that loads its state from the metadata
+    /// store. Nodes must register again.
     public mutating func takeOver() {
         var ending = snapshot
         // The lease of the former process has ended.
@@ -168,7 +170,8 @@ public struct SimulatedFleet {
 
     // MARK: Events
 
-    /// Feeds one event to the controller, and carries out all its immediate consequences.
+    /// Feeds one event to the controller, and carries out all its immediate consequences. `name` labels the step in
+    /// `costs`.
     public mutating func step(_ name: String, _ event: ControllerEvent) {
         guard isControlled, failure == nil else { return }
         waiting.append(event)
@@ -226,12 +229,13 @@ public struct SimulatedFleet {
     /// The time between two ticks of a controller.
     static let tickInterval = Nanoseconds.milliseconds(25)
 
-    /// Time passes, with a tick each 25 ms and heartbeats each 150 ms.
+    /// Advances time in steps of 25 ms, with a controller tick at each step and heartbeats every 150 ms. `during` is
+    /// appended to their labels in `costs`.
     public mutating func pass(milliseconds: Int, during: String = "") {
         for _ in 0..<max(1, milliseconds / 25) { pass(Self.tickInterval, during: during) }
     }
 
-    /// Time passes with one tick at its end, and heartbeats if they are due by then.
+    /// Advances time in one step, then sends the heartbeats if they are due, and one tick to the controller.
     public mutating func pass(_ time: Nanoseconds, during: String = "") {
         model.advance(by: time)
         if now - clockSentAt >= .seconds(1) { sendClock() }
@@ -243,7 +247,8 @@ public struct SimulatedFleet {
         step("tick" + during, .tick)
     }
 
-    /// Like `pass`, for minutes at a time. Every node reports before the tick, so none seems silent.
+    /// Advances time in one large step, such as minutes. Every reachable node sends a heartbeat before the controller's
+    /// tick, so none seems silent.
     ///
     /// A new replica's report makes the controller check the progress that the group's leader has reported. That must
     /// not be the leader's report from before the leap, or the copy would seem stalled, so new replicas report last.
@@ -300,7 +305,7 @@ public struct SimulatedFleet {
         while controller.proceduresInFlight > 0, failure == nil { pass(milliseconds: 25) }
     }
 
-    /// Submits a request as an operator would.
+    /// Submits an operation request to the controller, as an operator would. Throws if it is refused at once.
     public mutating func ask(_ request: OperationRequest) throws(DatabaseError) {
         requestsIssued += 1
         refusal = nil
@@ -368,8 +373,8 @@ public struct SimulatedFleet {
         }
     }
 
-    /// Returns what a group would report of its shards. Simulated groups lose nothing in a quorum
-    /// recovery, so that is what the map says.
+    /// Returns the shards that the controller's map assigns to `group`, as the response to `.listShards`. Simulated
+    /// groups lose nothing in a quorum recovery, so they always match the map.
     private func shards(of group: GroupID) -> [ShardInventory] {
         controller.shards.elements.filter { $0.group == group }.map {
             ShardInventory(shard: $0, partitioning: .range, ownership: .owned)

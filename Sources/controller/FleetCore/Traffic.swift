@@ -7,7 +7,7 @@ struct Traffic: FleetTraffic {
     /// The report of a simulated group leader.
     private struct LeaderReport: Sendable {
         var load: GroupLoad
-        /// The busiest shards in order, as many as fit one report.
+        /// The load of the group's busiest shards, busiest first, up to `LoadReport.shardsMax`.
         var busiest: [ShardLoad] = []
         var sizes: [ShardReport] = []
         var bytes: UInt64 = 0
@@ -25,7 +25,8 @@ struct Traffic: FleetTraffic {
     private(set) var requests = Growth()
     private(set) var data = Growth()
 
-    /// Replays the load in the heartbeats of real leaders. Group totals may include shards that are not listed.
+    /// Creates traffic that reproduces the shard sizes and load in the heartbeats of real nodes. Group load that no
+    /// listed shard accounts for is spread evenly over the group's other shards.
     init(_ shards: some Sequence<Shard>, _ reports: [NodeHeartbeat]) {
         transactionalTables = Set(reports.flatMap { $0.load?.transactionalTables ?? [] })
         for shard in shards {
@@ -173,7 +174,8 @@ struct Traffic: FleetTraffic {
         return report
     }
 
-    /// Returns the sizes that have changed since they were last reported.
+    /// Returns the shard sizes of those `groups` whose report has changed since it was last sent, and marks them as
+    /// sent.
     mutating func takeSizes(of groups: [GroupID]) -> [ShardReport] {
         var news: [ShardReport] = []
         for group in groups {

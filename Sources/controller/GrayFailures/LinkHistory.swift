@@ -6,23 +6,26 @@ import ShardCore
 public struct LinkHistory: Sendable {
     /// The seconds over which packet loss is judged, and for which a link counts as flapping after an interruption.
     private static let window: UInt64 = 30
-    /// A second is lossy if one in this many segments is lost. Congestion control alone loses far fewer.
+    /// A second counts as lossy if at least one in this many TCP segments is lost. Congestion control alone loses far
+    /// fewer.
     private static let lossyShare: UInt64 = 50
     /// A link becomes lossy at `onset` lossy seconds within the window, and recovers at `recovery` or fewer.
     private static let lossySeconds = (onset: 5, recovery: 1)
     private static let interruptionMemory = Nanoseconds.seconds(300)
-    /// The fixed-point factor of the decaying sums, which an idle link feeds with only one segment a second.
+    /// The fixed-point factor of `sent` and `lost`. It keeps these sums precise on an idle link, which carries only one
+    /// segment a second.
     private static let scale: UInt64 = 1_024
-    /// How long a link's report counts. In a large cluster, a node reports each of its links only every few seconds.
+    /// The age beyond which a link's last report is ignored. In a large cluster, a node reports each of its links only
+    /// every few seconds.
     private static let staleAfter = Nanoseconds.seconds(30)
-    /// A link is busy from this many segments per second. Pings are one, and a leader and its
-    /// follower exchange at least twenty.
+    /// The TCP segments per second from which a link counts as busy. Pings alone cause one per second, and a leader and
+    /// its follower exchange at least twenty.
     private static let busyRate: UInt64 = 4
 
     /// The latest round-trip time, or nil while the link is down.
     public private(set) var roundTrip: Nanoseconds?
     public private(set) var isLossy = false
-    /// Whether it had two interruptions in five minutes, the latest of them within the window.
+    /// Whether the link had at least two interruptions in the last five minutes, the latest within `window` seconds.
     public private(set) var isFlapping = false
     private var reportedAt: Instant
     /// One bit per second of the window, set if that second was lossy. The lowest is the second of `reportedAt`.
@@ -38,7 +41,7 @@ public struct LinkHistory: Sendable {
     public var interruptions: Int { interruptedAt.count }
     /// The share of recent segments that were lost, in thousandths.
     public var lossPermille: UInt64 { min(1_000, lost * 1_000 / max(1, sent)) }
-    /// Whether it carries enough traffic for loss to show within the window.
+    /// Whether the link carries enough traffic for packet loss to show within `window` seconds.
     var isBusy: Bool { sent >= Self.busyRate * Self.window * Self.scale }
 
     func isCurrent(now: Instant) -> Bool { now - reportedAt <= Self.staleAfter }

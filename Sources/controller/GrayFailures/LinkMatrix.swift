@@ -16,7 +16,8 @@ public struct LinkMatrix: Sendable {
         }
     }
 
-    /// The worse of the two directions of a link. A fault often affects only the connections that one side accepts.
+    /// The state of a link, with the worse loss and interruptions of its two directions. A fault often affects only the
+    /// connections that one side accepts.
     public struct Condition: Sendable {
         public fileprivate(set) var isLossy = false
         public fileprivate(set) var isFlapping = false
@@ -39,7 +40,8 @@ public struct LinkMatrix: Sendable {
     static let troubledMax = 4_096
 
     private var rows = SortedRecords<NodeID, Row>()
-    /// The links that were bad at a report, so that a healthy cluster need not scan all links.
+    /// The links that were lossy or flapping when reported. `badPairs` checks only these, instead of scanning all
+    /// links.
     private var troubled: Set<Pair> = []
 
     /// Returns the history of one direction of a link, or nil if `from` has not reported on it recently.
@@ -86,7 +88,7 @@ public struct LinkMatrix: Sendable {
         rows.set(Row(since: now), for: node)
     }
 
-    /// The pairs whose link is lossy or flapping, in order.
+    /// Returns the sorted node pairs whose link is lossy or flapping, and stops tracking links that have recovered.
     mutating func badPairs(now: Instant) -> [Pair] {
         let bad = troubled.sorted().filter { condition(of: $0, now: now).isBad }
         troubled = Set(bad)

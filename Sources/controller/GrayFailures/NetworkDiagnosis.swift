@@ -9,8 +9,8 @@ public struct NetworkFault: Equatable, Sendable {
     public let since: Instant
     /// The nodes to which its links are lossy or flapping, in order of ID.
     public let peers: [NodeID]
-    /// The highest packet loss among the bad links, in thousandths, and their most interruptions in five minutes. Each
-    /// is zero if no link has that symptom.
+    /// The highest packet loss among the node's bad links, in thousandths. `interruptions` is the most that any of
+    /// these links had in five minutes. Each is zero if no link has that symptom.
     public let lossPermille: UInt64
     public let interruptions: Int
 }
@@ -74,7 +74,7 @@ public struct NetworkDiagnosis: Sendable {
 
     public private(set) var matrix = LinkMatrix()
     public private(set) var faults = SortedRecords<NodeID, NetworkFault>()
-    /// Bad links of which neither end is at fault, in order.
+    /// The lossy or flapping links for which neither node is in `faults`, sorted by node ID.
     public private(set) var unattributed: [LinkMatrix.Pair] = []
     private var comparisons = SortedRecords<NodeID, LossComparison>()
     /// The keys of `comparisons`.
@@ -179,8 +179,9 @@ public struct NetworkDiagnosis: Sendable {
             (self.matrix, self.nodes, self.now) = (matrix, nodes, now)
         }
 
-        /// Peers whose link to `node` has the symptom, while most of their other links are clearly better. Nil if the
-        /// node does not stand out.
+        /// Returns the peers whose link to `node` has the symptom, while most of their other links are clearly better.
+        /// Returns nil unless most of the node's active links have the symptom, and at least two, and most, of the
+        /// examined peers qualify.
         mutating func witnesses(against node: NodeID, _ symptom: Symptom) -> [NodeID]? {
             let own = links(of: node)
             let affected = own.filter {

@@ -36,8 +36,8 @@ public struct PeerComparison: Sendable {
         var peak: UInt64 { samples.max() ?? 0 }
         /// The median. An isolated stall touches at most two samples, so it does not show here.
         var sustained: UInt64 { samples.sorted()[2] }
-        /// The value with which this node counts as a peer of another: the highest of the median and the last two
-        /// samples. A peer may be one report behind when all nodes slow down.
+        /// The value to use when this node is the baseline for judging another node: the highest of the median and the
+        /// last two samples. When all nodes slow down, this node may be one report behind.
         var pessimistic: UInt64 { max(sustained, samples[3], samples[4]) }
 
         mutating func add(_ sample: UInt64) {
@@ -51,14 +51,15 @@ public struct PeerComparison: Sendable {
         let stall: UInt64
         let logWrite: UInt64
 
-        /// Whether each measurement of `other` is either below its `Limit.floor` or less than 1.5 times this one's.
+        /// Whether `other` is not much worse than this severity: each of its measurements is below `Limit.floor`, or
+        /// less than 1.5 times the same measurement here.
         func explains(_ other: Severity) -> Bool {
             other.stall < max(Limit.stall.floor, stall * 3 / 2)
                 && other.logWrite < max(Limit.logWrite.floor, logWrite * 3 / 2)
         }
     }
 
-    /// Symptoms that a node had while it led these groups.
+    /// A record of a node becoming slow: when it happened, which groups the node led, and how slow it was.
     private struct Episode: Sendable {
         let at: Instant
         let led: [GroupID]
@@ -87,12 +88,13 @@ public struct PeerComparison: Sendable {
     /// If a node becomes slow within this time of a peer whose leaders it took over, those groups may be the cause.
     private static let followTime = Nanoseconds.seconds(10)
     private static let overloadMemory = Nanoseconds.seconds(600)
-    /// A node counts as throttled from this many thousandths of its CPU quota. Load is uneven
-    /// within a second, so throttling begins below the full quota.
+    /// The use of its CPU quota, in thousandths, from which a node counts as throttled. Load is uneven within a second,
+    /// so throttling begins below the full quota.
     private static let throttledUse: UInt32 = 750
 
     private var histories = SortedRecords<NodeID, History>()
-    /// Groups that slow down whichever node leads them. They expire, because it may have been a coincidence.
+    /// Episodes whose groups seem to slow down whichever node leads them. Each expires after `overloadMemory`, because
+    /// it may have been a coincidence.
     private var overloading: [Episode] = []
 
     public init() {}
@@ -102,7 +104,8 @@ public struct PeerComparison: Sendable {
     /// Clears the history of a node that restarted or was removed.
     public mutating func forget(_ node: NodeID) { histories.remove(node) }
 
-    /// Adds a node's sample and judges the node. `led` returns the groups that it leads.
+    /// Records a node's latest measurements, and updates its `Symptoms` by comparing them with its peers. `led` returns
+    /// the groups that the node leads.
     public mutating func observe(
         _ node: NodeID, vitals: NodeVitals?, disks: [DiskReport], now: Instant,
         peers: () -> [NodeID], led: () -> [GroupID]
@@ -136,9 +139,9 @@ public struct PeerComparison: Sendable {
         histories.set(history, for: node)
     }
 
-    /// Whether the node stalls only because it uses up a CPU quota like that of its peers. It then
-    /// needs the balancer, because its leaders would overload any of them too. A node with less
-    /// than half of their quota is at fault itself.
+    /// Whether the node stalls only because load uses up its CPU quota, and that quota is at least half of its peers'
+    /// median. Such a node needs the balancer, because its leaders would overload any peer too. A node with a smaller
+    /// quota is at fault itself.
     private func isThrottledByLoad(_ vitals: NodeVitals, _ peers: () -> [NodeID]) -> Bool {
         guard vitals.quotaUse >= Self.throttledUse else { return false }
         let usual = peers().compactMap { histories[$0]?.cpuLimit }.upperMedian ?? 0
@@ -170,8 +173,11 @@ public struct PeerComparison: Sendable {
             })
     }
 
-    /// Whether the symptoms came with the leadership of these groups, from a peer that recovered when it lost them. That
-    /// happens under a limit that the nodes cannot see. Moving the leaders again would only pass the overload on.
+    /// Whether a node is slow because of the groups that it leads (`led`), which made a peer similarly slow until that
+    /// peer lost them. If so, records the groups in `overloading`.
+    ///
+    /// That happens under a resource limit that the nodes cannot see. Moving the leaders again would only pass the
+    /// overload on.
     private mutating func isOverloaded(
         _ severity: Severity, by led: [GroupID], peers: [NodeID], now: Instant
     ) -> Bool {

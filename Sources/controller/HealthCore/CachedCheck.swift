@@ -5,7 +5,8 @@ import KVBase
 public struct CachedCheck<Value: Sendable>: Sendable {
     /// A check that visits at most this many items runs for every report, so small clusters never show an old result.
     private static var itemsUncached: Int { 5_000 }
-    /// The result of a larger check is cached so long that it visits at most this many items per second on average.
+    /// The most items per second that a check above `itemsUncached` may visit on average. It determines how long the
+    /// result is cached.
     private static var itemsPerSecond: Int { 20_000 }
 
     private var cached: (value: Value, at: Instant)?

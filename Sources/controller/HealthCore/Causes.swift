@@ -3,7 +3,7 @@
 import KVBase
 
 extension FindingCode {
-    /// What can explain a finding with this code, the most direct cause first.
+    /// The codes of the findings that can cause a finding with this code, the most direct cause first.
     var causes: [FindingCode] {
         switch self {
         case .diskFault, .nodeDegraded: Self.shortages
@@ -34,7 +34,7 @@ extension FindingCode {
         }
     }
 
-    /// Whether a cause can explain such a finding without having a subject in common.
+    /// Whether a finding with this code can be attributed to a cause with which it shares no subject, such as a node.
     var isClusterWide: Bool {
         switch self {
         case .clientErrors, .highLatency, .repairSuspended, .certificateNotRenewed,
@@ -76,8 +76,8 @@ extension FindingCode {
 }
 
 extension Finding {
-    /// Whether this finding can be the cause of others. A limit that is only near explains nothing,
-    /// and neither does a node that was meant to stop.
+    /// Whether this finding can be the cause of others. False for a caution, such as a limit that is only near, and for
+    /// a node that was stopped on purpose.
     var canExplain: Bool { severity != .caution && (code != .nodeDown || severity != .notice) }
 
     /// The subjects whose findings this one can be the cause of. A nil element stands for the whole cluster.

@@ -14,7 +14,7 @@ public struct Finding: Hashable, Sendable {
 
     public let identity: Identity
     public let severity: FindingSeverity
-    /// The subjects of the identity, then the related ones.
+    /// The subjects in `identity`, followed by the other subjects that the problem affects.
     public let subjects: [Subject]
     public let text: String
     /// What the operator should do.
@@ -29,7 +29,8 @@ public struct Finding: Hashable, Sendable {
     public var isKnownError = false
     /// Replaces `text` in the summary of a report, to cover all findings of this kind.
     public var headline: String?
-    /// Whether the text names its own causes, so that no other finding is ranked ahead as its cause.
+    /// Whether `text` already names the causes of the problem. If so, `Ranking` does not attribute this finding to
+    /// another one.
     public var isRootCause = false
     /// The code of the finding that most likely explains this one. Set in a report.
     public internal(set) var causedBy: FindingCode?

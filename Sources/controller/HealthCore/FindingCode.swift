@@ -93,7 +93,7 @@ public enum FindingCode: String, CaseIterable, Sendable {
     /// The path of the finding's runbook in the repository.
     public var runbook: String { "Runbooks/\(rawValue).md" }
 
-    /// A critical finding with this code means that requests fail. A late backup, for example, does not.
+    /// Whether a critical finding with this code means that client requests fail. False for a late backup, for example.
     var isOutage: Bool {
         switch self {
         case .noGroups, .noRouter, .groupUnavailable, .clientErrors: true

@@ -6,11 +6,11 @@ public struct FindingDigest: Hashable, Sendable {
     public let severity: FindingSeverity
     /// The number of findings by the name of their severity. Its iteration order is never used.
     public let counts: [String: Int]
-    /// The names of the affected daemons and tables, as abbreviated lists. They are sorted, so that
-    /// a change of ranking does not start a new time series.
+    /// The names of the daemons in the most severe findings, as an abbreviated list; `tables` is the same for tables.
+    /// Both are sorted, so that a change of ranking does not start a new time series in the metrics.
     public let daemons: String
     public let tables: String
-    /// The remaining subjects with their kinds, such as `zone a, group 3`.
+    /// The subjects other than daemons and tables, each with its kind, such as `zone a, group 3`.
     public let others: String
 
     fileprivate init(

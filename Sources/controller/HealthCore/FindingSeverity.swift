@@ -7,9 +7,9 @@ public enum FindingSeverity: Comparable, CaseIterable, Sendable {
     case caution
     /// At risk, and an operator should act. Fails `kvctl doctor` only.
     case risk
-    /// Degraded, although nodes and replicas are in order. Fails `kvctl doctor` only.
+    /// Service is degraded, although nodes and replicas are healthy. Fails `kvctl doctor`, but not `kvctl status`.
     case impaired
-    /// Something has failed. Also fails `kvctl status`, and holds back `kvctl cluster wait`.
+    /// Something has failed. Fails `kvctl doctor` and `kvctl status`, and keeps `kvctl cluster wait` waiting.
     case warning
     case critical
 
@@ -23,8 +23,9 @@ public enum FindingSeverity: Comparable, CaseIterable, Sendable {
 
     public var isNotice: Bool { self <= .caution }
 
-    /// Whether the severity fails `kvctl status`. Scripts wait for that after a replacement and between the restarts of
-    /// an upgrade, so a finding whose remedy may need new hardware or a change in a client must not hold them back.
+    /// Whether a finding of this severity makes `kvctl status` fail. Scripts wait for that command to pass after a
+    /// replacement and between the restarts of an upgrade, so a finding whose remedy may need new hardware or a change
+    /// in a client must not block them.
     public var affectsStatus: Bool { self >= .warning }
 
     /// The `verdict` of JSON output, if this is the highest severity.

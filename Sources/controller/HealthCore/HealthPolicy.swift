@@ -1,7 +1,7 @@
 import KVBase
 
-/// The thresholds of health checks. Nil means that there is nothing to report, and untyped times
-/// are Unix milliseconds.
+/// The thresholds of health checks. A nil result means that there is nothing to report, and times of type `UInt64` are
+/// Unix milliseconds.
 public enum HealthPolicy {
     private static let backupLagCritical = Nanoseconds.seconds(600)
 
@@ -31,8 +31,8 @@ public enum HealthPolicy {
         return lag >= backupLagCritical ? .critical : .warning
     }
 
-    /// Returns the severity of a late data backup. The margin above `target` is for an object store
-    /// that responds late now and then.
+    /// Returns the severity of a data backup's lag, or nil if it is at most 5 s above `target`. The margin is for an
+    /// object store that responds late now and then.
     public static func dataBackup(lag: Nanoseconds, target: Nanoseconds) -> FindingSeverity? {
         guard lag > target + .seconds(5) else { return nil }
         return lag >= backupLagCritical ? .critical : .warning
@@ -45,21 +45,24 @@ public enum HealthPolicy {
         isDisputed ? .critical : now > dueAt + 300_000 ? .warning : nil
     }
 
-    /// Whether a step has waited long enough to be reported. Steps of operations on shards routinely wait for a moment.
+    /// Whether an operation's step, blocked at `since`, has waited more than 5 s and should be reported. Steps of
+    /// operations on shards routinely wait for a moment.
     public static func isStepBlocked(since: UInt64, now: UInt64) -> Bool { now > since + 5_000 }
 
-    /// Whether a tombstone is so old that its purge must be blocked. That takes only minutes while
-    /// all replicas respond.
+    /// Whether a tombstone is over an hour old, which means that something prevents its purge. A purge takes only
+    /// minutes while all replicas respond.
     public static func isPurgeOverdue(deletedAt: UInt64, now: UInt64) -> Bool {
         now > deletedAt + 3_600_000
     }
 
-    /// Whether a certificate should have been renewed by now. A daemon renews it after 10 to 15 of its 30 days.
+    /// Whether a certificate has less than 10 days left, and so should have been renewed by now. A daemon renews it
+    /// after 10 to 15 of its 30 days.
     public static func isRenewalOverdue(expiresAt: UInt64, now: UInt64) -> Bool {
         expiresAt < now + 10 * 86_400_000
     }
 
-    /// Whether so many daemons disagree with the active controller's clock that this clock is the likely cause.
+    /// Whether the active controller's own clock is probably wrong, because several, and most, of the daemons disagree
+    /// with it.
     public static func isOwnClockSuspect(skewed: Int, of daemons: Int) -> Bool {
         skewed > 1 && 2 * skewed > daemons
     }

@@ -37,7 +37,7 @@ public struct HealthReport: Sendable {
     /// `healthy`, `degraded` or `unavailable`, by the worst finding. It decides the exit code of `kvctl doctor`.
     public var doctorVerdict: String { severity.verdict }
 
-    /// Like `doctorVerdict`, but only from `.warning` up. It decides the exit codes of `kvctl status`, `health`,
-    /// `wait`.
+    /// Like `doctorVerdict`, but ignores findings below `.warning`. It decides the exit codes of `kvctl status`,
+    /// `health` and `wait`.
     public var statusVerdict: String { (severity.affectsStatus ? severity : .notice).verdict }
 }

@@ -5,8 +5,8 @@ import KVBase
 public struct HealthTracker: Sendable {
     /// Daemons that have not reported this long after a takeover are treated as down.
     public static let takeoverGrace = Nanoseconds.seconds(5)
-    /// Only a finding that has lasted this long is remembered as masked. A shorter one is just a
-    /// stage on the way to the worse problem.
+    /// How long a finding must have lasted to be listed in `HealthReport.masked` when a worse finding hides it. A
+    /// shorter one is just a stage on the way to the worse problem.
     private static let maskableAfterMillis: UInt64 = 10_000
 
     private var startedAt: Instant?
@@ -15,7 +15,8 @@ public struct HealthTracker: Sendable {
     private var onsets = Onsets()
     /// When each current finding began, in milliseconds since 1970. Its iteration order is never used.
     private var startTimes: [Finding.Identity: UInt64] = [:]
-    /// The findings of the previous report that a worse one could mask, and those that one did.
+    /// The findings of the previous report that a worse finding could hide, or was already hiding
+    /// (`HealthReport.masked`).
     private var maskable: [Finding] = []
 
     public init() {}

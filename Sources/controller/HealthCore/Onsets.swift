@@ -1,14 +1,14 @@
 import KVBase
 
 /// When a problem began, as evidence of cause and effect. Times are relative to the first report of a controller's
-/// term. What began earlier counts as beginning then, because most checks know nothing about that time.
+/// term. A problem that began before that report gets time zero, because most checks know nothing about earlier times.
 struct Onset: Sendable {
     /// An effect that begins this soon after a cause coincides with it.
     private static let coincidence = Nanoseconds.seconds(60)
 
-    /// The beginning of a series of episodes with short interruptions.
+    /// When the problem first began, ignoring short interruptions.
     var first = Nanoseconds.zero
-    /// The beginning of the current episode.
+    /// When the current, uninterrupted episode of the problem began.
     var latest = Nanoseconds.zero
 
     /// Whether this problem may have begun before `effect`, if it is detected up to `delay` late.
@@ -17,7 +17,7 @@ struct Onset: Sendable {
     func isSoonFollowed(by effect: Onset) -> Bool { effect.latest - latest <= Self.coincidence }
 }
 
-/// Dates the findings of successive reports by the monotonic clock.
+/// Tracks when each finding began (its `Onset`) across successive health reports, by the monotonic clock.
 struct Onsets: Sendable {
     /// A cause that comes and goes keeps its onset across gaps up to this long, since its effects outlast them.
     private static let gapMax = Nanoseconds.seconds(60)
@@ -35,7 +35,7 @@ struct Onsets: Sendable {
 
     subscript(finding: Finding) -> Onset { records[finding.identity]?.onset ?? Onset() }
 
-    /// Records the findings of a report. `time` has passed since the first report, and `wallClock`
+    /// Updates the onsets from the findings of a new report. `time` is the time since the first report, and `wallClock`
     /// is in milliseconds since 1970.
     mutating func record(_ findings: [Finding], at time: Nanoseconds, wallClock: UInt64) {
         var current = records.filter { time - $0.value.seenAt <= Self.gapMax }

@@ -118,6 +118,7 @@ extension FindingCode {
 }
 
 extension Finding {
-    /// Whether the finding is ranked before the others with its code, because it may explain them.
+    /// Whether the finding is a root cause or concerns a whole zone. Such a finding is ranked before the others with
+    /// its code, because it may explain them.
     fileprivate var isBroad: Bool { isRootCause || identity.subjects.first?.kind == .zone }
 }

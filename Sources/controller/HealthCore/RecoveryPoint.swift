@@ -1,10 +1,11 @@
 /// Computes the latest time to which every table can be restored. Times are Unix milliseconds, or 0 for none.
 public enum RecoveryPoint {
-    /// Returns the latest recovery point. The uploaders' lag counts only as far as the last
-    /// inspection of the destination confirms it.
+    /// Returns the latest recovery point: `now` minus the uploaders' lag, but no later than `lastGoodInspection` or the
+    /// first gap in the backup.
     ///
-    /// `lastGoodInspection` is set while inspections fail, and `gapStarts` are the starts of the gaps that they found.
-    /// `hasLostChanges` means that an uploader reports a gap, which no inspection may have located yet.
+    /// `lastGoodInspection` is set only while inspections of the destination fail, and `gapStarts` are the starts of
+    /// the gaps that inspections found. `hasLostChanges` means that an uploader reports a gap. The result is 0 until an
+    /// inspection has located one.
     public static func latest(
         now: UInt64, lagMillis: UInt64, lastGoodInspection: UInt64?, gapStarts: [UInt64],
         hasLostChanges: Bool

@@ -25,7 +25,8 @@ public struct HeatCell: Hashable, Sendable {
     /// Longer range bounds are truncated to this length.
     static let keyBytesMax = 64
 
-    /// The cell's table. `.none` stands for the smaller tables combined, if there are too many.
+    /// The cell's table, or `.none` for a cell that combines the least loaded tables because there are too many to
+    /// list.
     public var table: TableID
     public var range: KeyRange
     public var heat: Heat
@@ -62,7 +63,7 @@ public struct HeatCell: Hashable, Sendable {
         return cell
     }
 
-    /// Absorbs a later neighbour, and the keys between the two.
+    /// Extends this cell to cover the later cell `next` and any keys between the two, and adds the load of `next`.
     mutating func join(_ next: HeatCell) {
         heat += next.heat
         guard let end = range.end else { return }
@@ -78,7 +79,8 @@ private struct Run {
 
     init(limit: UInt64) { self.limit = limit }
 
-    /// Adds a cell to the run. Returns false if the cell starts a new run instead.
+    /// Adds a cell with the load `own` to the run. Returns false, and starts a new run with that cell, if it belongs to
+    /// another table or the total would exceed `limit`.
     mutating func append(_ own: UInt64, of table: TableID) -> Bool {
         let (sum, isOver) = amount.addingReportingOverflow(own)
         let isTaken = self.table == table && !isOver && sum <= limit
@@ -113,8 +115,8 @@ extension [HeatCell] {
         return thinned
     }
 
-    /// Reduces the cells to `countMax` without building trial results, because a heat map can start
-    /// from a hundred thousand cells.
+    /// Returns at most `countMax` cells, by merging neighbours and, if necessary, the least loaded tables. Unlike
+    /// `thinned(by:fits:)`, it builds no trial results, because a heat map can start from a hundred thousand cells.
     func thinned(by measure: HeatMeasure, countMax: Int) -> [HeatCell] {
         if count <= countMax { return self }
         let amounts = map { (table: $0.table, amount: $0.heat.amount(measure)) }
@@ -156,7 +158,8 @@ extension [HeatCell] {
         return joined
     }
 
-    /// Combines the smallest third of the tables, and at least two, into one cell.
+    /// Combines the least loaded third of the cells, and at least two, into one cell with the table `.none`. Expects
+    /// one cell per table.
     private func withoutSmallTables(_ measure: HeatMeasure) -> [HeatCell] {
         let bySize = indices.sorted {
             let (one, other) = (self[$0].heat.amount(measure), self[$1].heat.amount(measure))

@@ -131,7 +131,8 @@ struct HeatCells: Hashable, Sendable {
             throw DatabaseError(.malformed, "corrupt load history: unterminated number")
         }
 
-        /// Returns the prefix length shared with a key of `count` bytes, and the suffix's position.
+        /// Reads a prefix-compressed key. Returns how many bytes it shares with the previous key, which is `count`
+        /// bytes long, and the range of its remaining bytes in `bytes`.
         private mutating func readKey(
             behind count: Int
         ) throws(DatabaseError) -> (shared: Int, rest: Range<Int>) {

@@ -8,13 +8,13 @@ public struct HeatColumn: Hashable, Sendable {
 
     /// The start of the period in minutes since 1970. A quarter of an hour begins at a multiple of 15.
     public let start: UInt32
-    /// The length of the period: 1 or 15.
+    /// The length of the period in minutes: 1 or 15.
     public let minutes: UInt32
     /// The number of seconds in the period that a controller measured.
     public let seconds: UInt32
     let body: HeatCells
 
-    /// Accepts `cells` in any order, and merges as many as needed to fit the size limit.
+    /// Creates a column from `cells`, in any order, and merges as many as needed to fit the size limit.
     public init(start: UInt32, minutes: UInt32, seconds: UInt32, _ cells: [HeatCell]) {
         self.start = start
         self.minutes = minutes
@@ -29,8 +29,9 @@ public struct HeatColumn: Hashable, Sendable {
     /// The cells, sorted and disjoint.
     public var cells: [HeatCell] { body.cells }
 
-    /// Whether this column replaces `other` for the same period, because more of its time was
-    /// measured. All controllers choose the same one, in whatever order they receive them.
+    /// Whether this column should replace `other`, a column for the same period, because more of its seconds were
+    /// measured. Ties are broken by content, so all controllers keep the same column in whatever order they receive
+    /// them.
     func isFuller(than other: HeatColumn) -> Bool {
         seconds == other.seconds
             ? compareBytes(body.bytes, other.body.bytes) > 0 : seconds > other.seconds

@@ -6,7 +6,7 @@
 import KVBase
 import ShardCore
 
-/// A table as the load history knows it, even after it was dropped.
+/// A table's ID, name and partitioning, which the load history keeps even after the table is dropped.
 public struct HeatTable: Hashable, Sendable {
     public var id: TableID
     public var name: String
@@ -23,8 +23,8 @@ public struct HeatTable: Hashable, Sendable {
 public enum HeatRecord: Hashable, Sendable {
     case table(HeatTable)
     case column(HeatColumn)
-    /// The load by node or by client. It is sent only to controllers that ask for its kind, and
-    /// stored in a file for that kind.
+    /// One minute's load by node or by client. Each of these two kinds is stored in a file of its own, and sent only to
+    /// controllers that ask for that kind.
     case parts(PartsColumn)
 
     public var partsKind: HeatPart.Kind? {
@@ -107,7 +107,7 @@ public struct HeatHistory: Sendable {
         tables.elements.map(\.table).filter { $0.name == name }
     }
 
-    /// Whether any column has load of that client.
+    /// Whether the history has any load from the client with this name.
     public func knows(client: String) -> Bool {
         columns(of: .clients).reversed().contains {
             $0.cells(of: .client(client))?.bytes.isEmpty == false
@@ -170,7 +170,8 @@ public struct HeatHistory: Sendable {
         for table in Set(column.cells.map(\.table)) {
             tables.update(table) { $0.see(at: column.start) }
         }
-        // A controller that was away brings old columns; one whose clock is behind hears of later ones.
+        // A controller that was offline sends old columns, and a controller whose clock is behind receives columns from
+        // its future. So use the later of the two times.
         thinOut(around: max(column.start, now))
     }
 
@@ -213,7 +214,8 @@ public struct HeatHistory: Sendable {
         max(start, time) - min(start, time) > max(other, time) - min(other, time)
     }
 
-    /// Merges the minute columns of one quarter of an hour, starting at index `index`.
+    /// Replaces the minute column at `index`, and the following ones in the same quarter of an hour, with one 15-minute
+    /// column.
     private mutating func unite(quarterFrom index: Int) {
         let start = entries[index].column.start / HeatColumn.quarter * HeatColumn.quarter
         let minutes = entries[index...].prefix { $0.column.start < start + HeatColumn.quarter }
@@ -236,8 +238,8 @@ public struct HeatHistory: Sendable {
 
     // MARK: Replication
 
-    /// Returns about `bytesMax` of the changes after `change`, oldest first, and the number of the
-    /// last one included.
+    /// Returns about `bytesMax` of the records that changed after the change number `change`, oldest first. `through`
+    /// is the change number to pass to the next call.
     public func records(
         after change: UInt64 = 0, bytesMax: Int = .max
     ) -> (records: [HeatRecord], through: UInt64) {

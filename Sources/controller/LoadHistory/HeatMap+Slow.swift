@@ -11,8 +11,8 @@ extension HeatMap {
         /// The routed key, or nil if the request's position in its table is unknown.
         var key: Bytes?
 
-        /// `table` is nil if the request had none or it was dropped. `key` is as routers record it:
-        /// empty for lists, and at most `keyBytesMax` long.
+        /// Creates a slow request. `table` is nil if the request had no table, or the table was dropped. `key` is the
+        /// key as routers record it: empty for lists, and truncated to `keyBytesMax`.
         public init(minute: UInt32, table: HeatTable?, key: Bytes) {
             self.minute = minute
             self.table = table
@@ -31,7 +31,8 @@ extension HeatMap {
             return compareBytes(own, others) < 0
         }
 
-        /// Routers truncate the key of a slow request to this length, which makes its hash unknown.
+        /// The length to which routers truncate the key of a slow request. A key of this length may be incomplete, so
+        /// its hash, and thus its shard in a hash table, is unknown.
         static let keyBytesMax = 64
     }
 
@@ -70,7 +71,8 @@ extension HeatMap {
         return Row(table: table, range: range, amounts: amounts)
     }
 
-    /// Returns the key range of each request's row, in order. Scans the shards only once.
+    /// Returns, for each request, its minute and a cell with the key range of its shard, or of the whole table if its
+    /// key is unknown. The result is sorted by table and key. Scans the shards only once.
     private static func cells(
         of requests: [SlowRequest], _ shards: some Sequence<Shard>
     ) -> [(cell: HeatCell, minute: UInt32)] {

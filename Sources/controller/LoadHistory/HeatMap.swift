@@ -12,7 +12,7 @@ public struct HeatMap: Sendable {
         public var from: UInt32
         public var until: UInt32
         public var measure: HeatMeasure
-        /// The most rows, which must be at least one.
+        /// The maximum number of rows in the map, at least 1.
         public var rows: Int
         public var columns: Int
         /// Restricts the map to the load of one node or client.
@@ -39,7 +39,8 @@ public struct HeatMap: Sendable {
     }
 
     public struct Row: Hashable, Sendable {
-        /// The row's table. `.none` stands for the smaller tables combined, if there are too many.
+        /// The row's table, or `.none` for a row that combines the least loaded tables because there are too many to
+        /// list.
         public var table: TableID
         public var range: KeyRange
         /// The total of the requested measure in each column.
@@ -53,7 +54,8 @@ public struct HeatMap: Sendable {
     public var rows: [Row]
     /// The tables that the rows refer to.
     public internal(set) var tables = SortedRecords<TableID, HeatTable>()
-    /// Whether the history has ever had data for the requested table.
+    /// Whether the load history knows a table with the requested name. True if no table was requested, and always false
+    /// in a map of slow requests.
     public let knowsTable: Bool
 
     /// The column lengths that are offered, as round numbers of minutes.
@@ -117,7 +119,7 @@ public struct HeatMap: Sendable {
         guard !cells.isEmpty else { return }
         // Combined small tables have no position on the key axis.
         let spans = cells.map { sheet.positions(of: $0) ?? 0..<0 }
-        // For each place the first row that goes beyond it.
+        // For each position on the key axis, the first row that ends after it.
         var rowAt: [Int] = []
         var next = 0
         for index in 0..<sheet.positionCount {

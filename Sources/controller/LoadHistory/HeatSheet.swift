@@ -4,7 +4,8 @@ import KVBase
 import ShardCore
 
 struct HeatSheet {
-    /// A cell of a column. It is kept small, because a month has half a million.
+    /// One cell of a column, reduced to its load in one measure and its bounds on the key axis. It is kept small,
+    /// because a month has half a million.
     struct Piece {
         var amount: UInt64
         var column: Int32
@@ -71,7 +72,8 @@ struct HeatSheet {
         return amounts
     }
 
-    /// The key ranges that received requests, with their amounts stored in `time`.
+    /// The disjoint key ranges that had load, summed over all columns. Whichever measure was chosen, the sum is stored
+    /// in each cell's `heat.time`.
     var parts: [HeatCell] {
         let amounts = amounts
         return parts { Heat(time: amounts[$0]) }
@@ -132,12 +134,13 @@ private struct HeatMarks {
         }
     }
 
-    /// A summary of a mark that distinguishes most marks without comparing their keys.
+    /// An entry of the hash table: a bound's number, with enough of its key to tell most bounds apart without comparing
+    /// whole keys.
     private struct Slot {
         /// The first 8 bytes of the key as a big-endian number, so that it sorts like the key.
         var head: UInt64 = 0
         var table = TableID.none
-        /// The length of the key, or -1 if there is none.
+        /// The length of the key, or -1 for the bound at the end of a table, which has no key.
         var count: Int32 = -1
         var hash: UInt32 = 0
         /// The number of the mark, or -1 if the slot is free.
@@ -204,7 +207,8 @@ private struct HeatMarks {
         }
     }
 
-    /// Returns the index of the slot that holds the mark, or would hold it.
+    /// Returns the index of the hash table slot that holds the bound with this table and key, or of the free slot where
+    /// it belongs.
     private func position(of wanted: Slot, _ key: Bytes?) -> Int {
         var index = Int(wanted.hash) & (slots.count - 1)
         while slots[index].number >= 0 {

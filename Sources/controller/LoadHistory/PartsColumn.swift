@@ -19,7 +19,7 @@ public enum HeatPart: Hashable, Sendable {
 
     public var kind: Kind { if case .node = self { .nodes } else { .clients } }
 
-    /// The encoded name under which a column stores it.
+    /// The encoded node ID or client name, which identifies this node or client in a `PartsColumn`.
     var bytes: Bytes {
         var writer = ByteWriter()
         switch self {
@@ -47,7 +47,8 @@ public struct PartsColumn: Hashable, Sendable {
     /// For each node or client: its `HeatPart.bytes`, the length of its encoded cells in 2 bytes, and the cells.
     private let body: Bytes
 
-    /// Keeps the busiest of the `parts` that are of this kind.
+    /// Creates a column from the load of each node or client in `parts`. Keeps only the entries of this `kind`, and
+    /// only the busiest if not all fit.
     public init(
         _ kind: HeatPart.Kind, start: UInt32, seconds: UInt32,
         _ parts: [(part: HeatPart, cells: [HeatCell])]
@@ -98,8 +99,8 @@ public struct PartsColumn: Hashable, Sendable {
         return found.map { HeatCells(known: $0) }
     }
 
-    /// Whether this column replaces `other` for the same minute, as more of it was measured. Ties are broken by
-    /// content.
+    /// Whether this column should replace `other`, a column for the same minute, because more of its seconds were
+    /// measured. Ties are broken by content.
     func isFuller(than other: PartsColumn) -> Bool {
         guard seconds == other.seconds else { return seconds > other.seconds }
         return body == other.body ? isWhole && !other.isWhole : compareBytes(body, other.body) > 0

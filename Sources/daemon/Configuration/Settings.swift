@@ -27,9 +27,9 @@ public struct Settings: Sendable {
         let setting: Setting
         var value: SettingValue?
         var origin: Origin
-        /// The value that the parser of release 0.1 would have read, or nil if it is the same.
+        /// The value that the parser of release 0.1 would have read, if it differs from `value`, and otherwise nil.
         var former: SettingValue?
-        /// A warning about the spelling of `value`.
+        /// A warning for the operator if a size was written without a unit, and otherwise nil.
         var warning: String?
     }
 
@@ -47,7 +47,8 @@ public struct Settings: Sendable {
         self.indexes = indexes
     }
 
-    /// The settings as release 0.1 would have parsed them, to find names and paths that it has already put to use.
+    /// These settings as release 0.1 would have parsed them. A name, path or password that it read differently may
+    /// already be in use.
     public var former: Settings {
         Settings(
             entries: entries.map { entry in
@@ -129,7 +130,7 @@ public struct Settings: Sendable {
         }
     }
 
-    /// The names of the settings whose values differ from those of `earlier`, which are of the same
+    /// Returns the names of the settings whose values differ from `earlier`. Both must have been loaded for the same
     /// program.
     public func changes(from earlier: Settings) -> [String] {
         zip(entries, earlier.entries).filter { $0.value != $1.value }.map(\.0.setting.name)

@@ -139,7 +139,7 @@ public struct SettingsLoader: Sendable {
             if written.hasStrayQuote, !setting.isSecret {
                 let why =
                     "\(origin): \(name): a quoted value must end with its closing quote"
-                // As in 's-Hertogenbosch.
+                // A string may begin with a quote character, as 's-Hertogenbosch does, so it only gets a warning.
                 guard case .string = setting.kind else {
                     entries[index].origin = origin
                     problems.append(why)
@@ -178,7 +178,8 @@ public struct SettingsLoader: Sendable {
         }
     }
 
-    /// Suggests the right section for a misplaced key. Nil if no section has that key.
+    /// Returns a hint to append to the error for an unknown key in the file: the section where the key belongs, or that
+    /// it is a section's name. Returns nil if neither applies.
     private func section(of key: String) -> String? {
         if spellings.contains(where: { $0.name == key }) {
             return "; \"\(key)\" belongs above the first [section]"

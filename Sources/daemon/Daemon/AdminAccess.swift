@@ -11,7 +11,7 @@ import Trust
 
 /// A snapshot of the access rules for the admin server's pages.
 struct AdminAccess: Sendable {
-    /// Pages that `admin.open` may name.
+    /// The admin pages that the setting `admin.open` can exempt from authentication.
     static let openable = ["livez", "readyz", "metrics"]
     /// The path to which Alertmanager posts alerts, which controllers log.
     static let alerts = "alerts"
@@ -29,9 +29,9 @@ struct AdminAccess: Sendable {
     /// The bearer token (`admin.token`) that grants access to the pages in `openable`, and allows posting alerts.
     var token: Bytes?
 
-    /// Returns the refusal to send, or nil if the request is allowed. `now` is in seconds since
-    /// 1970. While authentication is optional, `/debug` stays open. `shown` is the path whose
-    /// content would be served, if it differs from the requested one.
+    /// Returns the 401 or 403 response for a request that is not authorized, or nil if it is allowed. `/debug` and
+    /// posted alerts are checked only if the cluster requires authentication. `shown` is the path whose content would
+    /// be served, if it differs from the requested one. `now` is in seconds since 1970.
     func refusal(of request: AdminRequest, showing shown: String? = nil, now: UInt64)
         -> AdminResponse?
     {
@@ -103,8 +103,8 @@ extension DaemonContext {
         log.component("daemon").error("the admin HTTP server cannot use the new certificate")
     }
 
-    /// The untrusted certificate that the admin server uses until the daemon has a real one, so that a client which
-    /// skips verification can learn why it has none.
+    /// A temporary, untrusted certificate for the admin server, used until the daemon has a real one. A client that
+    /// skips verification can then still connect, and learn why the real one is missing.
     private static let provisionalCertificate: AdminCertificate = {
         let (key, now) = (PrivateKey(), Int64(EventLoop.wallClockNanoseconds() / 1_000_000_000))
         let certificate = Signer(rootSecret: RootSecret.generate(), number: 0).sign(
@@ -128,7 +128,8 @@ extension DaemonContext {
             .map { .text($0.reason + "\n", status: $0.status) }
     }
 
-    /// Applies the current `AdminAccess` to a request.
+    /// Checks a request against the current access rules. Returns the error response, or nil if the request is allowed.
+    /// `shown` is the path whose content would be served, if it differs from the requested one.
     func refusal(of request: AdminRequest, showing shown: String? = nil) -> AdminResponse? {
         let (security, issuers, settings) = state.withLock {
             ($0.security, $0.issuers, $0.settings)

@@ -104,7 +104,7 @@ public enum CommonSettings {
     }
 
     static func logLevel(_ settings: Settings) -> LogLevel {
-        // The choice admits nothing else.
+        // The loader has checked that the value is the name of a level.
         LogLevel(name: settings.string("log.level"))!
     }
 
@@ -120,14 +120,16 @@ extension Settings {
         return try SocketAddress.parse(text)
     }
 
-    /// The address at which others reach the admin server on `port`, or empty if there is none.
+    /// Returns the address at which others reach the admin server: `announce.admin` if it is set, otherwise
+    /// `listen.admin`, with `port` in place of its port if given. Empty if neither is set.
     public func adminAddress(port: UInt16? = nil) throws(DatabaseError) -> String {
         if let announced = try address("announce.admin") { return announced.description }
         guard let own = try address("listen.admin") else { return "" }
         return SocketAddress(host: own.host, port: port ?? own.port).description
     }
 
-    /// Whether one of the `declared` listeners is on every interface, but only for IPv4.
+    /// Whether any `listen.*` setting in `declared` has the host `0.0.0.0`, which means every interface, but only for
+    /// IPv4.
     func listensOnIPv4Only(_ declared: [Setting]) -> Bool {
         declared.contains {
             $0.name.hasPrefix("listen.") && (try? address($0.name))?.host == "0.0.0.0"

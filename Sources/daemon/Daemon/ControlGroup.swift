@@ -42,9 +42,9 @@ struct ControlGroup {
     /// The lowest memory limit among the process's control group and its ancestors, or nil if none has one.
     var memoryBytesMax: UInt64? { (unified + legacyMemory).compactMap(Self.memoryLimit).min() }
 
-    /// The memory usage of the control group that is closest to its limit. The outermost one is the
-    /// machine, unless a container hides that. The page cache does not count, because it always
-    /// grows to fill the limit.
+    /// Returns the memory usage and limit of whichever control group, the process's own or an ancestor, is closest to
+    /// its limit, or nil if none can be read. The outermost group is the whole machine, unless a container hides it.
+    /// The page cache does not count, because it always grows to fill the limit.
     func memoryUsage(machineBytes: UInt64) -> ResourceUsage? {
         let usages = (unified + legacyMemory).compactMap { directory -> ResourceUsage? in
             let counts = ProcessFiles.counters("\(directory)/memory.stat")
@@ -88,8 +88,8 @@ struct ControlGroup {
     /// The CPU quota in cores, rounded up, or nil if none is set.
     var processorsMax: Int? { cpuQuota.map { Int(clamping: ($0 + 999) / 1_000) } }
 
-    /// Returns the numbers in a control group's file. Without a limit it says `max` or `-1`, which
-    /// yields none.
+    /// Returns the numbers in the file `name` of a control group. The values `max` and `-1`, which mean no limit, are
+    /// left out.
     private static func numbers(in directory: String, _ name: String) -> [UInt64] {
         let words = (ProcessFiles.content("\(directory)/\(name)") ?? "").split(
             whereSeparator: \.isWhitespace)

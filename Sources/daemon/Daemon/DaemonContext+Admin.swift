@@ -11,23 +11,24 @@ import Synchronization
 import SystemdSupport
 
 extension DaemonContext {
-    /// Adds a page under `/debug/`, before `startAdmin`. It runs on the admin server's thread and
-    /// must not block, so it shows what the loop last published.
+    /// Adds a page under `/debug/`. Call it before `startAdmin`. `page` runs on the admin server's thread and must not
+    /// block, so it can only show what the event loop last published.
     public func addDebugPage(
         _ name: String, _ page: @escaping @Sendable (AdminRequest) -> AdminResponse
     ) {
         addPage("/debug/\(name)", page)
     }
 
-    /// Adds a page outside `/debug/`. It is public, except that `/targets/` requires access to the
-    /// metrics.
+    /// Adds a page at `path` to the admin server. Call it before `startAdmin`. The page needs no authentication, unless
+    /// `AdminAccess` has a rule for its path, as for `/debug/` and `/targets/`.
     public func addPage(
         _ path: String, _ page: @escaping @Sendable (AdminRequest) -> AdminResponse
     ) {
         state.withLock { $0.pages.append((path, page)) }
     }
 
-    /// Adds an action whose response comes from another thread. The action checks access itself.
+    /// Adds an HTTP handler that may respond later, from another thread. Unlike with `addAction`, the handler must
+    /// check access itself.
     public func addDeferredAction(_ path: String, _ action: @escaping AdminServer.DeferredHandler) {
         state.withLock { $0.deferredActions[path] = action }
     }
@@ -120,7 +121,8 @@ extension DaemonContext {
         .json("{\"level\":\"\(log.level.name)\",\"burst\":\(log.burst)}\n")
     }
 
-    /// Handles `POST /debug/log?level=debug`. It lasts until the next change, reload or restart.
+    /// Handles `POST /debug/log?level=debug` by setting the log level. The new level lasts until the next change,
+    /// reload or restart.
     private func changeLogLevel(_ request: AdminRequest) -> AdminResponse {
         guard let level = request.parameter("level").flatMap({ LogLevel(name: $0) }) else {
             let names = LogLevel.allCases.map(\.name).joined(separator: ", ")

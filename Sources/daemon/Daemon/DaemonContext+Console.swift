@@ -4,9 +4,9 @@ import AdminHTTP
 import KVBase
 
 extension DaemonContext {
-    /// Serves `page` instead of the console to those who may see `/debug`. Only the active
-    /// controller can check a password, so with required authentication a browser gets no more than
-    /// `/readyz` shows.
+    /// Returns the response for a browser when the web console cannot be reached: `page` if the request may see
+    /// `/debug`, and otherwise a page that reveals no more than `/readyz`. Only the active controller can check a
+    /// password, so browsers get the reduced page whenever authentication is required.
     public func fallbackPage(_ request: AdminRequest, _ page: () -> PlainPage) -> AdminResponse {
         guard refusal(of: request, showing: "/debug") != nil else { return page().response }
         var page = PlainPage("The console cannot be reached from here")

@@ -41,7 +41,7 @@ public final class DaemonContext: Sendable {
         var adminServer: AdminServer?
         /// The pages that the daemon has added to the admin server, with their paths.
         var pages: [(path: String, page: @Sendable (AdminRequest) -> AdminResponse)] = []
-        /// The actions that respond asynchronously, by path.
+        /// The HTTP handlers that respond asynchronously, by path.
         var deferredActions: [String: AdminServer.DeferredHandler] = [:]
         /// The handlers of POST requests, by path.
         var actions: [String: AdminServer.Handler] = [:]
@@ -54,8 +54,8 @@ public final class DaemonContext: Sendable {
         var loopThread: Int?
     }
 
-    /// Throws `invalidRequest` for settings that are valid alone but conflict. Returns warnings
-    /// about settings that the daemon can still run with.
+    /// A check of the settings as a whole. It throws `invalidRequest` for settings that are valid alone but conflict,
+    /// and returns warnings about settings that the daemon can still run with.
     public typealias Validation = @Sendable (Settings) throws(DatabaseError) -> [String]
 
     let state: Mutex<State>
@@ -128,7 +128,7 @@ public final class DaemonContext: Sendable {
         } catch {
             // Only the running daemon sees the secrets, and it checks everything again when it reloads.
             if error.code == .unauthenticated, !seesSecrets { return [error.message] }
-            // Some settings are looked up in what is stored.
+            // Validation also reads stored files, which may be damaged.
             throw ConfigurationError(
                 [error.message], exitCode: error.fault == .damaged ? .storage : .configuration)
         }
@@ -184,15 +184,15 @@ public final class DaemonContext: Sendable {
 
     // MARK: Health
 
-    /// Watches a thread or stage. `progress` returns a counter that increases while it is alive, or
-    /// nil while it is idle. A stalled one fails `/livez`, and systemd restarts the daemon. A slow
-    /// disk, a lost majority or overload must not cause that, so a stage keeps counting through
-    /// them.
+    /// Monitors a thread or other processing stage for stalls. `progress` returns a counter that increases while the
+    /// stage works, or nil while it is idle. A stalled stage fails `/livez`, and systemd restarts the daemon. A slow
+    /// disk, a lost majority or overload must not cause a restart, so the counter must keep increasing in those cases.
     public func watch(_ stage: String, progress: @escaping @Sendable () -> UInt64?) {
         health.watch(stage, progress: progress)
     }
 
-    /// Like `watch`, for a stage that runs on the loop of `serve`.
+    /// Like `watch`, for a stage that runs on the event loop that `serve` started. The daemon is not restarted while
+    /// that thread waits for a disk in the kernel.
     public func watchOnLoop(_ stage: String, progress: @escaping @Sendable () -> UInt64?) {
         health.watch(stage, thread: state.withLock(\.loopThread), progress: progress)
     }
@@ -297,9 +297,9 @@ public final class DaemonContext: Sendable {
             [LogField("reason", String(cString: strerror(errno)))])
     }
 
-    /// Ends a failed startup. The exit code is 65 (`StartupExitCode.storage`) for a disk and 78 for
-    /// a setting, which the service manager does not retry, and otherwise 1. A lack of space,
-    /// descriptors, memory or threads is retried until it passes.
+    /// Logs a startup error and exits: with 65 (`StartupExitCode.storage`) for a disk and 78 for a setting, neither of
+    /// which the service manager retries, and otherwise with 1. After a lack of space, descriptors, memory or threads,
+    /// it instead waits and has the daemon start again.
     public func fail(_ error: DatabaseError) -> Never {
         if error.fault?.isTransient == true { wait(for: error) }
         let exitCode: Int32 =
@@ -315,9 +315,10 @@ public final class DaemonContext: Sendable {
         fail(([error.message] + ownership).joined(separator: "; "), exitCode: exitCode)
     }
 
-    /// The pause between two attempts to start.
+    /// How long a daemon that lacks resources waits before it re-executes itself to try starting again.
     private static let startInterval = Nanoseconds.seconds(2)
-    /// How long a daemon that lacks resources waits before it exits, since systemd gives up after 20 starts in 10 min.
+    /// How long a daemon that lacks resources, and cannot re-execute itself, waits before it exits for systemd to
+    /// restart it. systemd gives up after 20 starts in 10 minutes.
     private static let restartInterval = Nanoseconds.seconds(30)
 
     private func wait(for lack: DatabaseError) -> Never {
@@ -325,7 +326,8 @@ public final class DaemonContext: Sendable {
         daemonLog.error("cannot start yet: \(lack.message)", event: .startFailed)
         // Scripts may match this prefix, which is documented.
         _ = reporter.startupAdvanced("waits to start: \(lack.message)")
-        // Sockets that were handed over are closed by now: the service manager has them still.
+        // Re-executing would lose the listening sockets that the service manager passed in, which are closed by now.
+        // Only a restart by the service manager provides them again.
         let canBeginAnew = ServiceManager.listeningSockets.isEmpty
         let pause = canBeginAnew ? Self.startInterval : Self.restartInterval
         if let request = stopRequest.wait(pause) {

@@ -31,7 +31,7 @@ final class HealthMonitor: Sendable {
         var isReloadGood = true
     }
 
-    /// The service manager's watchdog, which is pinged after each check.
+    /// The interface to systemd's watchdog, which restarts the daemon if pings stop or `trigger` is called.
     struct Watchdog: Sendable {
         /// The time within which the watchdog expects a ping.
         var interval: Nanoseconds
@@ -125,7 +125,7 @@ final class HealthMonitor: Sendable {
 
     // MARK: Life
 
-    /// Ends startup, after which stages must make progress.
+    /// Marks startup as complete, and starts the thread that checks the watched stages for stalls.
     func begin() {
         let now = Self.now()
         let startsThread = state.withLock { state in
@@ -153,7 +153,8 @@ final class HealthMonitor: Sendable {
         }
     }
 
-    /// Checks every stage once. Returns false if the stop has begun.
+    /// Checks every watched stage for progress, logs new stalls, and pings or triggers systemd's watchdog. Returns
+    /// false once the daemon has begun to stop.
     func look(at now: Instant) -> Bool {
         // The closures are foreign code: they run outside of the lock.
         let stages = state.withLock(\.stages)
@@ -178,13 +179,14 @@ final class HealthMonitor: Sendable {
                 "watchdog: a processing stage is stalled", [LogField("stage", stage.name)],
                 event: .stageStalled)
         }
-        // While stopping, the time-out of the stop is the guard.
+        // During a shutdown, the service manager's stop timeout catches a hang instead.
         if let watchdog { send(watchdog, stalled, at: now) }
         return !isEnding
     }
 
-    /// Pings or triggers the watchdog. A stage that waits in the kernel for a disk fails liveness,
-    /// but the watchdog is still pinged, because a restart would not make the disk faster.
+    /// Pings systemd's watchdog if no stage is stalled, and triggers a restart once a stage has been stalled for the
+    /// watchdog's interval. A stage that waits in the kernel for a disk fails `/livez`, but is ignored here, because a
+    /// restart would not make the disk faster.
     private func send(_ watchdog: Watchdog, _ stalled: [Stage], at now: Instant) {
         let stuck = stalled.filter { stage in
             guard let thread = stage.thread else { return true }

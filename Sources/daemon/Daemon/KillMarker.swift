@@ -5,16 +5,17 @@ import Glibc
 /// file and a higher count, that kill ended its predecessor. The file is not synced, because it
 /// need not survive a crash of the machine.
 struct KillMarker: Sendable {
-    /// The marker's maximum age in seconds. The counts cover other processes too, so an older one
-    /// proves nothing.
+    /// The age in seconds beyond which the marker file is ignored. The kill counts cover other processes too, so a rise
+    /// since an older file proves nothing.
     private static let ageMax = 120
     /// The seconds between updates of the file's modification time by a running process.
     private static let touchInterval = 20
 
     private let path: String
-    /// Files with a line `oom_kill COUNT`. Those that cover the fewest other processes come first.
+    /// The paths of the kernel's files with a line `oom_kill COUNT`. The files that cover the fewest other processes
+    /// come first.
     private let counters: [String]
-    /// The counts as they were last written to the file.
+    /// The kernel's out-of-memory kill counts as last written to the marker file, or nil before the first write.
     private var recorded: [String: UInt64]?
 
     init(path: String, counters: [String]) {
@@ -33,8 +34,8 @@ struct KillMarker: Sendable {
         return false
     }
 
-    /// Records the current kill counts. Call it regularly, so that kills of other processes are not
-    /// mistaken for this one's.
+    /// Writes the kernel's current out-of-memory kill counts to the marker file. Call it regularly, so that a kill of
+    /// another process is not later mistaken for a kill of this process.
     mutating func update() {
         if age >= Self.touchInterval { utimes(path, nil) }
         let counts = counts()
@@ -50,7 +51,7 @@ struct KillMarker: Sendable {
 
     func remove() { unlink(path) }
 
-    /// Seconds since the file was last modified; 0 without one.
+    /// The seconds since the marker file was last modified, or 0 if it does not exist.
     private var age: Int {
         var status = stat()
         return stat(path, &status) == 0 ? time(nil) - status.st_mtim.tv_sec : 0

@@ -11,8 +11,7 @@ import Threads
 /// Reads memory usage on a thread of its own, because the kernel's statistics are slow to read
 /// exactly when memory is short.
 public final class MemoryWatch: Sendable {
-    /// The instance for this process. Only `DaemonContext` starts it, so a simulated daemon has no
-    /// readings.
+    /// The instance for this process. Only `DaemonContext` starts it, so `state` stays nil in a simulated daemon.
     public static let process = MemoryWatch()
 
     private let latest = Mutex<(state: MemoryState?, startedAt: Instant)>((nil, .origin))
@@ -40,8 +39,9 @@ public final class MemoryWatch: Sendable {
         ) { [self] in state.map { $0.followsKill ? 1 : 0 } }
     }
 
-    /// Starts the thread. Call it once the daemon owns the directory of `markerPath`. An earlier
-    /// marker stays until then, so that a kill is also reported after starts that failed.
+    /// Checks whether the previous process was killed for lack of memory, and starts the thread that measures memory
+    /// usage. Call it once the daemon owns the directory of `markerPath`. The previous marker file is untouched until
+    /// then, so a kill is still reported after failed starts.
     func start(markerPath: String?, log: ComponentLog) {
         let group = ControlGroup.own
         var own = markerPath.map {

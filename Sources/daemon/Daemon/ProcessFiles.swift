@@ -88,7 +88,7 @@ enum ProcessFiles {
         return counters
     }
 
-    /// The beginning of a file; nil when it cannot be read.
+    /// Returns the first `bytesMax` bytes of a file as text, or nil if it cannot be read.
     static func content(_ path: String, bytesMax: Int = 4_096) -> String? {
         let descriptor = open(path, O_RDONLY | O_CLOEXEC)
         guard descriptor >= 0 else { return nil }

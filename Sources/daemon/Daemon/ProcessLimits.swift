@@ -3,7 +3,8 @@
 import Glibc
 
 public enum ProcessLimits {
-    /// The memory available to this process, by which temporary buffers are sized.
+    /// Returns the memory available to this process: the machine's memory, or its control group's limit if that is
+    /// lower. Temporary buffers are sized by it.
     public static func memoryBytes() -> UInt64 {
         min(machineMemoryBytes, ControlGroup.own.memoryBytesMax ?? .max)
     }

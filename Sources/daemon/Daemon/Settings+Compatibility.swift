@@ -11,14 +11,14 @@ public struct ResolvedSetting<Value: Sendable>: Sendable {
 }
 
 extension Settings {
-    /// Returns a setting's value. If release 0.1 parsed the same text differently, and `isKnown` says that its result
-    /// is already in use, it returns that result with a warning.
+    /// Returns the value of the string setting `name`. If release 0.1 parsed the same text differently, and `isKnown`
+    /// says that the old value is already in use, returns the old value with a warning.
     public func text(_ name: String, isKnown: (String) -> Bool) -> ResolvedSetting<String> {
         choose(name, string(name), former.string(name), isKnown) { $0 }
     }
 
-    /// Like `text` for a path, which is in use if it exists. Throws if it does not exist and looks
-    /// like a mistake.
+    /// Returns the value of the path setting `name`, or the path as release 0.1 parsed it if that differs and exists.
+    /// Throws if the path does not exist and looks like a mistake, such as a leading `~` or a list.
     public func directory(_ name: String) throws(DatabaseError) -> ResolvedSetting<String> {
         var own = text(name) { access($0, F_OK) == 0 }
         let objection = own.value.contains(", /") ? "expected one directory, not a list" : nil
@@ -50,8 +50,9 @@ extension Settings {
         warning = warning ?? message
     }
 
-    /// Returns the daemon's name. `known` is its name in the cluster: empty if that is unknown, and
-    /// nil for a new daemon, whose name must be valid.
+    /// Returns the daemon's name from the setting `name`. `known` is the name under which it joined the cluster: empty
+    /// if that is unknown, and nil for a new daemon. An invalid name throws for a new daemon, and otherwise only gets a
+    /// warning.
     public func ownName(known: String?) throws(DatabaseError) -> ResolvedSetting<String> {
         var own = text("name") { $0 == known }
         let isGood =

@@ -48,7 +48,7 @@ extension Settings {
             + " `:\(address.port)` to listen on every interface"
     }
 
-    /// The controllers that the settings name.
+    /// The controller addresses in the settings `controllers` and `peers`.
     private var others: [SocketAddress] {
         let names = Set(lines.map(\.name))
         let texts =

@@ -36,7 +36,7 @@ struct StateDirectories {
         guard refusals.isEmpty else { throw ConfigurationError(refusals, exitCode: .configuration) }
     }
 
-    /// One message for each directory with files of the wrong owner. They are no reason to refuse:
-    /// a stray file is harmless, and a node runs without a disk that it cannot open.
+    /// One warning for each directory with a file that belongs to another user and that the daemon cannot access. These
+    /// do not prevent startup: a stray file is harmless, and a node runs without a disk that it cannot open.
     var problems: [String] { directories.compactMap(\.inaccessibleFile) }
 }

@@ -7,7 +7,7 @@ import Threads
 
 /// Reports the daemon's status to systemd from a dedicated thread. Without systemd it does nothing.
 final class StatusReporter: Sendable {
-    /// How much longer a start or stop may take after it has made progress.
+    /// The time by which systemd's start or stop timeout is extended whenever the daemon makes progress.
     private static let grace = Nanoseconds.seconds(30)
     private static let period = Nanoseconds.seconds(1)
     /// The bytes of I/O that count as progress of a start or stop, which is far more than this thread's own reads.
@@ -28,7 +28,8 @@ final class StatusReporter: Sendable {
     }
 
     private let state = Mutex(State())
-    /// Whether the final `failed` status was sent. It is locked while a line is sent, so that none can follow that one.
+    /// Whether `failed` has sent the final status line. The lock is held while a status line is sent, so that the
+    /// reporting thread cannot overwrite the final line.
     private let hasFailed = Mutex(false)
 
     /// Starts the reporting thread, or throws if it cannot be created.
@@ -39,8 +40,8 @@ final class StatusReporter: Sendable {
 
     // MARK: Start
 
-    /// Reports startup progress at most once a second, never losing the newest sentence. Returns
-    /// true if it was sent at once.
+    /// Sets the startup status line for systemd. Returns true if it was sent at once, or false if the previous one was
+    /// sent less than a second ago; the reporting thread then sends the newest line later.
     func startupAdvanced(_ sentence: String) -> Bool {
         let now = EventLoop.monotonicNow()
         let isDue = state.withLock { state in
@@ -64,8 +65,8 @@ final class StatusReporter: Sendable {
 
     // MARK: Reload
 
-    /// Runs `body` as a reload. It returns the new note for the status line, or nil. During startup
-    /// systemd is not notified, or it would mistake the end of the reload for readiness.
+    /// Runs `body`, and tells systemd when this reload begins and ends. `body` returns a note for the status line, or
+    /// nil. During startup systemd is not notified, or it would mistake the end of the reload for readiness.
     func reload(_ body: () -> String?) {
         let isServing = state.withLock { state in
             if case .serving = state.phase { true } else { false }
@@ -128,8 +129,8 @@ final class StatusReporter: Sendable {
         var checks = 0
     }
 
-    /// Extends the timeout while a start reads or a stop writes its state. The first second's reads
-    /// are those of the program itself, and do not count.
+    /// Extends systemd's start or stop timeout if `bytes`, the process's I/O count, has grown by `progressBytes` since
+    /// the last progress. The first second's reads load the program itself, and do not count.
     private func extend(_ moved: inout Moved, to bytes: UInt64) {
         moved.checks += 1
         guard moved.checks <= 2 || bytes >= moved.bytes + Self.progressBytes else { return }

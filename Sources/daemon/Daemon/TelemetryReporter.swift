@@ -14,8 +14,8 @@ public final class TelemetryReporter {
     /// The delay of the first report. It is short, so that a daemon that has just started is not
     /// unknown for a whole interval.
     public static let firstReportDelay = Nanoseconds.milliseconds(100)
-    /// The most descriptors that are counted on the event loop, since listing them takes time in
-    /// proportion to their number.
+    /// The most open file descriptors that are counted directly on the event loop. Above this, a background job counts
+    /// them, since listing them takes time in proportion to their number.
     private static let inlineDescriptorsMax: UInt64 = 256
 
     private let loop: EventLoop
@@ -52,7 +52,8 @@ public final class TelemetryReporter {
         outbox.add(report, totals: totals, slowest: slowest, now: loop.now)
     }
 
-    /// Sends the reports that a controller lacks. An older controller gets none: it would close the connection.
+    /// Sends a controller the telemetry reports after `cursor`, and advances the cursor. Sends nothing if the
+    /// connection is congested, or the controller is too old for telemetry and would close the connection.
     public func send(on connection: RPCConnection?, after cursor: inout TelemetryOutbox.Cursor) {
         guard let connection, connection.peer?.supportsTelemetry == true, !connection.isCongested,
             let message = outbox.message(after: &cursor, now: loop.now)

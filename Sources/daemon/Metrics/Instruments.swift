@@ -50,7 +50,8 @@ public final class DurationHistogram: Sendable {
             Nanoseconds(smallestBound.count << UInt64(index))
         }
 
-        /// The first bucket whose bound is not below the duration.
+        /// Returns the index of the first bucket whose upper bound is at least `duration`, or of the overflow bucket if
+        /// there is none.
         func bucket(of duration: Nanoseconds) -> Int {
             guard duration > smallestBound else { return 0 }
             // Doublings of the smallest bound that the duration has room for; without a division,
@@ -90,7 +91,8 @@ public final class DurationHistogram: Sendable {
     }
 }
 
-/// Controls whether the series that depend on it are exported. It starts off, and is thread-safe.
+/// A thread-safe flag that shows or hides the metric series registered with it (`shownBy:`). It starts off, which hides
+/// them.
 public final class MetricsSwitch: Sendable {
     private let state = Atomic<Bool>(false)
     public init() {}

@@ -11,7 +11,8 @@ public struct MetricLabel: Hashable, Sendable {
     }
 }
 
-/// What a collector reports at a scrape.
+/// The labels and current value of one series, as returned at each scrape by a closure passed to
+/// `MetricsRegistry.collector`.
 public struct MetricSample: Sendable {
     public let labels: [MetricLabel]
     public let value: Double
@@ -35,7 +36,7 @@ public final class MetricsRegistry: Sendable {
         case counter(Counter)
         case gauge(Gauge)
         case histogram(DurationHistogram)
-        /// A series that is left out while the closure returns nil.
+        /// A value that the closure computes at each scrape. The series is left out whenever the closure returns nil.
         case number(@Sendable () -> Double?)
     }
 
@@ -51,19 +52,22 @@ public final class MetricsRegistry: Sendable {
         let type: FamilyType
         let help: String
         var series: [Series] = []
-        /// Returns the series of a family in which they are known only at the scrape.
+        /// Computes the family's series at each scrape, if their labels are not known in advance. Nil for a family with
+        /// fixed `series`.
         var collect: (@Sendable () -> [MetricSample])?
     }
 
     private let families = Mutex<[Family]>([])
-    /// The duration, size and omitted series of the last scrape.
+    /// How long the last scrape took to render. The next two properties hold its size and the number of series that it
+    /// left out.
     let renderNanoseconds = Atomic<UInt64>(0)
     let renderedBytes = Atomic<UInt64>(0)
     let seriesLeftOut = Atomic<UInt64>(0)
 
     public init() {}
 
-    /// A copy of the list of families, whose instruments stay live.
+    /// A copy of the list of metric families. It shares their counters, gauges and histograms, which keep being
+    /// updated.
     var currentFamilies: [Family] { families.withLock { $0 } }
 
     // MARK: Registering
@@ -116,7 +120,8 @@ public final class MetricsRegistry: Sendable {
         return histogram
     }
 
-    /// Registers a constant 1 whose labels carry the information. `name` ends with `_info`.
+    /// Registers a Prometheus info metric: a gauge that is always 1, and whose labels carry the information. `name`
+    /// must end with `_info`.
     public func info(_ name: String, _ help: String, _ labels: MetricLabel...) {
         precondition(
             name.hasSuffix("_info"), "\(name): names of constant metrics must end with _info")

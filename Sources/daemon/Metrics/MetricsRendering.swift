@@ -62,7 +62,8 @@ public enum MetricsFormat: Sendable {
 }
 
 extension MetricsRegistry {
-    /// The size limit of a scrape. Series beyond it are left out and counted.
+    /// The maximum size of the metrics page, in bytes. Series that do not fit are left out, and counted in
+    /// `seriesLeftOut`.
     public static let pageBytesMax = 1_000_000
     /// The most series that one collector may add to a scrape. Further ones are left out and
     /// counted.

@@ -21,7 +21,7 @@ struct MetricsText {
     mutating func header(_ name: String, _ type: String, _ help: String) {
         var (name, type) = (name, type)
         if format == .openMetrics {
-            // There the family is what its samples have in common.
+            // OpenMetrics names a family without the `_total` or `_info` suffix of its samples.
             if type == "counter" { name.removeLast("_total".count) }
             if name.hasSuffix("_info") {
                 name.removeLast("_info".count)

@@ -40,8 +40,8 @@ public enum ProcessMetrics {
         }
     }
 
-    /// Reads the counters with getrusage. Reading /proc takes a descriptor and so can fail, and a
-    /// gap would show as a spike afterwards.
+    /// Returns the process's CPU and disk counters from `getrusage`, or nil in a simulation or on failure. It avoids
+    /// /proc, which takes a descriptor and so can fail; a missed reading would show as a spike afterwards.
     private static func usage() -> rusage? {
         var usage = rusage()
         guard Host.virtual == nil, getrusage(RUSAGE_SELF.rawValue, &usage) == 0 else { return nil }
@@ -76,8 +76,8 @@ public enum ProcessMetrics {
         return Double(limit.rlim_cur)
     }
 
-    /// The process's start in seconds since 1970, computed as now minus its age, because a hardened
-    /// unit hides /proc/stat.
+    /// Returns the process's start time in seconds since 1970. It is computed as now minus the process's age, because a
+    /// hardened systemd unit hides the boot time in /proc/stat.
     static func startTimeSeconds() -> Double? {
         guard let fields = stat(), let ticks = Double(fields[19]) else { return nil }
         func clock(_ id: clockid_t) -> Double { Double(Instant(systemClock: id).nanoseconds) / 1e9 }
@@ -86,8 +86,8 @@ public enum ProcessMetrics {
         return clock(CLOCK_REALTIME) - age
     }
 
-    /// The fields of /proc/self/stat from the third one on: the second one, the program's name, may
-    /// hold anything.
+    /// Returns the fields of /proc/self/stat from the third on, or nil in a simulation or on failure. The first two are
+    /// skipped because the second, the program's name, may contain any character.
     private static func stat() -> [Substring]? {
         guard Host.virtual == nil else { return nil }
         let descriptor = open("/proc/self/stat", O_RDONLY | O_CLOEXEC)

@@ -21,8 +21,8 @@ public enum HelpLayout {
         text.split(separator: " ").map { String($0) }
     }
 
-    /// Breaks the lines of `text` that are too wide. The rest of an unfinished sentence moves to
-    /// the start of the next line.
+    /// Wraps the lines of `text` that exceed `width`. If such a line does not end with a period, its overflow is joined
+    /// to the next line.
     public static func wrap(_ text: String) -> String {
         var lines: [String] = []
         var isUnfinished = false

@@ -9,7 +9,7 @@ public enum QuantityError: Error, Hashable, Sendable {
     case missingUnit
     case unknownUnit(String)
     case tooLarge
-    /// A size is followed by `/s`.
+    /// The size ends in `/s`, which is not accepted even for a rate.
     case perSecond
 }
 
@@ -36,7 +36,7 @@ public enum DurationText {
         return Nanoseconds(UInt64(min(count, 3_000_000_000 * 1_000_000_000)))
     }
 
-    /// What to tell a user who gave `parseFlag` a bare number; nil for any other text.
+    /// Returns a warning if `text` is a number without a unit, which `parseFlag` reads as seconds, and otherwise nil.
     public static func warning(forFlag text: String) -> String? {
         isBareNumber(text) ? "\(text) has no unit and is read as seconds; write \(text)s" : nil
     }
@@ -46,7 +46,8 @@ public enum DurationText {
         duration == .zero ? "0s" : QuantityTerm.write(duration.count, in: units)
     }
 
-    /// `text` in a spelling that the API of release 0.4 reads, if it is a valid duration.
+    /// Rewrites a duration as a whole number with a single unit, so that the API of release 0.4 can read it. Returns
+    /// `text` unchanged if it needs no rewriting or is invalid.
     public static func portable(_ text: String) -> String {
         guard !QuantityTerm.isWholeNumber(text, of: units[2...]), let value = try? parse(text)
         else { return text }
@@ -113,7 +114,7 @@ public enum SizeText {
         return count
     }
 
-    /// What to tell a user who gave a bare number other than zero; nil for any other text.
+    /// Returns a warning if `text` is a nonzero number without a unit, which is read as bytes, and otherwise nil.
     public static func warning(for text: String) -> String? {
         guard let count = UInt64(text), count > 0 else { return nil }
         return "\(text) has no unit and is read as bytes; write \(write(count))"
@@ -124,7 +125,8 @@ public enum SizeText {
         count == 0 ? "0B" : QuantityTerm.write(count, in: units)
     }
 
-    /// `text` in a spelling that the API of release 0.4 reads, if it is a valid size.
+    /// Rewrites a size as a whole number with a unit that the API of release 0.4 can read. Returns `text` unchanged if
+    /// it needs no rewriting or is invalid.
     public static func portable(_ text: String) -> String {
         guard !QuantityTerm.isWholeNumber(text, of: units + [("", 1)]), let count = try? parse(text)
         else { return text }
@@ -156,7 +158,7 @@ private struct QuantityTerm {
 
     private static let fractionScale: UInt64 = 1_000_000_000_000_000_000
 
-    /// Consumes the term, and the white space within and after it.
+    /// Parses a number and its unit from the start of `rest`, and removes them and the white space around the unit.
     init(from rest: inout Substring) throws(QuantityError) {
         func consume(while isWanted: (Character) -> Bool) -> Substring {
             let consumed = rest.prefix(while: isWanted)
@@ -190,8 +192,8 @@ private struct QuantityTerm {
         return UInt128(whole) * factor + (UInt128(fraction) * factor + scale / 2) / scale
     }
 
-    /// Formats `count` in the largest of `units` that divides it. They are in ascending order, and
-    /// the first has the factor 1.
+    /// Formats `count` in the largest of `units` that divides it exactly. `units` must be in ascending order, and begin
+    /// with the factor 1.
     static func write(_ count: UInt64, in units: [QuantityUnit]) -> String {
         let unit = units.last { count % $0.factor == 0 } ?? units[0]
         return "\(count / unit.factor)\(unit.name)"

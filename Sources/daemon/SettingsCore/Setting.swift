@@ -16,7 +16,7 @@ public struct Setting: Sendable {
         case boolean
         /// A path of the file system; relative ones are relative to the working directory.
         case path
-        /// One of these words.
+        /// A value that must be one of the given words, in any letter case.
         case choice([String])
         /// Comma-separated values. In the file, the key may also be repeated.
         case list
@@ -24,7 +24,8 @@ public struct Setting: Sendable {
     }
 
     public let name: String
-    /// A second name that every source accepts. Code, reports and metrics use `name` only.
+    /// An alternative name that the file, environment, flags and credentials also accept. Code, reports and metrics use
+    /// `name` only.
     public let alias: String?
     public let kind: Kind
     /// The default, as a user would write it; nil if the setting has no value unless given.
@@ -65,7 +66,7 @@ public struct Setting: Sendable {
         Spelling(name: name).variable(program: program)
     }
 
-    /// One name of a setting, as each source writes it.
+    /// A setting's name or alias, with its forms as a flag, an environment variable, and a section and key in the file.
     public struct Spelling {
         public let name: String
 

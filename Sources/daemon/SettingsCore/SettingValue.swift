@@ -94,7 +94,8 @@ public enum SettingValue: Hashable, Sendable {
         }
     }
 
-    /// Like `written`, but always gives a size a unit, since the parser warns of a bare one.
+    /// Formats the value like `written`, but gives every nonzero size a unit, since the parser warns about a size
+    /// without one.
     public func writtenWithUnit(as kind: Setting.Kind) -> String {
         let text = written(as: kind)
         guard case .bytes = kind, let count = UInt64(text), count > 0 else { return text }
@@ -109,7 +110,7 @@ public enum SettingValue: Hashable, Sendable {
 
     static func isAddress(_ text: String) -> Bool { (try? checkAddress(text)) != nil }
 
-    /// Checks only the syntax. Whether the host exists shows when it is used.
+    /// Throws unless `text` has the form `host:port` or `[v6]:port`. It does not resolve the host.
     private static func checkAddress(_ text: String) throws(DatabaseError) {
         guard !text.contains(where: { $0.isWhitespace || $0 == ";" }) else {
             throw refuse(

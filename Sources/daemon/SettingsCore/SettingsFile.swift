@@ -83,7 +83,8 @@ public struct SettingsFile {
 
     static let remarkSigns: [Character] = ["#", ";"]
 
-    /// Whether an indented line is more of the list above rather than a setting with a mistake in its name.
+    /// Whether the line `text` continues the list setting above it, rather than being a setting with a misspelled name.
+    /// `separator` is the position of its first `=` or `:`, if any.
     private static func isElement(
         _ text: Substring, _ separator: Substring.Index?,
         below list: (setting: Setting, written: Substring)

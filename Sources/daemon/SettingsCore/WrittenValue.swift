@@ -56,7 +56,8 @@ public struct WrittenValue {
         while text.count > keptCount, text.last?.isWhitespace == true { text.removeLast() }
     }
 
-    /// Whether the comment after a `;` consists only of what look like further list elements.
+    /// Whether a list's trailing `;` comment consists only of words that look like list elements, which suggests that
+    /// the user meant `;` as a separator.
     public func hidesElements(of setting: Setting) -> Bool {
         guard setting.isList, let remark, remark.first == ";" else { return false }
         let words = remark.split { $0.isWhitespace || ",;".contains($0) }

@@ -12,13 +12,13 @@ public struct LogField: Sendable {
     }
 }
 
-/// A daemon's log. It is thread-safe, and a message is one write that takes no lock and never waits
-/// (`LogSpace`). It is not for the data path: a successful request logs nothing.
+/// A daemon's log. It is thread-safe. If the output is blocked, a message is dropped rather than waited for (see
+/// `LogSpace`). It is not for the data path: a successful request logs nothing.
 public final class Log: Sendable {
     /// The output format of messages.
     public enum Format: String, Sendable, CaseIterable {
-        /// Chooses by standard error: the journal's protocol for the journal, text for a terminal,
-        /// and otherwise JSON.
+        /// Chooses the format by where the output goes: `journal` for systemd's journal, `text` for a terminal, and
+        /// otherwise `json`.
         case automatic = "auto"
         /// One line per message: `time level component: message key=value`.
         case text
@@ -121,8 +121,8 @@ public final class Log: Sendable {
         ComponentLog(log: self, component: name)
     }
 
-    /// Writes one message, and builds its fields only then. A call site that exceeds `burst` in ten
-    /// seconds is suppressed, and its next message reports how many were dropped.
+    /// Logs a message if `level` is enabled; `message` and `fields` are evaluated only if needed. A call site that
+    /// exceeds `burst` messages in ten seconds is suppressed, and its next message is preceded by the number dropped.
     public func write(
         _ level: LogLevel, component: String, _ message: @autoclosure () -> String,
         _ fields: @autoclosure () -> [LogField] = [], event: LogEvent? = nil,
@@ -170,7 +170,8 @@ public final class Log: Sendable {
         if !isTaken { own.leftOut.wrappingAdd(1, ordering: .relaxed) }
     }
 
-    /// Returns false if the line could not be written, which is no reason to stop serving.
+    /// Writes a line to `descriptor`. Returns false if the output is blocked or fails; a lost log line is no reason to
+    /// stop serving.
     private func writeLine(_ line: Bytes) -> Bool {
         var offset = 0
         while offset < line.count {

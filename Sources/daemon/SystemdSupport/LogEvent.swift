@@ -40,7 +40,7 @@ public struct LogEvent: Sendable {
     /// A data directory failed; its replicas stop.
     public static let diskFailed = LogEvent(
         name: "disk_failed", id: "20fdd7050a3c417c9da5482e1126ecdf")
-    /// A replica met an entry of its log that it cannot apply; it alone stops.
+    /// A replica stopped at a log entry that it cannot apply. The node's other replicas keep running.
     public static let replicaStopped = LogEvent(
         name: "replica_stopped", id: "de71da59411d4e52ac938a4bae4e94ca")
     /// A snapshot to a follower ended.

@@ -10,12 +10,14 @@ final class LogLimiter: Sendable {
         case write
         /// Write the message, and report that `leftOut` earlier ones were dropped.
         case writeAfter(leftOut: UInt64)
-        /// Drop the message, which is the first beyond the burst.
+        /// Drop the message, and log that suppression has begun, because it is the first to exceed `burst` in this
+        /// window.
         case leaveOutFirst
         case leaveOut
     }
 
-    /// A call site that writes messages. Their number is bounded by the program's source.
+    /// The source file and line of a logging call. There are only as many as the program has such calls, so tracking
+    /// them needs no limit.
     struct Site: Hashable, Sendable {
         let file: UInt
         let line: UInt

@@ -53,9 +53,9 @@ public struct LogRecord: Sendable {
         return line
     }
 
-    /// The record as journal fields: `KV_COMPONENT=`, and `KV_` with each key in capitals; an event
-    /// also has `MESSAGE_ID=` and `KV_EVENT=`. The message repeats the fields, since journalctl
-    /// shows only that.
+    /// The record as `NAME=value` fields for the journal: the standard ones, `KV_COMPONENT`, and `KV_` plus each
+    /// field's key in capitals. An event also has `MESSAGE_ID` and `KV_EVENT`. `MESSAGE` repeats the fields, because
+    /// journalctl shows only `MESSAGE`.
     var journalEntry: [String] {
         var parts = [
             "MESSAGE=\(words)", "PRIORITY=\(level.rawValue)", "SYSLOG_IDENTIFIER=\(program)",

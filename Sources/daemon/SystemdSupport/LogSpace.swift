@@ -18,8 +18,8 @@ enum LogSpace {
         return poll(&state, 1, milliseconds) != 0
     }
 
-    /// Returns a socket connected to the Unix datagram socket `path`, or nil on failure. It is only polled: it is
-    /// writable while the receiver's queue has space.
+    /// Returns a socket connected to the Unix datagram socket `path`, or nil on failure. Nothing is sent on it: polling
+    /// it for writability shows whether the receiver's queue has space.
     static func probe(of path: String) -> Int32? {
         var target = sockaddr_un()
         target.sun_family = sa_family_t(AF_UNIX)

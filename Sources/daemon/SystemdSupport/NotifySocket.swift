@@ -10,8 +10,8 @@ struct NotifySocket: Sendable {
     private let descriptor: Int32
     private let address: Bytes
 
-    /// Creates a socket for `path`, which is in the file system or begins with `@` for an abstract
-    /// one. Fails if it is neither, or too long.
+    /// Creates a socket that sends to `path`, which is an absolute file path, or an abstract socket name that begins
+    /// with `@`. Returns nil if `path` is neither or is too long, or if the socket cannot be opened.
     init?(path: String) {
         var name = Bytes(path.utf8)
         guard name.count > 1, name.count < MemoryLayout.size(ofValue: sockaddr_un().sun_path)
@@ -28,8 +28,8 @@ struct NotifySocket: Sendable {
         address = name
     }
 
-    /// Sends one message. Waits while the service manager's queue is full, as while it re-executes
-    /// itself; a message that cannot be sent is lost.
+    /// Sends one notification. Blocks while the service manager's queue is full, for example while systemd re-executes
+    /// itself. Errors are ignored, so the message is then lost.
     func send(_ message: String) {
         var target = sockaddr_un()
         target.sun_family = sa_family_t(AF_UNIX)

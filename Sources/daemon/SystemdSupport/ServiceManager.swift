@@ -40,8 +40,8 @@ public enum ServiceManager {
 
     public static func stopping(status: String) { notify("STOPPING=1\nSTATUS=\(line(status))") }
 
-    /// Asks for this much more time to start or stop. Send it only after progress, or a hang would
-    /// go unnoticed.
+    /// Asks systemd to allow `time` more, from now, for the start or stop in progress. Call it only after progress, or
+    /// a hang would go unnoticed.
     public static func extendTimeout(_ time: Nanoseconds) {
         notify("EXTEND_TIMEOUT_USEC=\(time.count / 1_000)")
     }

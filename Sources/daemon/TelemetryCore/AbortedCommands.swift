@@ -1,10 +1,11 @@
 import KVBase
 
-/// A series of calls of one script or command that a leader has aborted at a limit.
+/// Repeated aborts of one script or command on one table, each because the call exceeded a limit on the leader, such as
+/// on time or memory.
 public struct AbortedCommand: Hashable, Sendable {
-    /// The table of the database.
+    /// The table that holds the Redis database on which the calls ran.
     public var table: TableID
-    /// `script` and its digest, the name of a command, or `transaction`.
+    /// What was aborted: `script` followed by the script's digest, the name of a command, or `transaction`.
     public var name: String
     public var count: UInt64
     /// The time since the first abort of the series.
@@ -18,11 +19,11 @@ public struct AbortedCommand: Hashable, Sendable {
     }
 }
 
-/// Counts a node's recent aborts by database and command, for its telemetry.
+/// Counts the scripts and commands that a node recently aborted at a limit, by table and name, for its telemetry.
 public struct AbortedCommands: Sendable {
-    /// A series ends after this long without an abort.
+    /// The time without a further abort after which a script's or command's count is discarded.
     public static let quietTime = Nanoseconds.seconds(300)
-    /// The most series that are kept and reported.
+    /// The most distinct pairs of table and command whose aborts are counted and reported.
     public static let seriesMax = 32
 
     private struct Series {
@@ -55,7 +56,7 @@ public struct AbortedCommands: Sendable {
         series.append(Series(table: table, name: name, first: now, last: now))
     }
 
-    /// The series that have not ended.
+    /// Returns the abort counts of the scripts and commands that were last aborted within `quietTime`.
     public func report(now: Instant) -> [AbortedCommand] {
         series.filter { now - $0.last < Self.quietTime }.map {
             AbortedCommand(table: $0.table, name: $0.name, count: $0.count, age: now - $0.first)

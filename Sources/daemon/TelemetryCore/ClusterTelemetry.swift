@@ -1,13 +1,14 @@
 import KVBase
 
-/// The telemetry of all daemons. Times are kept on a timeline of milliseconds that starts at the
-/// wall clock and then follows the monotonic clock. Controllers thus agree on the steps, and a
-/// change of any wall clock affects no rate.
+/// A controller's store of the telemetry of all nodes and routers, with an hour of history in steps of 10 s. Times are
+/// milliseconds on a timeline that starts at the wall clock and then follows the monotonic clock. Controllers thus
+/// agree on the step boundaries, and a change of any wall clock affects no rate.
 public struct ClusterTelemetry: Sendable {
     /// The most daemons that are tracked. Further ones are ignored until others expire.
     public static let daemonsMax = 4_096
     private static let step = TelemetrySeries.stepMillis
-    /// How late, in milliseconds, a report may arrive and still enter the history. Older steps are closed.
+    /// How late, in milliseconds, a report may arrive and still enter the history. Older steps (10 s intervals) of the
+    /// history no longer change.
     private static let latenessMax = 60_000
     /// The delay in milliseconds between the end of a history step (10 s) and its appearance in a series. It gives
     /// every daemon time to send the report that covers the end of the step.
@@ -92,7 +93,8 @@ public struct ClusterTelemetry: Sendable {
         cluster[open: step] = total
     }
 
-    /// Once per step, closes old steps and drops the daemons that have been silent for the whole history.
+    /// Finalizes the history steps that are older than `latenessMax`, and drops the daemons that have been silent for
+    /// the whole history. It does work at most once per step (10 s).
     private mutating func expire(at time: Int) {
         let first = (time - Self.latenessMax) / Self.step
         guard first > firstOpenStep else { return }
@@ -139,7 +141,8 @@ public struct ClusterTelemetry: Sendable {
 
     // MARK: History
 
-    /// The growth of used space on all nodes' disks, in bytes per day. Nil in the first half hour, or if there is none.
+    /// The growth of used space on all nodes' disks, in bytes per day. Nil with less than half an hour of samples, or
+    /// if usage is not growing.
     public var diskBytesPerDay: UInt64? { growth.bytesPerDay }
 
     /// The days until `freeBytes` are used up at the recent growth rate of all disks. Nil in the first half hour,
@@ -203,8 +206,8 @@ public struct ClusterTelemetry: Sendable {
         }
     }
 
-    /// The offset from the timeline to the wall clock, in milliseconds. It is rounded to whole
-    /// seconds, so that points keep their times from one call to the next.
+    /// Returns the milliseconds to add to a time on the internal timeline to get the current wall clock's time. The
+    /// offset is truncated to whole seconds, so that points keep their times from one call to the next.
     private func shift(now: Instant, wallClock: Timestamp) -> Int {
         (Self.millis(wallClock) - time(now)) / 1_000 * 1_000
     }

@@ -42,8 +42,8 @@ public struct DaemonSample: Hashable, Sendable {
 struct DaemonTelemetry: Sendable {
     private static let streamsMax = 64
 
-    /// The reports of each process of this name, in the order of their last messages. None is
-    /// empty.
+    /// One stream of reports for each process that has used this daemon name, ordered by when its last message arrived.
+    /// No stream is empty.
     private var streams: [ReportStream] = []
     var history = SeriesHistory()
 

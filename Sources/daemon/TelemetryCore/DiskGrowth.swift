@@ -3,7 +3,7 @@
 struct DiskGrowth: Sendable {
     private static let sampleMillis = 300_000
     private static let dayMillis = 86_400_000
-    /// The number of samples that cover half an hour.
+    /// The fewest samples from which growth is estimated. They cover half an hour.
     private static let samplesMin = 7
 
     /// The sum of all changes in disk usage. It wraps around, and only differences are used.
@@ -21,8 +21,8 @@ struct DiskGrowth: Sendable {
     }
 
     /// The growth in bytes per day: the median rate over all periods that are a quarter as long as the sampled history.
-    /// One jump, as from an import or a repair, lies in too few of them to count. Nil with less than half an hour of
-    /// samples, or without growth.
+    /// A single jump, as from an import or a repair, falls into too few periods to move the median. Nil with less than
+    /// half an hour of samples, or without growth.
     var bytesPerDay: UInt64? {
         guard samples.count >= Self.samplesMin else { return nil }
         let rates = zip(samples, samples.dropFirst(samples.count / 4)).map { early, late in

@@ -13,7 +13,8 @@ public struct FileSystemUsage: Hashable, Sendable {
 }
 
 extension FileSystemUsage {
-    /// `nodeAddress` is the node's `HOST:PORT` in the cluster map.
+    /// Creates the usage of a file system, which is identified by `device` and the host of `nodeAddress`, the node's
+    /// `HOST:PORT` in the cluster map.
     public init(nodeAddress: String, device: UInt64, freeBytes: UInt64, totalBytes: UInt64) {
         let host = nodeAddress[..<(nodeAddress.lastIndex(of: ":") ?? nodeAddress.endIndex)]
         identity = Identity(host: String(host), device: device)
@@ -22,8 +23,8 @@ extension FileSystemUsage {
 }
 
 extension Sequence<FileSystemUsage> {
-    /// The used and total bytes of the distinct file systems; nil if there are none. The highest
-    /// reading of each counts, so the result does not depend on the order.
+    /// The used and total bytes, summed with each file system counted once, or nil if there are none. If a file system
+    /// was reported several times, its highest reading counts, so the result does not depend on the order.
     public var total: ResourceUsage? {
         var identified: [FileSystemUsage.Identity: ResourceUsage] = [:]
         var others: [ResourceUsage] = []

@@ -21,7 +21,7 @@ public enum SeriesKind: Int, CaseIterable, Sendable {
     var isTraffic: Bool { [.requests, .errors, .p50, .p99, .p999].contains(self) }
 }
 
-/// The values of one step (a fixed time interval) of a telemetry series. Nil means unknown.
+/// The value of each metric (`SeriesKind`) in one 10 s step of a telemetry series. A nil value means unknown.
 public struct SeriesPoint: Sendable {
     /// Each value plus one, or 0 for nil: optionals would double the memory of the history.
     private var stored = InlineArray<15, UInt64>(repeating: 0)
@@ -41,7 +41,7 @@ public struct SeriesPoint: Sendable {
 public struct TelemetrySeries: Sendable {
     public static let stepMillis = 10_000
 
-    /// The beginning of the first point's step.
+    /// The wall clock time at which the 10 s interval of the first point begins.
     public var start: Timestamp
     /// One point per consecutive step of `stepMillis`. Neither the first nor the last is empty.
     public var points: [SeriesPoint]
@@ -53,7 +53,7 @@ public struct DaemonLine: Sendable {
     public var values: [UInt64?]
 }
 
-/// A step of the telemetry history that can still receive reports.
+/// The accumulated figures of one 10 s interval of the telemetry history, while late reports can still be added to it.
 struct OpenStep: Sendable {
     /// The period that reports cover within the step, over which rates are computed.
     private struct Coverage {
@@ -104,7 +104,7 @@ struct OpenStep: Sendable {
 
     mutating func raiseLag(to entries: UInt64) { gauges[.lag] = max(gauges[.lag] ?? 0, entries) }
 
-    /// Replaces one daemon's contribution to a gauge that is a sum.
+    /// Updates the cluster-wide sum of the gauge `kind` by replacing one daemon's `old` value with `new`.
     mutating func replace(_ old: UInt64?, with new: UInt64, in kind: SeriesKind) {
         var sum = gauges[kind] ?? 0
         sum -= min(sum, old ?? 0)
@@ -133,8 +133,8 @@ struct OpenStep: Sendable {
     }
 }
 
-/// The telemetry history of one daemon or the cluster, in steps that are numbered by their time.
-/// Recent steps keep their histograms, and older ones only a point.
+/// The last hour of telemetry of one daemon or the cluster, in steps of 10 s, each numbered by its time divided by that
+/// length. Recent steps are `OpenStep`s with full histograms, and older ones are reduced to a `SeriesPoint`.
 struct SeriesHistory: Sendable {
     static let stepsMax = 360
 
@@ -149,7 +149,8 @@ struct SeriesHistory: Sendable {
         set { open[step] = newValue }
     }
 
-    /// Removes an open step, so that it can be changed and put back without being copied.
+    /// Removes and returns the `OpenStep` with this number, or a new one, so that the caller can change it and put it
+    /// back without a copy.
     mutating func take(_ step: Int) -> OpenStep { open.removeValue(forKey: step) ?? OpenStep() }
 
     mutating func close(before end: Int) {

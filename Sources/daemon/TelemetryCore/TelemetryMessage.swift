@@ -191,7 +191,8 @@ extension ByteWriter {
     }
 }
 
-/// Numbers are clamped far above real values, which leaves room to sum them over all daemons or to take percentages.
+/// Readers of telemetry fields. They clamp numbers far above any real value, which leaves room to sum them over all
+/// daemons or to take percentages.
 extension ByteReader {
     fileprivate mutating func readCount() throws(DatabaseError) -> UInt64 {
         min(try readUInt64(), 1 << 32)

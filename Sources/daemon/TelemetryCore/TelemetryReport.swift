@@ -4,7 +4,7 @@ import KVBase
 /// its end.
 public struct TelemetryReport: Hashable, Sendable {
     public static let interval = Nanoseconds.seconds(2)
-    /// A read or write that has been in flight for longer is overdue.
+    /// The time in flight after which a client's read or write counts in `overdueRequests`.
     public static let overdueAfter = Nanoseconds.seconds(1)
     /// The most followers and file systems in a report. Longer lists are truncated on the wire.
     public static let followersMax = 32
@@ -14,7 +14,7 @@ public struct TelemetryReport: Hashable, Sendable {
     public var uptime: Nanoseconds
     public var duration: Nanoseconds
     public var traffic = Traffic()
-    /// The CPU time of all threads.
+    /// The CPU time that all threads of the process used during the interval.
     public var cpuTime = Nanoseconds.zero
     public var residentBytes: UInt64?
     public var memory: MemoryState?
@@ -36,12 +36,13 @@ public struct TelemetryReport: Hashable, Sendable {
     public var fileSystems: [FileSystemUsage] = []
     /// The bytes copied for repairs and shard moves.
     public var copiedBytes: UInt64 = 0
-    /// The bytes moved between the process and its storage devices, so without reads from the page
-    /// cache. Nil from daemons of release 0.4.
+    /// The bytes that the process read from and wrote to storage devices during the interval, excluding reads from the
+    /// page cache. Nil from daemons of release 0.4.
     public var diskTraffic: DiskTraffic?
     /// Nodes that are behind in groups that this node leads, worst first.
     public var followers: [FollowerLag] = []
-    /// The scripts and commands that were recently aborted at a limit. Their counts cover more than the interval.
+    /// The scripts and commands that were recently aborted for exceeding a limit. Each count runs from the first abort
+    /// (see `AbortedCommand.age`), not from the start of this report's interval.
     public var abortedCommands: [AbortedCommand] = []
 
     public init(uptime: Nanoseconds = .zero, duration: Nanoseconds = interval) {
@@ -100,7 +101,7 @@ public struct CertificateValidity: Hashable, Sendable {
 
 public struct FollowerLag: Hashable, Sendable {
     public var node: String
-    /// Committed log entries that the node's slowest replica lacks.
+    /// The number of committed log entries that the node's slowest replica lacks.
     public var entries: UInt64
 
     public init(node: String, entries: UInt64) {

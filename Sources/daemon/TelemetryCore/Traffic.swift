@@ -36,11 +36,11 @@ public struct Traffic: Hashable, Sendable {
 public struct TelemetryWindow: Hashable, Sendable {
     public static let spanMax = Nanoseconds.seconds(60)
 
-    /// The span that was requested, or less if reports began later.
+    /// The time that the window covers: the requested span, or less if the reports do not go back that far.
     public var duration: Nanoseconds
     public var traffic: Traffic
     public var cpuTime = Nanoseconds.zero
-    /// The number of requests that have been in flight for too long, as of the latest reports.
+    /// The number of requests in flight for longer than `TelemetryReport.overdueAfter`, as of the latest reports.
     public var overdueRequests: UInt64 = 0
 
     public init(duration: Nanoseconds = .zero, traffic: Traffic = Traffic()) {

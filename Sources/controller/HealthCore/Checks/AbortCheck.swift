@@ -4,14 +4,15 @@ import KVBase
 import TelemetryCore
 
 public enum AbortCheck {
-    /// A series is reported from this many aborts, so that a single mistake is not.
+    /// The fewest aborts of one script or command that raise a finding, so that a single mistake raises none.
     private static let abortsMin: UInt64 = 3
     private static let namesMax = 3
 
-    /// Returns a finding for each affected database. `reports` has the series of all nodes, since leaders change.
-    /// `tableName` is nil for a dropped table.
+    /// Returns a finding for each table on which a script or command was aborted at least `abortsMin` times. `reports`
+    /// must come from all nodes, since leaders change. `tableName` returns nil for a dropped table, which is skipped.
     ///
-    /// It is only a notice, because any user can cause it, and must not be able to fail the operator's health checks.
+    /// The finding is only a notice, because any user can cause it, and must not be able to fail the operator's health
+    /// checks.
     public static func findings(_ reports: [AbortedCommand], tableName: (TableID) -> String?)
         -> [Finding]
     {

@@ -3,7 +3,8 @@ import KVBase
 /// Notices when no Alertmanager sends this controller the heartbeat of the alert `KVWatchdog`. Its arrival shows that
 /// Prometheus evaluates the rules, and that an Alertmanager gets their alerts and sends notifications.
 public struct AlertingCheck {
-    /// The shipped routes send a heartbeat at least every 90 s, and a restart of Alertmanager can delay one by as much.
+    /// How long heartbeats may be missing before a finding is raised. The shipped Alertmanager routes send one at least
+    /// every 90 s, and a restart of Alertmanager can delay it by as much.
     public static let silenceMax = Nanoseconds.seconds(300)
 
     /// The number of heartbeats, and when this check first saw that number.
@@ -11,8 +12,9 @@ public struct AlertingCheck {
 
     public init() {}
 
-    /// `heartbeats` counts those since the process started. A cluster on a single machine is treated as a trial, unless
-    /// it has had a heartbeat.
+    /// Returns a notice if `heartbeats`, the number of Alertmanager heartbeats since the process started, has not
+    /// changed for `silenceMax`. A cluster on a single machine is treated as a trial, and gets no notice unless it has
+    /// had a heartbeat.
     public mutating func finding(heartbeats: UInt64, machines: Int, now: Instant) -> Finding? {
         guard let last, last.count == heartbeats else {
             last = (heartbeats, now)

@@ -9,9 +9,9 @@ public enum CapacityCheck {
     /// The disk usage, in percent, that leaves enough space for the data of a failed node.
     private static let advisedPercent: UInt64 = 70
 
-    /// Returns a finding if the disks will be full within `noticeDays`. `space` is that of all
-    /// nodes, of which their own files take `dataBytes`. If those are under a tenth of what is
-    /// used, other programs fill the disks, and more nodes are not the remedy.
+    /// Returns a finding if the disks will be full within `noticeDays`. `space` is the disk usage of all nodes, and
+    /// `dataBytes` the size of the nodes' own files. Returns nil if these files are under a tenth of the used space:
+    /// other programs then fill the disks, and more nodes are not the remedy.
     public static func finding(space: ResourceUsage, dataBytes: UInt64, bytesPerDay: UInt64?)
         -> Finding?
     {

@@ -4,8 +4,8 @@ import KVBase
 import TelemetryCore
 
 public enum CertificateCheck {
-    /// Returns one finding for all certificates that expire within `before`, because they are
-    /// usually issued together. RK072 covers those that the cluster renews itself.
+    /// Returns one finding for all externally issued certificates that expire within `before`, because they are usually
+    /// issued together, or nil if there are none. RK072 covers certificates that the cluster renews itself.
     public static func finding(
         _ certificates: [(holder: Subject, validity: CertificateValidity)], before: Nanoseconds,
         now: Timestamp

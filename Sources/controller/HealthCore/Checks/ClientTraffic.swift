@@ -1,7 +1,8 @@
 import KVBase
 import TelemetryCore
 
-/// What clients saw in the last few seconds, in total and at each router that is reporting.
+/// The telemetry of client requests (counts, errors and latency) over the last few seconds, in total and for each
+/// router that is reporting.
 public struct ClientTraffic: Sendable {
     public static let spanMax = Nanoseconds.seconds(5)
 

@@ -14,7 +14,8 @@ public enum HostCheck {
             (self.daemon, self.address, self.isUp) = (daemon, address, isUp)
         }
 
-        /// The daemon's host, or nil for a loopback address, since such a cluster has only one machine.
+        /// The host part of the daemon's address, or nil if the address is invalid, a wildcard or loopback. A cluster
+        /// on loopback has only one machine.
         fileprivate var host: String? {
             guard let address = try? SocketAddress.parse(address), !address.isLoopback,
                 !address.isEveryInterface
@@ -57,7 +58,8 @@ public enum HostCheck {
 
     private static func finding(_ host: String, _ daemons: [Subject], _ down: [Finding]) -> Finding
     {
-        // The severity of its worst effect leaves the state and the exit codes as they are.
+        // The finding takes the severity of its worst effect, so it changes neither the health state nor the exit
+        // codes.
         Finding(
             .hostDown, down.map(\.severity).max() ?? .warning, about: [.host(host)],
             related: daemons,

@@ -9,7 +9,8 @@ public struct LatencyCheck: Sendable {
     private static let samplesMin = 6
     private static let samplesMax = 720
     private static let requestsMin: UInt64 = 5
-    /// In light traffic the p99 is a single request, so this many of the slowest are always ignored.
+    /// The number of slowest requests that the p99 always ignores. In light traffic, a single request would otherwise
+    /// decide it.
     private static let outliers: UInt64 = 2
     /// An increase that lasts this long is accepted as a new workload, and no longer reported.
     private static let acceptAfter = Nanoseconds.seconds(6 * 3_600)

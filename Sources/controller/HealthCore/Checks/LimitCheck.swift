@@ -17,8 +17,9 @@ public struct LimitCheck: Sendable {
         return isNear(totalBytes - min(freeBytes, totalBytes), totalBytes) ? .caution : nil
     }
 
-    /// Checks the number of tables. Large hashes stop becoming tables at half of the limit, which
-    /// is only a notice because not every cluster needs that.
+    /// Returns a caution if the number of tables is near `limit`, a notice if it is near or above half of `limit`, and
+    /// otherwise nil. At half of the limit, large hashes are no longer converted to tables, which not every cluster
+    /// needs.
     public func tables(_ count: UInt64, limit: UInt64) -> Finding? {
         guard isNear(count, limit / 2) else { return nil }
         return Finding(
@@ -29,8 +30,8 @@ public struct LimitCheck: Sendable {
             advice: "drop unused tables, or combine small ones under key prefixes")
     }
 
-    /// Checks a daemon's connections and file descriptors. Connections use descriptors, so it gets
-    /// one finding, for the fuller of the two.
+    /// Returns a finding if a daemon is near its limit on client connections or on file descriptors. Connections use
+    /// descriptors, so only the fuller of the two is reported.
     public func resources(
         of daemon: Subject, connections: ResourceUsage?, descriptors: ResourceUsage?
     ) -> Finding? {

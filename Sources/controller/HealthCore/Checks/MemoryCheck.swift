@@ -4,11 +4,13 @@ import KVBase
 import TelemetryCore
 
 public enum MemoryCheck {
-    /// From this percentage of the memory limit, little is left for the page cache. The alert KVMemoryPressure uses it.
+    /// The percentage of the memory limit from which memory pressure is reported, because little is left for the page
+    /// cache. The alert KVMemoryPressure has the same threshold.
     private static let nearPercent: UInt64 = 90
     /// Above this percentage of the limit, the kernel must evict pages that are in use, and the daemon stalls.
     private static let exhaustedPercent: UInt64 = 97
-    /// How long a kill is reported, as by the alert KVOutOfMemory. A clean restart ends that earlier.
+    /// How long after its restart a daemon is reported as killed for lack of memory, as in the alert KVOutOfMemory. A
+    /// clean restart clears the finding earlier.
     private static let killReportedFor = Nanoseconds.seconds(3_600)
 
     public static func findings(of daemon: Subject, _ memory: MemoryState, uptime: Nanoseconds)

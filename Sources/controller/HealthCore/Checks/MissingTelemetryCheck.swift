@@ -4,7 +4,8 @@ import KVBase
 
 public struct MissingTelemetryCheck: Sendable {
     private static let silenceMax = Nanoseconds.seconds(10)
-    /// A longer gap between observations means that the controller itself stalled, and has reports left to read.
+    /// The longest expected gap between calls of `observe`. A longer gap means that the controller itself stalled and
+    /// has reports left to read, so all silences are timed anew.
     private static let gapMax = Nanoseconds.seconds(3)
 
     /// Since when each daemon has been expected to report. Its iteration order is never used.

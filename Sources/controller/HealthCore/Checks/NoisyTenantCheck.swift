@@ -9,7 +9,7 @@ public struct NoisyTenantCheck: Sendable {
     /// The time constant of the averages, in observations.
     private static let smoothing: UInt64 = 600
     private static let trackedMax = 256
-    /// How long all load counts as usual at first, until every router has reported.
+    /// The period after the first traffic during which all load is accepted as usual, so that every router can report.
     private static let warmUp = Nanoseconds.seconds(ClientLoads.roundSeconds + 1)
     /// A client's high load that lasts this long is accepted as its new average, and no longer reported.
     private static let acceptAfter = Nanoseconds.seconds(3_600)
@@ -22,8 +22,8 @@ public struct NoisyTenantCheck: Sendable {
 
     public init() {}
 
-    /// Returns a finding once a client has caused `percent` of the load, and at least `rate` small
-    /// requests per second, for `sustain`. Call this once a second.
+    /// Returns a finding once one client has, for `sustain`, caused `percent` of the load, at least `rate` small
+    /// requests per second, and `factor` times its own average. Call this once a second.
     public mutating func observe(
         _ loads: ClientLoads, percent: UInt64, rate: UInt64, sustain: Nanoseconds, now: Instant
     ) -> Finding? {
@@ -46,7 +46,7 @@ public struct NoisyTenantCheck: Sendable {
             }
             if candidate == nil { learn(clients) }
         }
-        // A round describes the seconds before it arrived. A single one is never enough.
+        // A router's report covers the seconds before it arrived. A single report is never enough for a finding.
         let wait = max(sustain - .seconds(ClientLoads.roundSeconds), Self.warmUp)
         condition.observe(candidate, sustain: wait, now: now)
         return condition.finding

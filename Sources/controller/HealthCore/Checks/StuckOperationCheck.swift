@@ -3,7 +3,8 @@
 import KVBase
 
 public struct StuckOperationCheck: Sendable {
-    /// An operation that is neither paused nor only proposed.
+    /// The state of a controller operation, as input to this check. Paused and merely proposed operations are not
+    /// passed in.
     public struct Operation: Sendable {
         public enum Activity: Sendable {
             /// The operation is running a step, which may process `unreportedBytes` without showing progress.
@@ -53,7 +54,8 @@ public struct StuckOperationCheck: Sendable {
         }
     }
 
-    /// The slowest rate expected of a step that shows no progress.
+    /// The slowest expected rate of a step that reports no progress. It converts the step's `unreportedBytes` into
+    /// extra time before the step counts as stuck.
     private static let bytesPerSecondMin: UInt64 = 8 << 20
 
     /// The counters of each operation, and when they last changed. Its iteration order is never used.
@@ -61,8 +63,8 @@ public struct StuckOperationCheck: Sendable {
 
     public init() {}
 
-    /// Returns the operations that have made no progress for `limit`, or longer if their step shows none. Those that
-    /// wait for another operation are left out, so the result names the cause.
+    /// Returns the operations that have made no progress for `limit`, plus the time allowed for their
+    /// `unreportedBytes`. Operations that wait for another operation are left out, so the result names the cause.
     public mutating func observe(
         _ operations: [Operation], after limit: Nanoseconds, now: Instant
     ) -> [(id: UInt32, idle: Nanoseconds)] {

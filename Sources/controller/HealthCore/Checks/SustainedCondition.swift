@@ -3,7 +3,8 @@
 import KVBase
 
 struct SustainedCondition: Sendable {
-    /// How long a condition must be absent to clear. It exceeds the interval of telemetry reports.
+    /// How long a condition must be absent before its finding is cleared. This exceeds the interval of telemetry
+    /// reports.
     private static let clearAfter = Nanoseconds.seconds(3)
 
     private var period: (start: Instant, last: Instant)?

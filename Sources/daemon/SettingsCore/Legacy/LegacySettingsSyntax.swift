@@ -3,7 +3,8 @@
 /// The legacy value syntax: only `;` starts a trailing comment, quotes are literal, and an indented
 /// line continues the previous value. Existing node names and data paths may depend on it.
 public struct LegacySettingsSyntax {
-    /// The values by `section.key`, each list in the order of the file.
+    /// The values of the file as release 0.1 parsed them, by `section.key`. A key that is repeated or continued has
+    /// several, in file order.
     public private(set) var values: [String: [String]] = [:]
     private var section = ""
     private var key = ""

@@ -4,7 +4,7 @@ import SettingsCore
 
 public struct Adoption: Sendable {
     public private(set) var topology: Topology
-    /// What the topology cannot express, and `apply` would therefore change.
+    /// Warnings about the installation that the topology cannot express, so that `apply` would change it.
     public private(set) var warnings: [String] = []
 
     /// Derives a topology from a running cluster and its hosts. Throws if a member of the cluster runs on none of

@@ -8,7 +8,8 @@ public struct InstalledHost: Equatable, Sendable {
     public var version: String
     /// The settings files of the units that are enabled or running, in starting order.
     public var daemons: [DaemonSettings]
-    /// The concatenated drop-ins of `kvrouter.socket`. `socketOverride` is the text of the one that `apply` manages.
+    /// The concatenated systemd drop-in files of `kvrouter.socket`. `socketOverride` is the text of the single drop-in
+    /// that `apply` manages, if it exists.
     public var socketDropIns = ""
     public var socketOverride: String?
     /// Whether `kvctl cluster apply` generated any of the host's settings files, as their header shows.
@@ -54,7 +55,8 @@ public struct InstalledCluster: Equatable, Sendable {
             self.addresses = addresses.compactMap { try? SocketAddress.parse($0) }
         }
 
-        /// The member's host name or IP address, as other hosts reach it.
+        /// The host name or IP address at which other hosts reach the member, or nil if it has only loopback or
+        /// wildcard addresses.
         public var host: String? {
             addresses.first { !$0.isLoopback && !$0.isEveryInterface }?.host
         }
@@ -94,8 +96,8 @@ public struct InstalledCluster: Equatable, Sendable {
 }
 
 extension Topology {
-    /// Creates a minimal topology that suffices to call the cluster from the controllers among `hosts`, which are named
-    /// after their SSH destinations.
+    /// Creates a minimal topology of the controllers among `hosts`, which suffices to send requests to the cluster.
+    /// Each host is named after its SSH destination. Throws if none runs a controller.
     public init(controllersOf hosts: [InstalledHost]) throws(DeployError) {
         let controllers = hosts.compactMap { host in
             host.daemons.first { $0.role == .controller }.map {

@@ -75,7 +75,8 @@ public enum TopologyText {
         return lines.joined(separator: "\n") + "\n"
     }
 
-    /// The settings that all `daemons` have, and that would also suit a new host.
+    /// Returns the settings that have the same value in all `daemons`, except addresses of a specific host, which would
+    /// not suit a new host.
     private static func common(_ daemons: [Topology.Daemon]) -> [String: String] {
         (daemons.first?.settings ?? [:]).filter { name, value in
             let address = try? SocketAddress.parse(value)

@@ -6,35 +6,40 @@ public struct ApplyOptions: Sendable {
     public var restore: SiteRestore.Request?
     public var skipsChecks = false
     public var overwritesEdits = false
-    /// Hosts whose data the operator has declared lost.
+    /// The hosts named with `--rejoin`, whose daemons may join the cluster anew. Their data is lost, or is left over
+    /// from a removed daemon and will be set aside.
     public var rejoining: [String] = []
     public var allowsDowntime = false
-    /// The copy of the topology file that is applied. Without it, the file counts as current and is not recorded.
+    /// The digest, location and modification time of the topology file being applied. If nil, the file is assumed to be
+    /// current, and is not recorded in the `FileHistory`.
     public var file: FileStamp?
-    /// Whether a superseded file is accepted.
+    /// Whether to accept an earlier revision of the topology file that a later one has replaced (`--revert`).
     public var reverts = false
-    /// All that the file may remove, or nil if that depends on whether the file is current.
+    /// The kinds of removal that `--remove` allows. If nil, a removal is allowed only if the topology file derives from
+    /// a revision that had the removed part.
     public var removable: Set<Removal.Kind>?
 
     public init(admin: String) { self.admin = admin }
 }
 
 public struct ApplyObservation: Sendable {
-    /// The reachable hosts, including those that were removed from the file.
+    /// The facts of each reachable host by name, including hosts that were removed from the topology file.
     public var hosts: [String: HostFacts] = [:]
-    /// The inventory stored on each host.
+    /// Each host's copy of the `Inventory`, the record of what earlier runs of `apply` deployed, by host name.
     public var inventories: [String: Inventory] = [:]
-    /// When an inventory without a history of files was stored, in milliseconds since 1970 on the operator's clock.
+    /// When release 0.4, which keeps no `FileHistory`, last stored the inventory, in milliseconds since 1970 on the
+    /// operator's clock. Nil if the inventory has a history. Used to detect an outdated topology file.
     public var lastChange: Int64?
     /// The running cluster's members, settings and users, or nil if no controller is active.
     public var cluster: ClusterConfiguration?
-    /// The digests of the secrets that the file refers to, by their path on the hosts.
+    /// The digests of the secrets that the topology file refers to, by their path on the hosts.
     public var secretDigests: [String: String] = [:]
-    /// A host has a backup encryption key that is missing from the file's keys.
+    /// Whether a host has a backup encryption key that is missing from the topology file's keys.
     public var dropsBackupKey = false
-    /// The restore from which the cluster originates, including one that this run begins.
+    /// The restore from backup that created the cluster, or that this run begins. Nil if the cluster is not a restored
+    /// one.
     public var restore: SiteRestore?
-    /// The packages that the file asks for.
+    /// The version and build of the Rangekeeper packages that the topology file asks for.
     public var build: PackageBuild
 
     public init(build: PackageBuild) { self.build = build }
@@ -103,8 +108,8 @@ public struct ClusterConfiguration: Equatable, Sendable {
     func node(_ name: String) -> Node? { nodes.first { $0.name == name } }
     func controller(_ name: String) -> Controller? { controllers.first { $0.name == name } }
 
-    /// Returns the former nodes of this name. The controller renames a node to `NAME~ID` when an empty node takes its
-    /// name.
+    /// Returns the replaced nodes that once had this name and are still in the cluster. The controller renames a node
+    /// to `NAME~ID` when an empty node takes its name.
     func predecessors(of name: String) -> [Node] {
         nodes.filter { $0.name == "\(name)~\($0.id)" }
     }

@@ -5,16 +5,18 @@ public struct ApplyPlan: Equatable, Sendable {
     public var steps: [ApplyStep] = []
     public var refusals: [ApplyRemark] = []
     public var notes: [ApplyRemark] = []
-    /// The hosts, roles, backup and monitoring that the file takes away. A refused plan has them too.
+    /// The hosts, roles, backup and monitoring that the cluster has but the topology file omits. This is set even if
+    /// the plan is refused.
     public var removals: [Removal] = []
     public var createsCluster = false
     /// Whether the plan creates the cluster, or finishes a creation that an earlier run began.
     public var completesCreation = false
     /// Whether the steps only start the controllers of a cluster that has no active one. The rest is planned later.
     public var isPartial = false
-    /// Hosts of the file that the plan leaves out.
+    /// The hosts in the topology file that could not be reached, and that the plan therefore skips.
     public var unreachable: [String] = []
-    /// The hosts whose access to the backup destination has worked before, and stays as it is.
+    /// The hosts that have used the backup destination before, and whose access to it the plan does not change. Set
+    /// only if the plan tests the destination.
     public var establishedBackupHosts: Set<String> = []
 
     /// The daemons that leave the cluster for good.
@@ -25,7 +27,7 @@ public struct ApplyPlan: Equatable, Sendable {
         }
     }
 
-    /// Whether any step does more than wait or update the inventory.
+    /// Whether any step does more than wait or keep records, such as the inventory.
     public var changesAnything: Bool {
         steps.contains { ($0.description?.action ?? "wait") != "wait" }
     }
@@ -62,7 +64,8 @@ public struct ApplyPlan: Equatable, Sendable {
         return nil
     }
 
-    /// The steps, divided into consecutive batches. Within a batch, the steps of different hosts may run in parallel.
+    /// The steps, divided into batches that run one after another. A batch is either a single cluster step, or
+    /// consecutive host steps of one stage, whose hosts may work in parallel.
     public var batches: [[ApplyStep]] {
         var batches: [[ApplyStep]] = []
         for step in steps {
@@ -124,10 +127,11 @@ public struct ApplyStep: Equatable, Sendable {
 public enum HostAction: Equatable, Sendable {
     case install([String], version: String)
     case installSystemPackages([String])
-    /// Removes the mask of the package's own unit, unless someone else made it.
+    /// Unmasks the package's systemd unit, if an earlier `apply` masked it. A mask that someone else made stays.
     case unmask(SystemPackage)
     case makeDirectory(String)
-    /// Renames the data directory of a daemon that is no longer a member.
+    /// Renames the data directory at this path to `PATH.removed-TIME`, so that a daemon that was removed from the
+    /// cluster can join again empty.
     case setAside(String)
     /// Runs `--check-config` on settings that are not installed yet.
     case validate(Topology.Daemon, settings: String)
@@ -137,8 +141,8 @@ public enum HostAction: Equatable, Sendable {
     case removeFile(String)
     case reloadSystemd
     case enable(ManagedService)
-    /// Starts the service. If `afresh` is true, a running process is ended first, because it has outdated files or no
-    /// certificate.
+    /// Starts the service. If `afresh` is true, it first stops the running process, for example because that has
+    /// outdated files or no certificate.
     case start(ManagedService, afresh: Bool)
     case reload(ManagedService)
     /// Stops the service and disables it.
@@ -153,7 +157,7 @@ public struct SettingChange: Equatable, Sendable {
 }
 
 public enum ClusterAction: Equatable, Sendable {
-    /// Stores the inventory, with the cluster's ID if that is known by then.
+    /// Stores the inventory on the named hosts, adding the cluster's ID if it is known when the step runs.
     case record(Inventory, on: [String])
     case generateRootSecret(on: String)
     case copySecret(path: String, from: String, to: String)
@@ -169,9 +173,10 @@ public enum ClusterAction: Equatable, Sendable {
     case revoke(DaemonRole, name: String)
     case setSpare(String, Bool)
     case set([SettingChange])
-    /// If `unlessRestored` is true, a user of this name that came from the backup stays as it is.
+    /// Creates the admin user with this name. If `unlessRestored` is true, a user of this name that was restored from
+    /// the backup is left unchanged.
     case createAdmin(String, unlessRestored: Bool = false)
-    /// Checks that the backup destination is no other cluster's, and that the hosts can use it.
+    /// Checks that this backup destination holds no backup of another cluster, and that the hosts can use it.
     case probeBackup(String)
     case checkRestoreSource(String)
     case installRootSecret(on: [String])

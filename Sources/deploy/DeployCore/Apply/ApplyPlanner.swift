@@ -7,7 +7,8 @@ public struct ApplyPlanner {
     public static let rootSecretPath = HostPaths.credential("kvcontrollerd.security.seal")
     /// The most controllers that a cluster can have.
     private static let controllersMax = 5
-    /// Credentials that all daemons of a role have in common.
+    /// The names of the systemd credentials that are the same for all daemons of a role, and that a new daemon
+    /// therefore copies from a peer.
     private static let sharedCredentials = [
         "backup", "backup.key", "data-backup.key", "admin.token", "auth.password",
         "etcd.password.file",
@@ -35,7 +36,8 @@ public struct ApplyPlanner {
         var planner = ApplyPlanner(
             stale.steps.isEmpty ? situation : ApplySituation(topology, stale.observed, options))
         guard planner.plan.refusals.isEmpty else { return planner.plan }
-        // They come first, because the inventory declares the data of a joining daemon to be its own.
+        // Stale directories are renamed first, because once the inventory lists a daemon as joining, any data in its
+        // directories counts as its own.
         planner.plan.steps = stale.steps
         if planner.plan.isPartial { planner.reviveControllers() } else { planner.converge() }
         return planner.plan
@@ -67,8 +69,8 @@ public struct ApplyPlanner {
             !plan.isPartial && opening.isCreating
     }
 
-    /// Plans the changes to a running cluster. It adds members before it removes any, and removes dead members before
-    /// it restarts live ones.
+    /// Plans all steps that create the cluster, or bring a running one in line with the topology. It adds members
+    /// before it removes any, and removes dead members before it restarts live ones.
     private mutating func converge() {
         let new = situation.newControllers
         let current = situation.daemons(.controller).filter { hosted in
@@ -104,7 +106,8 @@ public struct ApplyPlanner {
         plan.notes += ApplyNotes.notes(in: situation)
     }
 
-    /// Starts the stopped controllers. Those without data stay off, because they could form a second cluster.
+    /// Plans to start the stopped controllers of a cluster that has no active one. Controllers without data stay off
+    /// unless they use etcd, because they could form a second cluster.
     private mutating func reviveControllers() {
         let stopped = situation.daemons(.controller).filter {
             ($0.facts.hasData(of: $0.daemon) || $0.daemon.usesEtcd)
@@ -192,7 +195,8 @@ public struct ApplyPlanner {
         }
     }
 
-    /// Reloads or restarts the daemons whose files have changed.
+    /// Plans a reload or a rolling restart of the daemons whose files have changed. Restarts are postponed while any
+    /// host is unreachable.
     private mutating func loadChanges(of daemons: [HostedDaemon]) {
         stage = .restart
         for hosted in daemons { on(hosted.host.name) { $0.reload(ManagedService(hosted.daemon)) } }
@@ -210,7 +214,8 @@ public struct ApplyPlanner {
         }
     }
 
-    /// Updates Prometheus, HAProxy, and the systemd target that starts everything at boot.
+    /// Plans the updates of the services other than daemons: Prometheus, Alertmanager, HAProxy, and the systemd target
+    /// that starts everything at boot.
     private mutating func updateServices() {
         stage = .services
         for host in situation.reachable {
@@ -348,7 +353,8 @@ public struct ApplyPlanner {
         for name in names { add(.remove(.node, name: name)) }
     }
 
-    /// Stops the removed controllers or routers, and revokes their certificates.
+    /// Plans to stop the controllers or routers (`role`) that the topology no longer has, and to revoke their
+    /// certificates if the cluster requires authentication. Routers are also removed from the cluster.
     private mutating func retire(_ role: DaemonRole) {
         stage = .remove
         for member in situation.leaving where member.role == role {
@@ -360,7 +366,8 @@ public struct ApplyPlanner {
 
     // MARK: The cluster
 
-    /// Plans the tests that need the packages and the service user, and must pass before a daemon uses the backup.
+    /// Plans a test of the backup destination if access to it changes, and a check of the source of a pending restore.
+    /// Both need the packages and the service user, and must pass before a daemon uses the backup.
     private mutating func inspectBackups() {
         stage = .validate
         if situation.changesBackupAccess, let backup = topology.backup {
@@ -372,8 +379,8 @@ public struct ApplyPlanner {
         }
     }
 
-    /// Plans the pending restore, if there is one, and returns the daemons that have joined for it. Routers start
-    /// afterwards: a client of the lost cluster could otherwise log in and write before its tables are back.
+    /// Plans the pending restore from backup, if there is one, and returns the nodes that it starts for that. Routers
+    /// start afterwards: a client of the lost cluster could otherwise log in and write before its tables are back.
     private mutating func restoreSite(with daemons: [HostedDaemon]) -> [Topology.Daemon] {
         guard let restore = situation.pendingRestore else { return [] }
         // Before the nodes enroll, so that they need no second certificate.
@@ -435,7 +442,8 @@ public struct ApplyPlanner {
         record(closing)
     }
 
-    /// Records the daemons as members in the inventory, which protects their data even if a later step keeps failing.
+    /// Plans to mark the daemons as `joined` in the inventory. Later runs then treat empty directories as lost data,
+    /// even if a later step of this run keeps failing.
     private mutating func recordJoined(_ daemons: [HostedDaemon]) {
         var next = latest
         for hosted in daemons { next.markJoined(hosted.daemon) }

@@ -62,7 +62,8 @@ struct ApplySituation {
 
     var leaving: [Inventory.Member] { inventory.members(removedFrom: topology) }
 
-    /// Returns the host's facts, or nil if it is unreachable or another machine now has the address of a removed host.
+    /// Returns the facts of a host that belongs to this cluster. Returns nil if it is unreachable, or if it was removed
+    /// from the topology file and the machine at its address lacks this cluster's inventory.
     func facts(ofOwn host: String) -> HostFacts? {
         let isOwn =
             topology.host(named: host) != nil
@@ -86,8 +87,8 @@ struct ApplySituation {
             || cluster.requiresAuthentication && !facts.hasCertificate(of: daemon)
     }
 
-    /// Returns whether the daemon needs a join token. A member with a certificate gets none, because an operator may
-    /// have revoked it on purpose.
+    /// Returns whether the daemon needs a join token to get a certificate. A member that already has a certificate gets
+    /// no token, because an operator may have revoked that certificate on purpose.
     func needsToken(_ hosted: HostedDaemon) -> Bool {
         let daemon = hosted.daemon
         guard cluster.requiresAuthentication, !daemon.usesExternalCA else { return false }
@@ -98,8 +99,8 @@ struct ApplySituation {
             || hosted.member?.phase != .joined && !cluster.contains(daemon)
     }
 
-    /// Returns whether an operator has stopped the node for maintenance. A node that an interrupted restart left
-    /// stopped has a restart marker instead.
+    /// Returns whether an operator has put the node in maintenance and stopped it. False for a node that an interrupted
+    /// rolling restart left stopped, which has a restart marker.
     func isStoppedForMaintenance(_ hosted: HostedDaemon) -> Bool {
         let service = ManagedService(hosted.daemon)
         return hosted.daemon.role == .node
@@ -124,8 +125,8 @@ struct ApplySituation {
 
     var changesControllers: Bool { !newControllers.isEmpty || !leavingControllers.isEmpty }
 
-    /// The nodes to drain and remove. A node that rejoins with empty disks is listed as `NAME~ID`, to which the
-    /// controller renames the old member.
+    /// The names of the nodes to drain and remove. For a node that rejoins with empty disks, this has `NAME~ID`, the
+    /// name that the controller gives to the old member.
     var leavingNodes: [String] {
         var names: [String] = []
         for member in leaving where member.role == .node {
@@ -156,7 +157,8 @@ struct ApplySituation {
         return result
     }
 
-    /// The inventory to store before the first change. It covers both the old topology file and the new one.
+    /// The inventory to store before a plan changes anything. It lists the hosts and daemons of both the previous
+    /// topology file and the new one, with daemons marked as joining or leaving.
     var openingInventory: Inventory {
         var next = inventory
         if isBootstrap { next.isCreating = true }
@@ -183,7 +185,8 @@ struct ApplySituation {
         return next
     }
 
-    /// Returns the inventory to store after the last change.
+    /// Returns the inventory to store at the end of a plan: `opening` without the removed hosts and daemons, and with
+    /// the daemons of all reachable hosts marked as joined.
     func closingInventory(after opening: Inventory) -> Inventory {
         var next = opening
         next.isCreating = false

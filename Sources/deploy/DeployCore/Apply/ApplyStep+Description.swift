@@ -16,7 +16,8 @@ extension ApplyStep {
         }
     }
 
-    /// How the step is shown to the operator, or nil for a step that only keeps records.
+    /// How the step is shown to the operator, or nil for a step that is not shown: one that only keeps records or
+    /// reloads systemd.
     public var description: Description? {
         switch action {
         case .cluster(let action): return Self.describe(action)

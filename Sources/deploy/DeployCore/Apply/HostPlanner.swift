@@ -1,4 +1,5 @@
-/// Plans the actions on one host. Each call assumes that those of earlier calls have run.
+/// Plans the actions on one host. It updates its copy of the host's facts as it plans, so each call assumes that the
+/// actions of earlier calls have run.
 struct HostPlanner {
     private var facts: HostFacts
     private var actions: [HostAction] = []
@@ -60,7 +61,8 @@ struct HostPlanner {
         }
     }
 
-    /// Writes a changed secret, and marks for a restart those of the host's `daemons` and optional services that use it.
+    /// Plans to write a secret, unless the host's copy already has this `digest`. Also marks the services that use the
+    /// secret for a restart, among `daemons` and optional services such as Prometheus.
     mutating func write(_ secret: DesiredSecret, digest: String?, for daemons: [ManagedService]) {
         guard facts.files[secret.path]?.digest != digest else { return }
         let services = daemons + ManagedService.optionalUnits.map(ManagedService.init(unit:))
@@ -89,7 +91,8 @@ struct HostPlanner {
         reloadSystemd()
     }
 
-    /// Starts the service unless it is running. If `interrupts` is true, a running service is restarted.
+    /// Plans to enable the service, and to start it unless it is running. If `interrupts` is true, a running service is
+    /// restarted.
     mutating func start(_ service: ManagedService, interrupts: Bool = false) {
         if !service.isEnabled(on: facts) { actions.append(.enable(service)) }
         if interrupts || !isActive(service) {
@@ -107,8 +110,8 @@ struct HostPlanner {
         setState(service.reloadMarker, nil)
     }
 
-    /// Plans as if the service had restarted. No action is needed, because the rolling restart clears the marker
-    /// itself.
+    /// Treats the service as restarted in further planning. It adds no action, because the rolling restart itself
+    /// clears the host's restart marker.
     mutating func assumeRestarted(_ service: ManagedService) {
         facts.state[service.restartMarker] = nil
     }
@@ -123,8 +126,8 @@ struct HostPlanner {
         clearMarkers(of: service)
     }
 
-    /// Removes the deployed files that the host no longer needs. Settings and credentials stay with the data that they
-    /// belong to, and edited files stay too.
+    /// Plans to remove the files that `apply` deployed and the host no longer needs. Settings files and credentials
+    /// stay with the data that they belong to, and locally edited files stay too.
     mutating func removeFiles(notIn desired: DesiredHost) {
         removeOwnMasks()
         for (path, file) in facts.files.sorted(by: { $0.key < $1.key })
@@ -138,7 +141,8 @@ struct HostPlanner {
         reloadSystemd()
     }
 
-    /// Plans, once per host, to remove the masks that release 0.4 left beside the instances that it deployed.
+    /// Plans to unmask the systemd units of the Prometheus and HAProxy packages, which release 0.4 masked when it
+    /// deployed its own instances. This happens only once per host.
     private mutating func removeOwnMasks() {
         for package in SystemPackage.maskedByRelease4
         where facts.units[package.unit]?.isMasked == true

@@ -15,7 +15,8 @@ public struct Inventory: Equatable, Codable, Sendable {
 
     public struct Member: Equatable, Codable, Sendable {
         public enum Phase: String, Codable, Sendable {
-            /// The daemon is being added. Its directories were empty then, so any data in them is this cluster's.
+            /// The daemon is being added. Its directories were empty when that began, so any data in them belongs to
+            /// this cluster.
             case joining
             /// The daemon has been a member of the cluster, so empty directories mean that its data is missing.
             case joined
@@ -28,7 +29,8 @@ public struct Inventory: Equatable, Codable, Sendable {
         public var disks: [String]
         /// The address of the daemon's main port.
         public var address: String
-        /// Whether the last applied topology file made the node a spare. The controller may have used it since.
+        /// Whether the last applied topology file made the node a spare. The controller may have placed replicas on it
+        /// since.
         public var isSpare: Bool
         public var phase: Phase
 
@@ -56,8 +58,8 @@ public struct Inventory: Equatable, Codable, Sendable {
     /// The backup destination that `apply` has verified with a first backup. A different one triggers another backup.
     public var backup: String?
     public var restore: SiteRestore?
-    /// The topology files that were applied. Release 0.4 ignores it, and drops it when it changes the inventory. It
-    /// would be outdated then.
+    /// The revisions of the topology file that were applied, or nil if none is recorded. Release 0.4 does not know this
+    /// field, and drops it when it changes the inventory, so the history is never left outdated.
     var history: FileHistory?
 
     public var hasHistory: Bool { history != nil }
@@ -90,7 +92,8 @@ public struct Inventory: Equatable, Codable, Sendable {
             && (clusterID == nil || other.clusterID == nil || clusterID == other.clusterID)
     }
 
-    /// Chooses the current inventory among the hosts' `copies`, or creates an empty one.
+    /// Takes the copy with the highest `serial` among the hosts' `copies` that belong to this cluster, or creates an
+    /// empty inventory if there is none.
     public init(of name: String, clusterID: String? = nil, among copies: [String: Inventory]) {
         self.init(name: name)
         self.clusterID = clusterID
@@ -100,7 +103,7 @@ public struct Inventory: Equatable, Codable, Sendable {
             } ?? self
     }
 
-    /// A refusal for each host of the file that belongs to another cluster.
+    /// Returns a refusal for each host of the topology whose stored inventory, in `copies`, belongs to another cluster.
     public func foreignHosts(in topology: Topology, copies: [String: Inventory]) -> [ApplyRemark] {
         topology.hosts.compactMap { host in
             guard let copy = copies[host.name], !isOfSameCluster(as: copy) else { return nil }
@@ -120,14 +123,14 @@ public struct Inventory: Equatable, Codable, Sendable {
         return members.filter { !wanted.contains([$0.role.rawValue, $0.name]) }
     }
 
-    /// The addresses of all recorded controllers. The active one may be missing from the topology file, or be listed
-    /// there at another address.
+    /// The addresses of all controllers in the inventory. They are needed because the active controller may be missing
+    /// from the topology file, or be listed there at another address.
     public var controllerAddresses: [String] {
         members.filter { $0.role == .controller }.map(\.address)
     }
 
-    /// Returns the hosts that the topology no longer has. A host that was only renamed is left out, so that it is not
-    /// locked twice.
+    /// Returns the inventory's hosts that the topology no longer has. A host that is still there under a new name is
+    /// left out, so that the deployment lock is not taken twice on one machine.
     public func hosts(removedFrom topology: Topology) -> [Host] {
         hosts.filter { topology.host(named: $0.name) == nil && successor(of: $0, topology) == nil }
     }

@@ -24,7 +24,8 @@ public struct ManagedService: Equatable, Sendable {
 
     init(unit: String) { (self.unit, units) = (unit, [unit]) }
 
-    /// Returns whether a unit is running, starting or stopping, and so may have read its files already.
+    /// Returns whether any of the service's units is running, starting or stopping, and so may have read its files
+    /// already.
     func isStarted(on host: HostFacts) -> Bool {
         units.contains {
             !["inactive", "failed"].contains(host.units[$0]?.activeState ?? "inactive")

@@ -1,6 +1,7 @@
 /// A service that a topology file can give to a host besides its daemons, such as Prometheus.
 struct ServiceRole {
-    /// The unit of a role is `rangekeeper-NAME.service`. A unit that extends such a name only assists that role.
+    /// All service roles, from the optional units named `rangekeeper-NAME.service`. Helper units, whose NAME contains a
+    /// hyphen, are left out.
     static let all = ManagedService.optionalUnits.map(ServiceRole.init).filter {
         !$0.name.contains("-")
     }

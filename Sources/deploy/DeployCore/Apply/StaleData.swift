@@ -10,7 +10,7 @@ extension ApplySituation {
 /// The directories that `--rejoin` renames, so that their daemons can join empty.
 struct StaleDirectories {
     private(set) var steps: [ApplyStep] = []
-    /// The observation as it will be after `steps`.
+    /// The state of the hosts as it will be once `steps` have renamed the directories.
     private(set) var observed: ApplyObservation
 
     init(_ situation: ApplySituation) {
@@ -23,7 +23,8 @@ struct StaleDirectories {
         }
     }
 
-    /// A running daemon may belong to another cluster, and a mount point cannot be renamed.
+    /// Returns whether the daemon's stale data directories can be renamed. False if the daemon is running, since it may
+    /// belong to another cluster, or if one of the directories is a mount point.
     static func canSetAside(_ hosted: ApplySituation.HostedDaemon) -> Bool {
         !ManagedService(hosted.daemon).isStarted(on: hosted.facts)
             && !used(by: hosted).contains {
@@ -44,7 +45,7 @@ struct StaleDirectories {
 }
 
 extension HostFacts {
-    /// Makes the directory and its contents missing, and keeps the facts of their file system.
+    /// Updates these facts as if the directory and its contents were gone. The facts about its file system stay.
     mutating func forget(directory path: String) {
         func isWithin(_ other: String) -> Bool { other == path || other.hasPrefix(path + "/") }
         files = files.filter { !isWithin($0.key) }

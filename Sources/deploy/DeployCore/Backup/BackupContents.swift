@@ -1,6 +1,7 @@
 import KVBase
 
-/// Whose backup a location holds. That can be read without the encryption key.
+/// Which clusters have a backup at a location, and when it was last written. This can be read without the encryption
+/// key.
 public struct BackupContents: Equatable, Sendable {
     public var location: BackupLocation
     /// The ID of the cluster that wrote the metadata backup or, if there is none, of each cluster that wrote data.
@@ -12,8 +13,9 @@ public struct BackupContents: Equatable, Sendable {
         (self.location, self.clusters, self.lastWrite) = (location, clusters, lastWrite)
     }
 
-    /// Selects the backup to restore among those `found` in and below `source`. It never guesses between several,
-    /// because the newest one may come from a rehearsal or an abandoned restore.
+    /// Selects the backup to restore among those `found` in and below `source`, limited to the cluster ID `cluster` if
+    /// given. Throws unless exactly one matches: it never guesses, because the newest backup may come from a rehearsal
+    /// or an abandoned restore.
     public static func choose(
         among found: [BackupContents], cluster: String?, source: BackupLocation
     ) throws(DeployError) -> (location: BackupLocation, cluster: String) {

@@ -2,11 +2,13 @@
 
 import KVBase
 
-/// The restore from which a cluster originates. The inventory keeps it for the cluster's whole life.
+/// The state of the restore from backup that created a cluster (`apply --restore-from`). The inventory keeps it for the
+/// cluster's whole life.
 public struct SiteRestore: Equatable, Codable, Sendable {
     public struct Request: Equatable, Sendable {
         public var source: BackupLocation
-        /// An unused name for the folder of the new cluster's backup, in case it needs one.
+        /// An unused folder name. The new cluster keeps its own backup in this folder if its destination already holds
+        /// the backup being restored.
         public var folder: String
         /// Whether the operator has supplied the lost cluster's CA root secret.
         public var hasRootSecret: Bool
@@ -16,8 +18,8 @@ public struct SiteRestore: Equatable, Codable, Sendable {
         }
     }
 
-    /// Diverts the backup into a folder of the file's destination, because the destination itself holds the backup
-    /// that was restored. It applies for as long as the file names that destination.
+    /// A redirection of the restored cluster's backup into `folder` within `destination`, because the destination
+    /// itself holds the backup that was restored. It applies for as long as the topology file names that destination.
     struct Diversion: Equatable, Codable, Sendable {
         var destination: String
         var folder: String
@@ -25,10 +27,11 @@ public struct SiteRestore: Equatable, Codable, Sendable {
 
     var source: String
     var diversion: Diversion?
-    /// Whether the tables, users and settings are back. No router starts before.
+    /// Whether the tables, users and settings have been restored. No router starts until then.
     var isComplete = false
 
-    /// Combines the `stored` state with this run's request. Returns nil for a cluster that is not a restored one.
+    /// Returns the cluster's restore state, or nil if it is not a restored cluster. This run's `request` begins or
+    /// continues a restore; without one, or if the restore is complete, the `stored` state is returned.
     public static func resolve(stored: SiteRestore?, _ request: Request?, _ topology: Topology)
         -> SiteRestore?
     {
@@ -49,12 +52,14 @@ extension Topology {
         isSecure && daemons(.controller).contains { !$0.daemon.usesExternalCA }
     }
 
-    /// The command that lets an unfinished restore begin anew. It deletes nothing of the restore's source.
+    /// The `kvctl` command that destroys a partly restored cluster, so that the restore can start over. It deletes
+    /// nothing from the backup being restored.
     public var restoreReset: String {
         "kvctl cluster destroy --delete-data" + (backup == nil ? "" : " --delete-backups")
     }
 
-    /// Replaces the file's backup destination by the one that the daemons of a restored cluster use.
+    /// Changes the backup destination to the restored cluster's own folder within it, if `restore` has a `Diversion`
+    /// for that destination.
     public mutating func divertBackup(after restore: SiteRestore?) {
         guard let destination = backup.map({ BackupLocation($0.destination) }),
             let diversion = restore?.diversion, diversion.destination == destination.path
@@ -74,12 +79,13 @@ extension ApplyPlan {
 }
 
 extension ApplySituation {
-    /// The request, if this run has a restore to begin or to continue.
+    /// The `--restore-from` request if this run must begin or continue a restore, and otherwise nil.
     var pendingRestore: SiteRestore.Request? {
         observed.restore?.isComplete == false ? options.restore : nil
     }
 
-    /// Whether the plan gives the backup destination a new user: a new daemon, or new settings or credentials.
+    /// Whether the backup destination must be tested: it is new, or a node or controller is new, has lost its data, or
+    /// gets new backup credentials.
     var changesBackupAccess: Bool {
         guard let backup = topology.backup else { return false }
         return backup.destination != inventory.backup || daemons.contains(where: getsBackupAccess)

@@ -1,8 +1,9 @@
 // Says when a topology file leads its alerts to nobody.
 
 extension Topology {
-    /// A note if the file has no Alertmanager. It is no check finding, because monitoring may exist outside the file,
-    /// and `cluster check --strict` must accept such a file.
+    /// A note that alerts reach nobody, if the topology file has no Prometheus or no Alertmanager, and otherwise nil.
+    /// It is not a `CheckFinding`, because monitoring may exist outside the file, and `cluster check --strict` must
+    /// accept such a file.
     public var alertingNote: ApplyRemark? {
         guard let prometheus else {
             return ApplyRemark(

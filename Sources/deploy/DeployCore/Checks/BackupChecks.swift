@@ -2,7 +2,8 @@
 
 import KVBase
 
-/// What one host has experienced at the backup destination, as the service user.
+/// The result of one host's test of the backup destination, in which the service user writes, reads and deletes test
+/// objects.
 public struct BackupAttempt: Equatable, Sendable {
     public var userID: String
     public var writeFailure: String?
@@ -15,7 +16,8 @@ public struct BackupAttempt: Equatable, Sendable {
 
 public struct BackupObservations: Equatable, Sendable {
     public enum Owner: Equatable, Sendable {
-        /// No controller has run yet, so any backup is that of another cluster.
+        /// The cluster is being created, and no controller has run yet, so any backup at the destination belongs to
+        /// another cluster.
         case newCluster
         case cluster(String)
         /// The cluster exists, but does not respond, and no host has recorded its ID.
@@ -28,8 +30,8 @@ public struct BackupObservations: Equatable, Sendable {
     public var contents: [BackupContents] = []
     /// Why `contents` could not be read.
     public var readFailure: String?
-    /// The host that met `readFailure` as the service user. Nil if only root or the operator's machine could try,
-    /// whose access says little about that of the daemons.
+    /// The host on which the service user got `readFailure`. Nil if only root or the operator's machine tried to read,
+    /// since their access says little about whether the daemons have access.
     public var reader: String?
     public var attempts: [String: BackupAttempt] = [:]
     /// The hosts that have used the destination before, and whose access `apply` does not change.
@@ -68,8 +70,9 @@ public struct BackupObservations: Equatable, Sendable {
         return findings
     }
 
-    /// Whether a failure on the host says nothing about the change, because access that used to work fails too. That must
-    /// not keep an operator from adding or replacing a host.
+    /// Whether a failed backup test on `host` seems to be an outage of the destination, because access that used to
+    /// work (`established`) fails too. Such a failure is only a warning, so that it cannot keep an operator from adding
+    /// or replacing a host.
     private func isOutage(on host: String?) -> Bool {
         guard !established.isEmpty else { return false }
         if readFailure != nil || host.map(established.contains) == true { return true }

@@ -57,13 +57,14 @@ public struct CheckObservations: Sendable {
     /// The result of the fsync latency test, by host name and then by data directory.
     public var syncs: [String: [String: SyncProbe]] = [:]
     public var backup: BackupObservations?
-    /// The reason for each address that a host could not listen on.
+    /// The error for each address that a host could not listen on, by host name and then by address.
     public var listenFailures: [String: [SocketAddress: String]] = [:]
     /// The ports of other hosts that each host could not connect to, by the connecting host's name.
     public var blocked: [String: [Endpoint]] = [:]
     /// By host name, why the topology's package directory cannot supply the packages that the host needs.
     public var packageProblems: [String: String] = [:]
-    /// The hosts that get the files at the top of the package directory, for lack of a subdirectory.
+    /// The hosts that get their packages from the top level of the package directory, because it has no subdirectory
+    /// for their distribution.
     public var commonPackageUsers: [String] = []
     /// Why the deployment lock could not be taken. Ports are then not tested, since its holder may be testing them too.
     public var lockError: DeployError?
@@ -89,7 +90,8 @@ public struct CheckReport: Sendable {
 
     public var hasFailures: Bool { findings.contains { $0.severity == .failure } }
 
-    /// The failures that stop `apply`, which decides for itself which hosts and packages it needs.
+    /// The failures that stop `apply`. SSH, sudo and package failures are left out, because `apply` decides for itself
+    /// which hosts and packages it needs.
     public var blockers: [CheckFinding] {
         findings.filter { $0.severity == .failure && ![.ssh, .sudo, .packages].contains($0.code) }
     }

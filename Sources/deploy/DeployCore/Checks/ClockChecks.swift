@@ -1,7 +1,7 @@
 import KVBase
 
-/// Bounds on a host's wall clock minus kvctl's monotonic clock, in microseconds. A slow connection widens
-/// them, so it can hide skew but never feign it.
+/// Bounds on a host's wall clock minus kvctl's monotonic clock, in microseconds. A slow connection widens the bounds,
+/// so it can hide clock skew but never cause a false report.
 public struct ClockReading: Hashable, Sendable {
     fileprivate var lowest: Int64
     fileprivate var highest: Int64

@@ -9,8 +9,9 @@ public enum SyncProbe: Hashable, Sendable {
     case failed(String)
 }
 
-/// Checks data directories. A problem is only a warning for one that already has data: adding hosts
-/// must remain possible when the disks are full.
+/// Checks that a host's data directories are on suitable file systems. Most problems are failures only for an empty
+/// directory, and warnings for a directory that already has data, so that hosts can still be added when the disks are
+/// full.
 struct DiskChecks {
     private static let freeBytesMin: UInt64 = 1 << 30
     private static let syncLatencyMax = Nanoseconds.milliseconds(10)

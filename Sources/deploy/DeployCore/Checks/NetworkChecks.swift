@@ -7,17 +7,17 @@ public struct Endpoint: Hashable, Sendable {
     public let host: String
     /// The address to which the other hosts connect.
     public let address: SocketAddress
-    /// The address for a stand-in listener during the test, or nil if the daemon itself is listening already.
+    /// The address on which the test must open a temporary listener, or nil if the daemon itself is listening already.
     public let temporaryListener: SocketAddress?
-    /// The names of the hosts that connect to it.
+    /// The names of the other hosts that must be able to connect to this port.
     public let clients: [String]
     /// Whether the cluster cannot work unless the port is reachable.
     let isEssential: Bool
 }
 
 public enum NetworkChecks {
-    /// Returns the ports to test. It omits those that another program holds or a starting daemon is about to bind, and
-    /// the socket of a stopped router, which a connection would start.
+    /// Returns the ports whose reachability is to be tested. It omits ports that another program holds or a starting
+    /// daemon is about to bind, and the socket of a stopped router, which a connection would start.
     public static func endpoints(_ topology: Topology, facts: [String: HostFacts]) -> [Endpoint] {
         let ofDaemons = DaemonRole.allCases.flatMap(topology.daemons).flatMap { host, daemon in
             Topology.Daemon.Port.allCases.compactMap { port -> Endpoint? in
@@ -117,7 +117,7 @@ public enum NetworkChecks {
     private static func blocked(_ host: Topology.Host, _ seen: CheckObservations) -> CheckFinding? {
         let byClient = seen.blocked.mapValues { $0.filter { $0.host == host.name } }
             .filter { !$0.value.isEmpty }
-        // Temporary listeners end with their session.
+        // A host whose SSH session failed has lost its temporary listeners, so its ports only seem blocked.
         guard !byClient.isEmpty, seen.errors[host.name] == nil else { return nil }
         let endpoints = byClient.values.joined()
         let addresses = Set(endpoints.map(\.address.description)).sorted().joined(separator: ", ")
@@ -137,8 +137,8 @@ extension ListenerFacts {
         unit.split(separator: ".").dropLast() == wanted.split(separator: ".").dropLast()
     }
 
-    /// Returns whether the listener blocks `wanted`. A host name is assumed to resolve to any address but a loopback
-    /// one.
+    /// Returns whether this listener would prevent binding the address `wanted`. A host name is assumed to resolve to
+    /// any address except loopback.
     fileprivate func conflicts(with wanted: SocketAddress) -> Bool {
         guard address.port == wanted.port else { return false }
         if address.isEveryInterface || wanted.isEveryInterface { return true }

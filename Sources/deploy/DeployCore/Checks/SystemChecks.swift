@@ -4,7 +4,7 @@ import KVBase
 
 enum SystemChecks {
     private static let supported = ["debian 12", "debian 13"]
-    /// The first version that looks up credentials in /etc/credstore.
+    /// The oldest supported systemd version, which is the first that looks up credentials in /etc/credstore.
     private static let systemdVersionMin = 251
     private static let reinstall = "use Debian 12 or 13"
 

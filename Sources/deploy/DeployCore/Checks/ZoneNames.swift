@@ -1,4 +1,5 @@
-/// Finds zone names that are probably mistakes. Placement takes any two names for two failure domains.
+/// Finds zone names that are probably mistakes: unexpanded variables, and names that differ only in case. Replica
+/// placement treats any two different names as separate failure domains.
 enum ZoneNames {
     static func findings(_ topology: Topology) -> [CheckFinding] {
         let unexpanded = topology.hosts.flatMap { host in
@@ -21,7 +22,7 @@ enum ZoneNames {
             }
     }
 
-    /// Recognizes `$X`, `${X}`, `$(X)` and `{{ x }}`.
+    /// Whether a zone name contains an unexpanded variable: `$X`, `${X}`, `$(X)` or `{{ x }}`.
     private static func hasVariable(_ zone: String) -> Bool {
         zip(zone, zone.dropFirst()).contains {
             $0 == "$" && ($1.isLetter || "_{(".contains($1)) || $0 == "{" && $1 == "{"

@@ -4,7 +4,7 @@ import KVBase
 /// only what Alertmanager 0.25 of Debian 12 supports, and names each secret by the path of a systemd credential.
 struct AlertReceivers {
     private(set) var credentials: [(name: String, source: Topology.SecretSource)] = []
-    /// Whether a receiver verifies certificates of the cluster's CA.
+    /// Whether a receiver connects to a controller over TLS, so that Alertmanager needs the cluster's CA certificate.
     private(set) var needsAuthority = false
     private var lines = ["receivers:"]
 
@@ -27,7 +27,8 @@ struct AlertReceivers {
         addHeartbeats(alertmanager.heartbeat, topology)
     }
 
-    /// Adds a channel to the last receiver. `key` is the receiver's key in the topology file.
+    /// Appends a notification channel, such as email or Slack, to the receiver that was added last. `key` is the
+    /// receiver's key in the topology file, from which credentials get their names.
     private mutating func add(
         _ channel: Topology.Alertmanager.Channel, of key: String, severity: String
     ) {
@@ -60,7 +61,8 @@ struct AlertReceivers {
         addEntry(fields)
     }
 
-    /// Sends the heartbeat to the operator's service, and to every controller, so that `kvctl doctor` notices its end.
+    /// Adds the webhooks that receive Alertmanager's heartbeat: the operator's service `own`, if any, and every
+    /// controller with an admin port, so that `kvctl doctor` notices when heartbeats stop.
     private mutating func addHeartbeats(_ own: Topology.Alertmanager.Webhook?, _ topology: Topology)
     {
         var entries = own.map { [fields(of: $0, credential: "heartbeat")] } ?? []
@@ -110,7 +112,7 @@ struct AlertReceivers {
         lines += fields.enumerated().map { ($0 == 0 ? "      - " : "        ") + $1 }
     }
 
-    /// Registers a credential of the service, and returns the path at which the service reads it.
+    /// Registers a secret as a systemd credential of Alertmanager, and returns the path at which Alertmanager reads it.
     private mutating func credential(_ name: String, _ source: Topology.SecretSource) -> String {
         if !credentials.contains(where: { $0.name == name }) { credentials.append((name, source)) }
         return "/run/credentials/\(Topology.Alertmanager.unit)/\(name)"

@@ -40,7 +40,8 @@ struct AlertmanagerFiles {
             ?? host.listenAddress(port: alertmanager.port)
     }
 
-    /// The empty `--cluster.listen-address` turns off gossip, whose port another Alertmanager may need.
+    /// Returns the text of Alertmanager's systemd unit, which loads the named `credentials`. The empty
+    /// `--cluster.listen-address` turns off gossip, whose port another Alertmanager may need.
     private func service(credentials: [String]) -> String {
         """
         [Unit]

@@ -21,8 +21,8 @@ public struct DesiredFile: Equatable, Sendable {
 
     public var needsDaemonReload: Bool { path.hasPrefix("/etc/systemd/") }
 
-    /// Returns whether the running `unit` needs a reload or a restart after this file replaces the text `old`, which is
-    /// nil if there was no file.
+    /// Returns the action (none, reload or restart) that the running `unit` needs after this file replaces the text
+    /// `old`, which is nil if there was no file.
     public func effect(replacing old: String?) -> ChangeEffect {
         guard old != content else { return .nothing }
         switch kind {
@@ -39,7 +39,8 @@ public struct DesiredFile: Equatable, Sendable {
         }
     }
 
-    /// Whether the hand-written text `existing` can be replaced by this file without changing the running service.
+    /// Whether the hand-written text `existing` means the same as this file, so that replacing it needs no reload or
+    /// restart.
     public func isEquivalent(to existing: String) -> Bool {
         if case .other = kind { return existing == content }
         return effect(replacing: existing) == .nothing

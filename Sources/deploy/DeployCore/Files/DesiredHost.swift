@@ -14,8 +14,8 @@ public struct DesiredHost: Equatable, Sendable {
     /// The systemd units to enable and start, in this order.
     public var units: [String] = []
     public var ports: [DesiredPort] = []
-    /// Where Prometheus and Alertmanager expect the output of `kvctl certs ca`, with mode 644. They reread the file by
-    /// themselves.
+    /// The path at which to install the cluster's CA certificates (the output of `kvctl certs ca`) for Prometheus and
+    /// Alertmanager, or nil if the host needs none. The file has mode 644, and both programs reread it by themselves.
     public var authorityPath: String?
 
     static let authorityFile = "/etc/rangekeeper/authority.pem"
@@ -29,7 +29,8 @@ public struct DesiredSecret: Equatable, Sendable {
     /// Whether line breaks at the end of the source are dropped. Alertmanager would send them as part of a password.
     public var isOneLine = false
 
-    /// Returns the file's content, given that of `source`.
+    /// Returns the bytes to install, given the `original` bytes read from `source`. If `isOneLine` is set, trailing
+    /// line breaks are removed.
     public func content(from original: Bytes) -> Bytes {
         var content = original
         while isOneLine, content.last == 0x0A || content.last == 0x0D { content.removeLast() }

@@ -2,8 +2,8 @@
 import KVBase
 
 extension Topology {
-    /// Generates a daemon's settings. They refer only to controller and HAProxy hosts, so adding a
-    /// host leaves them unchanged.
+    /// Generates a daemon's settings. The only other hosts that they mention are the controller and HAProxy hosts, so
+    /// adding any other host leaves them unchanged.
     public func settings(of daemon: Daemon, on host: Host) -> DaemonSettings {
         var values = ["name": daemon.name, "data": daemon.disks.joined(separator: ",")]
         for port in Daemon.Port.allCases {
@@ -69,8 +69,8 @@ extension Topology.Backup {
 extension Topology.Host {
     var hasIPAddress: Bool { address.isIPAddress }
 
-    /// Returns the address to listen on. That is all interfaces if the host's address is a name, which on the host
-    /// itself often resolves to 127.0.1.1.
+    /// Returns the address on which a service of this host listens: the host's IP address, or all interfaces if the
+    /// host is given by name, because on the host itself that name often resolves to 127.0.1.1.
     func listenAddress(port: UInt16) -> SocketAddress {
         SocketAddress(host: hasIPAddress ? address : "::", port: port)
     }
@@ -83,7 +83,7 @@ extension Topology.Host {
 }
 
 extension String {
-    /// Whether this valid host is an IP address, and not a name.
+    /// Whether this string, which must be a valid host, is an IP address rather than a host name.
     var isIPAddress: Bool { contains(":") || allSatisfy { $0.isNumber || $0 == "." } }
 }
 

@@ -10,8 +10,9 @@ struct HAProxyFiles {
 
     private static let path = "/etc/rangekeeper/haproxy.cfg"
     static let adminSocket = "/run/rangekeeper-haproxy/admin.sock"
-    /// The address of a router whose name does not resolve when HAProxy starts. Connections to it fail at once, without
-    /// a packet. With `none` instead, HAProxy would keep the router disabled even after it is given an address.
+    /// The placeholder address for a router whose name does not resolve when HAProxy starts. Connections to it fail at
+    /// once, without a packet. With `none` instead, HAProxy would keep the router disabled even after it is given an
+    /// address.
     private static let unresolved = "255.255.255.255"
 
     func add(to desired: inout DesiredHost) {

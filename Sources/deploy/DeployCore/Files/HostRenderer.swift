@@ -67,9 +67,9 @@ extension Topology {
         }
     }
 
-    /// Returns the systemd drop-in that lets the daemon write to its `local` data and `shared` backup directories. It
-    /// triggers no restart, so that an adopted daemon gets it without one; a changed directory also changes the
-    /// daemon's settings, which does.
+    /// Returns the systemd drop-in that lets the daemon write to its `local` data and `shared` backup directories. A
+    /// change to the drop-in triggers no restart, so a hand-installed daemon can be adopted without one. A new
+    /// directory still causes a restart, because it also changes the daemon's settings.
     private func sandbox(of daemon: Daemon, local: [String], shared: [String]) -> DesiredFile {
         var lines = ["[Unit]"] + local.map { "RequiresMountsFor=\($0)" }
         // A missing backup mount must not keep the database down.

@@ -3,7 +3,7 @@ import KVBase
 
 public struct RouterSocket: Equatable, Sendable {
     public static let unit = "kvrouter.socket"
-    /// The path of the generated drop-in. It is the one that `systemctl edit` writes, because under another name such
+    /// The path of the generated drop-in, which is the file that `systemctl edit` writes. If it had another name, such
     /// an edit would override it unnoticed.
     public static let path = "/etc/systemd/system/kvrouter.socket.d/override.conf"
 

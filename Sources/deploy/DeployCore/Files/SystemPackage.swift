@@ -1,19 +1,20 @@
-/// A package of the distribution whose program the cluster runs in a unit of its own.
+/// A Debian package, such as Prometheus or HAProxy, whose program is run for the cluster in a separate systemd unit,
+/// not in the package's own.
 public struct SystemPackage: Equatable, Sendable {
     public let name: String
-    /// The unit of the cluster's instance.
+    /// The systemd unit in which the cluster runs this program, such as `rangekeeper-haproxy.service`.
     public let instanceUnit: String
     /// The executables that the package installs.
     public let programs: [String]
     /// The system user that the package creates.
     public let user: String
 
-    /// The package's own unit. An installation from upstream may have one of the same name.
+    /// The systemd unit that the package itself ships. An installation from upstream may have a unit of the same name.
     public var unit: String { name + ".service" }
     public var instanceUnitPath: String { "/etc/systemd/system/\(instanceUnit)" }
 
-    /// This key in a host's stored state is set once no mask of `unit` can stem from release 0.4, which masked the
-    /// units of the packages that it installed.
+    /// The key in a host's stored state which records that `apply` must no longer unmask `unit`. Release 0.4 masked the
+    /// units of the packages that it installed; once this key is set, any mask is someone else's.
     var maskReviewedKey: String { "mask-reviewed.\(unit)" }
 
     static let prometheus = SystemPackage(

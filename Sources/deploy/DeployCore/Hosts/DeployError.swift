@@ -15,7 +15,7 @@ public struct DeployError: Error, Hashable, Sendable, CustomStringConvertible {
         case timeout
         /// kvctl is missing on a host, or does not understand the command or the data.
         case incompatible
-        /// The cluster accepts the certificate of no controller's host.
+        /// The cluster rejected the certificate of every controller host from which kvctl called it.
         case unauthenticated
         /// Any other failure, including one whose outcome is unknown.
         case failed
@@ -44,8 +44,8 @@ public struct DeployError: Error, Hashable, Sendable, CustomStringConvertible {
         self.message = message
     }
 
-    /// Whether repeating the action cannot help. A retry loop ends at such an error, unless it waits for the very
-    /// change that lifts it.
+    /// Whether repeating the action cannot help. Retry loops stop at such an error, unless they are waiting for a
+    /// change that would resolve it.
     public var isPermanent: Bool { ![.unhealthy, .timeout, .failed].contains(kind) }
 
     public var description: String { host.map { "\($0): \(message)" } ?? message }

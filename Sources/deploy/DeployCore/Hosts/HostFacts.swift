@@ -10,8 +10,8 @@ public struct HostFacts: Hashable, Sendable {
     public var packages: [String: String] = [:]
     /// The systemd units by full name, such as `kvnode@db1.service`. Units that systemd does not know are absent.
     public var units: [String: UnitFacts] = [:]
-    /// By path: the queried files, `/etc/rangekeeper/*.ini`, the drop-ins of the daemons' units, their
-    /// credentials, and every file that a deployment wrote. Missing files are absent.
+    /// The facts of files by path, for `HostQuery.files`, `/etc/rangekeeper/*.ini`, the drop-ins and credentials of the
+    /// daemons' units, and every file that a deployment wrote. Missing files are absent.
     public var files: [String: FileFacts] = [:]
     /// The facts of each of `HostQuery.directories`, by path.
     public var directories: [String: DirectoryFacts] = [:]
@@ -32,7 +32,8 @@ public enum PendingAction: String, CaseIterable, Sendable {
     public func stateKey(_ unit: String) -> String { "\(rawValue).\(unit)" }
 }
 
-/// What to observe in addition to the facts that are always gathered.
+/// The files, directories, systemd units and packages to inspect on a host, in addition to the `HostFacts` that are
+/// always gathered.
 public struct HostQuery: Hashable, Sendable {
     public var files: [String]
     public var directories: [String]
@@ -77,8 +78,8 @@ public enum HostPaths {
 }
 
 public struct SystemFacts: Hashable, Sendable {
-    /// Identifies the running system, to detect two entries that reach the same machine. Unlike the machine ID, it
-    /// differs between clones of an image, and changes with each boot.
+    /// An ID of the running system, to detect two hosts in the topology that are the same machine. Unlike the machine
+    /// ID, it differs between clones of an image, and changes with each boot.
     public var instance = ""
     /// The `ID` of os-release(5), such as `debian`. `release` is its `VERSION_ID`.
     public var distribution = ""
@@ -178,9 +179,9 @@ public struct DirectoryFacts: Hashable, Sendable {
 /// A listening TCP socket.
 public struct ListenerFacts: Hashable, Sendable {
     public var address: SocketAddress
-    /// The name of a process that holds it; empty if unknown.
+    /// The name of a process that holds the socket, or empty if unknown.
     public var process: String
-    /// The systemd service or socket that holds it; empty if there is none.
+    /// The systemd service or socket unit that holds the socket, or empty if there is none.
     public var unit: String
 
     public init(address: SocketAddress, process: String, unit: String) {

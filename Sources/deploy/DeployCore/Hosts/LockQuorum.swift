@@ -1,8 +1,8 @@
 // When the locks on individual hosts amount to a lock on the cluster.
 
 public enum LockQuorum {
-    /// Throws unless a majority of the controller hosts is locked. Any two majorities overlap, so operators on
-    /// different sides of a network partition cannot both proceed.
+    /// Throws unless the deployment lock is held on a majority of the controller hosts. Any two majorities overlap, so
+    /// operators on different sides of a network partition cannot both proceed.
     public static func require(
         controllers: [String], locked: [String], failures: [String: DeployError]
     ) throws(DeployError) {

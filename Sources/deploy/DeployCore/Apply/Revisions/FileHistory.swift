@@ -9,35 +9,41 @@ struct FileHistory: Equatable, Codable, Sendable {
     private static let holdersMax = 8
 
     struct Revision: Equatable, Codable, Sendable {
-        /// Counts from 1. Zero stands for the time before the history began.
+        /// The revision's number, counting from 1. Elsewhere in `FileHistory`, 0 stands for the time before the history
+        /// began.
         let number: Int
         let digest: String
-        /// Where the file was first applied from.
+        /// The machine and path from which this revision was first applied, as `MACHINE:PATH`.
         let place: String
         let modified: Int64
-        /// Whether a run reached the end of its plan. A file that fails supersedes no other.
+        /// Whether an `apply` of this revision ran to the end. Only a complete revision supersedes earlier ones.
         var isComplete = false
     }
 
     enum Standing: Equatable {
-        /// The file that was applied last, or an edit of it.
+        /// The topology file is the revision that was applied last, or an edit of it.
         case current
-        /// An earlier revision, which a later one has replaced.
+        /// The topology file equals an earlier revision, which a later one has replaced.
         case superseded(revision: Int)
-        /// Written before the file that was applied last, so it cannot be an edit of that.
+        /// The topology file was modified before the latest revision was, so it cannot be an edit of that revision.
         case older
-        /// A file from elsewhere, whose entries show that it descends at least from revision `basis`.
+        /// The topology file comes from another machine or path, and may be outdated. Its entries show that it derives
+        /// from revision `basis` or a later one.
         case copy(basis: Int)
     }
 
     private var revisions: [Revision] = []
-    /// The places that have applied the latest revision, and so had it.
+    /// The locations (`MACHINE:PATH`) from which the latest revision was applied. A newer file at one of them counts as
+    /// an edit of that revision.
     private var holders: [String] = []
-    /// For each entry of the latest revision, the first revision that had it.
+    /// Maps the hash of each entry of the latest topology file, such as a host or a setting, to the number of the first
+    /// revision that had it.
     private var entries: [String: Int] = [:]
-    /// The same for the entries that only earlier revisions have.
+    /// Like `entries`, for the entries that earlier revisions had and the latest one lacks: the number of the first
+    /// revision that had each, by its hash.
     private var formerEntries: [String: Int] = [:]
-    /// For each part of the cluster, such as a host or the backup, the revision since which the file has had it.
+    /// For each part of the cluster, such as a host or the backup, the number of the revision that added it to the
+    /// topology file, or 0 if it predates the history.
     private(set) var parts: [String: Int] = [:]
 
     var latest: Revision? { revisions.last }
@@ -47,7 +53,8 @@ struct FileHistory: Equatable, Codable, Sendable {
         revisions.last { $0.digest == file.digest }?.number
     }
 
-    /// `lastChange` is when the hosts were last changed, which is the only evidence while there are no revisions.
+    /// Returns how `file` relates to the applied revisions, such as whether it is current or outdated. While there are
+    /// no revisions, it only compares the file's modification time with `lastChange`, when the hosts were last changed.
     func standing(of file: FileStamp, lastChange: Int64? = nil) -> Standing {
         guard let latest else { return file.modified < lastChange ?? .min ? .older : .current }
         if file.digest == latest.digest { return .current }
@@ -64,7 +71,8 @@ struct FileHistory: Equatable, Codable, Sendable {
         return .copy(basis: file.entries.compactMap { entries[$0] ?? formerEntries[$0] }.max() ?? 0)
     }
 
-    /// Returns whether a file of this standing lacks `part` because someone deleted it, and not because it never had it.
+    /// Returns whether a topology file of this `standing` derives from a revision that had `part`, such as a host. If
+    /// so, and the file lacks the part, someone deleted it on purpose.
     func hasSeen(_ part: String, _ standing: Standing) -> Bool {
         switch standing {
         case .current: true
@@ -73,7 +81,9 @@ struct FileHistory: Equatable, Codable, Sendable {
         }
     }
 
-    /// Makes `file` the latest revision. `wanted` are its parts, and `existing` those that predate the history.
+    /// Records `file` as the latest revision, not yet complete. If it already is the latest, only its location is
+    /// noted. `wanted` are the parts of the cluster that the file has, such as hosts, and `existing` the parts that the
+    /// cluster had before.
     mutating func begin(_ file: FileStamp, wanted: Set<String>, existing: Set<String>) {
         guard file.digest != latest?.digest else {
             if !holders.contains(file.place) {
@@ -102,9 +112,12 @@ struct FileHistory: Equatable, Codable, Sendable {
         if let last = revisions.indices.last { revisions[last].isComplete = true }
     }
 
-    /// Returns whether the file looks like a commit that only undoes or deletes something, applied by a job that checks
-    /// it out at a new place each time. If the file has a home, or this place has had an earlier revision, it is more
-    /// likely a copy that was left behind. So is a file that also adds something, or that lies beside the only revision.
+    /// Returns whether `file` looks like a fresh checkout of a commit that only reverts or deletes entries, as made by
+    /// a job that uses a new path each time.
+    ///
+    /// It is more likely a stale copy, and the result is false, if its path or the latest revision's path was used for
+    /// an earlier revision, if it adds an entry without matching an earlier revision, or if it lies in the same
+    /// directory as the only revision.
     private func isCheckout(_ file: FileStamp, after latest: Revision) -> Bool {
         let directories = [file.place, latest.place].map {
             $0[..<($0.lastIndex(of: "/") ?? $0.endIndex)]

@@ -1,7 +1,7 @@
 // The parts of a cluster that a topology file takes away.
 
 public struct Removal: Equatable, Sendable {
-    /// The raw values are the words of `--remove`, and appear in JSON output.
+    /// The kind of thing that is removed. The raw values are the arguments of `--remove`, and appear in JSON output.
     public enum Kind: String, CaseIterable, Sendable {
         /// A host, or one of its roles.
         case hosts
@@ -14,11 +14,13 @@ public struct Removal: Equatable, Sendable {
     public let text: String
     /// The key of what is removed in `FileHistory.parts`.
     let part: String
-    /// False for daemons that never joined, or whose removal an earlier run began.
+    /// Whether `RevisionGuard` must check that the removal is intended. False for daemons that never joined, or whose
+    /// removal an earlier run began.
     var needsConsent = true
 }
 
-/// Compares the parts that a cluster has with those that the file asks for.
+/// Compares the parts that a cluster has (hosts, daemons, backup, monitoring and HAProxy) with the parts in the
+/// topology file, to find what the file removes.
 struct ClusterParts {
     private static let (backup, alerting) = ("backup", "alerting")
 
@@ -97,7 +99,8 @@ struct ClusterParts {
         return parts
     }
 
-    /// Returns the services that the cluster has. The history speaks for the hosts that are unreachable.
+    /// Returns the optional services that the cluster has now, such as backup, alerting or Prometheus. It includes the
+    /// services in the `FileHistory`, which may run on unreachable hosts.
     private static func services(_ situation: ApplySituation) -> Set<String> {
         let units = ServiceRole.all.map(\.unit)
         var parts = Set(
@@ -118,7 +121,8 @@ struct ClusterParts {
         return parts
     }
 
-    /// Returns the service that a file on `host` turns on. The settings that a removed daemon left behind turn on nothing.
+    /// Returns `backup` or `alerting` if the file at `path`, with this `text`, enables that service on `host`, and
+    /// otherwise nil. The settings file of a removed daemon enables nothing.
     private static func service(configuredBy text: String, at path: String, _ host: Topology.Host?)
         -> String?
     {

@@ -43,7 +43,8 @@ struct RevisionGuard {
         return refusals + [ApplyRemark(.removal, text)]
     }
 
-    /// Warns of a file that is accepted, although it may undo someone else's changes.
+    /// Warnings for a topology file that is accepted, but may undo someone else's changes: it equals an earlier
+    /// revision, or is older than the latest.
     var notes: [ApplyRemark] {
         guard let file = options.file, file.digest != history.latest?.digest else { return [] }
         if let number = history.revision(matching: file) {
