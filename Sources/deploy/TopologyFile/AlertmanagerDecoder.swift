@@ -7,13 +7,15 @@ struct AlertmanagerDecoder {
     private typealias Alertmanager = Topology.Alertmanager
 
     let reader: FieldReader
-    /// Reads a reference to a secret.
+    /// Decodes a field that says where a secret is: `{file: PATH}` or `{env: VARIABLE}`. Returns nil if the field is
+    /// absent or invalid.
     let secret: (Field?) -> Topology.SecretSource?
 
     private static let channels = ["webhook", "email", "slack", "pagerduty"]
     private static let recipientsMax = 50
 
-    /// Decodes the section. Alertmanager runs on `defaultHost` unless the section names one of `hosts`.
+    /// Decodes the `alertmanager` section, or returns nil if it is absent or lacks a valid host or receiver.
+    /// Alertmanager runs on `defaultHost` unless the section names one of `hosts`.
     func alertmanager(_ field: Field?, hosts: [String], defaultHost: String?)
         -> Topology.Alertmanager?
     {

@@ -27,7 +27,7 @@ struct ConsistencyCheck {
                 reader.report(
                     .duplicate, line: line,
                     "the \(noun) \"\(value)\" is already used in line \(first)")
-                // The later claims are derived from the earlier ones by default.
+                // By default the later values derive from the earlier ones, so report only a host's first duplicate.
                 break
             }
             for conflict in addressConflicts(on: host) + pathConflicts(on: host) {

@@ -8,8 +8,8 @@ typealias Field = YAMLNode.Entry
 /// Accessors return nil or an empty collection for an absent or invalid field.
 final class FieldReader {
     private static let problemsMax = 50
-    /// The keys that may be empty. Other empty values could silently turn off encryption or select
-    /// the root disk.
+    /// The optional keys that may appear without a value. For any other key that is an error, because it could silently
+    /// turn off encryption or select the root disk.
     private static let mayBeEmpty = ["zone", "settings", "cluster"] + SettingsDecoder.roles
 
     private(set) var problems: [Problem] = []
@@ -30,7 +30,8 @@ final class FieldReader {
         report(kind, line: field.line, "\(field.key.prefix(80)): \(message())")
     }
 
-    /// Returns a spelling suggestion to append to a message, or else the choices if they are few.
+    /// Returns a suffix for an error message about the unknown `word`: a spelling suggestion, or else the list of
+    /// `known` choices if there are at most 12. Otherwise it is empty.
     static func hint(for word: String, among known: [String]) -> String {
         let phrase = Suggestion.phrase(for: String(word.prefix(80)), among: known)
         guard phrase.isEmpty, 1...12 ~= known.count else { return phrase }
@@ -46,7 +47,8 @@ final class FieldReader {
         return unique(entries) { $0.key }
     }
 
-    /// Reports and drops the fields whose `name` an earlier one has.
+    /// Returns `fields` without duplicates, and reports each field whose `name` repeats an earlier field's. Fields for
+    /// which `name` returns nil are dropped too.
     func unique(_ fields: [Field], by name: (Field) -> String?) -> [Field] {
         var lines: [String: Int] = [:]
         return fields.filter { field in
@@ -100,7 +102,8 @@ final class FieldReader {
         }
     }
 
-    /// The elements of a list, each under the list's key. A single value is a list of one.
+    /// Returns up to `limit` elements of a list, each as a field with the list's key, and reports a longer list. A
+    /// single value counts as a list of one.
     func elements(_ field: Field?, max limit: Int) -> [Field] {
         guard let field else { return [] }
         guard case .sequence(let nodes) = field.node.value else { return [field] }
@@ -143,7 +146,8 @@ final class FieldReader {
         value(field, as: .integer(1...65_535)).flatMap { UInt16($0) }
     }
 
-    /// Returns the field's text if it is one of `names`. `noun` says in errors what they name.
+    /// Returns the field's text if it is one of `names`. Otherwise reports a problem and returns nil. `noun`, such as
+    /// `host`, is the word for such a name in the message.
     func reference(_ field: Field?, to noun: String, among names: [String]) -> String? {
         guard let field, let name = text(field) else { return nil }
         if names.contains(name) { return name }

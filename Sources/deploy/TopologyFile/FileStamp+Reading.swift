@@ -3,10 +3,12 @@ import DeployCore
 import Glibc
 
 extension FileStamp {
-    /// `apply` compares the packages with the installed ones, and their directory may differ from job to job.
+    /// The top-level keys that do not count as content of the file. `apply` compares the packages with the installed
+    /// ones anyway, and their directory may differ from one CI job to the next.
     private static let ignoredKeys = ["packages", "version"]
 
-    /// Stamps the document `root`, which was read from the open `descriptor` of `path`.
+    /// Creates the stamp of a topology file from its parsed document `root`, its `path`, and the modification time of
+    /// the open `descriptor` from which it was read.
     init(_ root: YAMLNode, path: String, descriptor: Int32) {
         var (status, now) = (stat(), timespec())
         clock_gettime(CLOCK_REALTIME, &now)
@@ -16,7 +18,8 @@ extension FileStamp {
         self.init(entries: Self.entries(of: root), place: Self.place(of: path), modified: modified)
     }
 
-    /// Returns one entry for each value of a mapping and each element of a list, such as a host.
+    /// Flattens the document into `path=value` strings: one for each scalar in a mapping, and one for each element of a
+    /// list, such as a host. `ignoredKeys` and keys that start with `x-` are left out.
     static func entries(of root: YAMLNode) -> [String] {
         fields(of: root).filter { !ignoredKeys.contains($0.key) }
             .flatMap { entries(of: $0.node, at: $0.key) }

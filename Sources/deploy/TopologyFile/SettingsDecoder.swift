@@ -23,8 +23,8 @@ struct SettingsDecoder {
         return values
     }
 
-    /// Returns the settings for a role. Null becomes an empty value, which removes an inherited
-    /// setting.
+    /// Decodes and validates the settings of a daemon role, and returns their values by name. A null value becomes an
+    /// empty string, which removes an inherited setting.
     func daemon(_ role: DaemonRole, _ field: Field?) -> [String: String] {
         var values: [String: String] = [:]
         for (field, setting) in resolve(field, among: SettingsCatalog.settings(of: role)) {
@@ -51,7 +51,8 @@ struct SettingsDecoder {
         return values
     }
 
-    /// Validates a backup destination, which is a directory or an S3 URL.
+    /// Returns the field's backup destination, which is a directory or an S3 URL. Reports a problem and returns nil if
+    /// it is invalid.
     func destination(_ field: Field?) -> String? {
         guard let field, let text = reader.text(field) else { return nil }
         guard text.contains("://") else { return reader.text(field, .directory) }
@@ -107,7 +108,8 @@ struct SettingsDecoder {
         return storable(value, as: setting.name, role, field)
     }
 
-    /// Returns `value` if the daemon would read it back unchanged from its settings file.
+    /// Returns `value` if the daemon would read it back unchanged from its settings file. Otherwise reports a problem
+    /// and returns nil.
     private func storable(_ value: String, as name: String, _ role: DaemonRole, _ field: Field)
         -> String?
     {

@@ -10,7 +10,7 @@ enum TextRule {
     /// Whether a value under this rule might be a secret entered by mistake, so that error messages must not quote it.
     var mayBeSecret: Bool { [.any, .variable, .ssh, .url].contains(self) }
 
-    /// Returns why `text` is invalid, as a predicate such as `is not HOST:PORT`, or nil if it is
+    /// Returns why `text` is invalid, as the end of a sentence about it (such as `is not HOST:PORT`), or nil if it is
     /// valid.
     func violation(by text: String) -> String? {
         let hasControl = text.unicodeScalars.contains {
@@ -123,8 +123,8 @@ enum TextRule {
             ? nil : "has a character that must be percent-encoded"
     }
 
-    /// Returns why `text` is no valid data directory. The service user will own it, so it must not
-    /// be a system directory.
+    /// Returns why `text` is not a valid data directory, or nil if it is valid. The service user will own the
+    /// directory, so it must not be a system directory.
     private static func directory(_ text: String) -> String? {
         let parts = text.split(separator: "/")
         guard text.hasPrefix("/"), !parts.contains(".."), !parts.contains(".") else {

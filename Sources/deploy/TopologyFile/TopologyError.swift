@@ -17,7 +17,7 @@ public struct TopologyError: Error, Equatable, Sendable, CustomStringConvertible
     /// The problems, in the order of their lines.
     public let problems: [Problem]
 
-    /// One line per problem, in the format of compilers.
+    /// One line per problem, as `PATH:LINE: MESSAGE`.
     public var description: String {
         problems.map { problem in
             let location = problem.line.map { "\(path):\($0)" } ?? path

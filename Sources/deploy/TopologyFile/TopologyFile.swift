@@ -10,7 +10,8 @@ public enum TopologyFile {
         !text.isEmpty && !TextRule.containsPassword(text) && TextRule.ssh.violation(by: text) == nil
     }
 
-    /// Loads a topology file, and identifies this copy of it. The file is read once, because it may be a pipe.
+    /// Reads and validates a topology file. Returns its topology, and a stamp of its content, location and modification
+    /// time. `warn` gets each warning. The file is read only once, because it may be a pipe.
     public static func load(_ path: String, warn: (String) -> Void = { _ in })
         throws(TopologyError) -> (topology: Topology, stamp: FileStamp)
     {

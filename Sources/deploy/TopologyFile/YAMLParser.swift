@@ -155,8 +155,8 @@ struct YAMLParser {
         return Subtree(node: YAMLNode(value: value, line: start.line), height: height)
     }
 
-    /// Pairs keys with values and applies merge keys (`<<`). Duplicates stay, to be reported along
-    /// with other mistakes.
+    /// Pairs the alternating keys and values in `children`, and applies merge keys (`<<`). Duplicate keys are kept, so
+    /// that they can be reported along with other mistakes.
     private static func entries(_ children: [YAMLNode]) throws(Problem) -> [YAMLNode.Entry] {
         var entries: [YAMLNode.Entry] = []
         var merged: [YAMLNode] = []

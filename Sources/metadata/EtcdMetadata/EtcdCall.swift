@@ -33,7 +33,8 @@ enum EtcdCall: Sendable {
             return .transaction(
                 try gateway.transact(EtcdTransaction(success: [.get(key: layout.head)])))
         case .probe:
-            // Etcd's first record has revision 2, so nothing is put; but it counts what would be.
+            // The comparison always fails, because no key has create revision 1. Etcd still checks that it has space
+            // for the put.
             return .transaction(
                 try gateway.transact(
                     EtcdTransaction(
@@ -66,8 +67,8 @@ extension EtcdGateway {
         try call(EtcdPath.transaction, EtcdRequest.transaction(transaction), timeout: timeout)
     }
 
-    /// Returns a new lease and its lifetime, which is at least `seconds`. If the response is lost,
-    /// the lease just expires.
+    /// Creates an etcd lease, and returns its ID and its lifetime, which is at least `seconds`. If the response is
+    /// lost, the lease just expires.
     func grant(
         seconds: UInt64, timeout: Duration? = nil
     ) throws(EtcdFailure) -> (id: UInt64, seconds: UInt64) {

@@ -1,7 +1,6 @@
-// What an endpoint's error asks for. etcd's gateway has one form for calls with a single answer and
-// one for streams, each in two versions, and whatever refuses a request before it gets there
-// answers in plain text. Sources: etcd's api/v3rpc/rpctypes/error.go and embed/serve.go, 3.4 to
-// 3.6.
+// Classifies etcd's errors by how to retry them. etcd's gateway has one error format for unary calls and one for
+// streams, each in two versions, and a proxy or server that refuses a request before the gateway answers in plain text.
+// Sources: etcd's api/v3rpc/rpctypes/error.go and embed/serve.go, 3.4 to 3.6.
 
 import HTTPClient
 import KVBase
@@ -11,7 +10,7 @@ struct EtcdStatus: EtcdMessage {
     var code: UInt64
     var text: String
 
-    /// Throws if the message is not an error.
+    /// Decodes a gRPC error from a gateway response. Throws if the response is not an error.
     init(_ json: EtcdJSON) throws {
         // Streams nest the status. In unary calls, `error` repeats the text or is omitted.
         let status = json.object("error") ?? json
@@ -30,7 +29,7 @@ struct EtcdError: Error, Hashable {
         case again
         /// Ask another endpoint, or this one later.
         case elsewhere
-        /// Ask again with a new token.
+        /// Log in again, and retry with the new authentication token.
         case newToken
         /// No retry can succeed, so an operator must act.
         case none
@@ -45,7 +44,8 @@ struct EtcdError: Error, Hashable {
     private(set) var isAuthDisabled = false
 
     static let permissionDenied: UInt64 = 7
-    /// Advice for a port without the JSON gateway. etcdctl uses gRPC, so it can succeed there.
+    /// Advice that is appended to an error if the endpoint may lack etcd's JSON gateway. etcdctl uses gRPC, so it can
+    /// work on such a port although this client cannot.
     static let gatewayAdvice =
         " (if etcd is running, check that this URL serves its JSON gateway: see its options"
         + " enable-grpc-gateway and listen-client-http-urls)"
@@ -60,7 +60,8 @@ struct EtcdError: Error, Hashable {
         "etcdserver: revision of auth store is old", "etcdserver: user name is empty",
     ]
     private static let authDisabled = "etcdserver: authentication is not enabled"
-    /// The message of a full etcd. It has the same code as too many requests, but lasts until an operator frees space.
+    /// etcd's error message when it is out of space. It has the same gRPC code as "too many requests", but lasts until
+    /// an operator frees space.
     private static let full = "etcdserver: mvcc: database space exceeded"
     /// etcd's error message for a leader change. The same member is then asked again, because it knows the new leader,
     /// whereas the next endpoint may be the failed one.
@@ -112,7 +113,8 @@ enum EtcdFailure: Error, Hashable, Sendable {
     case refused(code: UInt64, String)
 
     static let notFound: UInt64 = 5
-    /// The gRPC code (resource exhausted) with which a full etcd refuses writes. Its other uses are transient errors.
+    /// The gRPC code (resource exhausted) with which etcd refuses writes when it is out of space. Other errors with
+    /// this code are transient, and are reported as `unavailable`.
     static let full: UInt64 = 8
     /// The gRPC code for a revision that cannot be read: compacted, in the future, or too far back for a watch.
     static let outOfRange: UInt64 = 11

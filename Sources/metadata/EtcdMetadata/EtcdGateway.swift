@@ -11,11 +11,12 @@ import Threads
 final class EtcdGateway: Sendable {
     private struct State {
         var endpoint = 0
-        /// The authentication token. It is nil if a login is due, and empty while etcd's authentication is disabled.
+        /// The authentication token. It is nil if a login is needed, and empty while etcd's authentication is disabled.
         var token: String?
         /// Whether any endpoint has responded. Until then, a connection error may mean a port that only serves gRPC.
         var hasResponded = false
-        /// By endpoint index, the duration of the longest failed login since a success. The next gets twice as long.
+        /// The duration of the longest failed login since the last successful one, by endpoint index. The next login's
+        /// timeout is twice as long, up to `workTimeout`.
         var failedLogins: [Int: Duration] = [:]
     }
 
@@ -62,11 +63,11 @@ final class EtcdGateway: Sendable {
             }
             guard case .unavailable = failure else { throw failure }
             round += 1
-            // A pause before the same one is asked again, and once all have been asked.
+            // Pause before asking the same endpoint again, and after each round of all endpoints.
             let pause: UInt64 =
                 isHere || round % settings.endpoints.count == 0 ? 100_000_000 : 0
             guard !ending.isAborted, monotonicNow() + Nanoseconds(pause) < end else {
-                // An attempt that the end cut short does not know the cause.
+                // An attempt that the deadline cut short says nothing about the cause, so prefer the previous error.
                 throw monotonicNow() + .milliseconds(5) < end ? failure : earlier ?? failure
             }
             earlier = failure
@@ -74,8 +75,8 @@ final class EtcdGateway: Sendable {
         }
     }
 
-    /// Passes each line of a stream to `receive` until that returns false, the stream ends or it is
-    /// aborted. Makes one attempt at the current endpoint, and returns why it ended.
+    /// Sends a streaming request to the current endpoint, without retries, and passes each decoded message to `receive`
+    /// until `receive` returns false, the stream ends or it is aborted. Returns why the stream ended.
     func stream<Message: EtcdMessage>(
         _ path: String, _ body: Bytes, abort: HTTPAbort,
         receive: @escaping (Message) -> Bool
@@ -101,7 +102,7 @@ final class EtcdGateway: Sendable {
                 return applyRemedy(
                     EtcdError(response, from: settings.endpoints[endpoint]), at: endpoint)
             }
-            // A watch that was refused its token may say no more than that it is over.
+            // Etcd may close a watch whose token it rejects without saying why, so log in again.
             state.withLock { $0.token = nil }
             return .unavailable("etcd closed the watch stream")
         } catch {
@@ -115,7 +116,8 @@ final class EtcdGateway: Sendable {
 
     // MARK: Helpers
 
-    /// Applies the error's remedy, such as another endpoint or token, to the next request.
+    /// Prepares the next attempt as the error's remedy requires, by switching to the next endpoint or discarding the
+    /// token. Returns the error as a failure, which is `refused` if no retry can help.
     private func applyRemedy(_ error: EtcdError, at endpoint: Int) -> EtcdFailure {
         switch error.remedy {
         case .again, .none: break
@@ -224,7 +226,8 @@ final class EtcdGateway: Sendable {
                 endpoint, EtcdPath.authenticate,
                 EtcdRequest.authenticate(user: user, password: settings.password ?? ""), end)
         } catch {
-            // As etcd's own client does, so that authentication can be enabled without downtime.
+            // Continue without a token, as etcd's own client does, so that authentication can be enabled without
+            // downtime.
             if error.isAuthDisabled { return state.withLock { $0.token = "" } }
             let took = Duration.nanoseconds((monotonicNow() - began).count)
             state.withLock {
@@ -249,7 +252,8 @@ final class EtcdGateway: Sendable {
 
 /// Splits a stream into lines, and decodes each as JSON. Used by one thread.
 private final class LineSplitter<Message: EtcdMessage> {
-    /// The longest accepted line. A lagging watch receives up to 1,000 revisions per line, which can exceed it.
+    /// The length limit of a line, in bytes. A lagging watch receives up to 1,000 revisions per line, which can exceed
+    /// it.
     private let lineBytesMax = 64 << 20
     private let endpoint: String
     private var line: Bytes = []
@@ -286,12 +290,13 @@ private final class LineSplitter<Message: EtcdMessage> {
         return broken == nil
     }
 
-    /// Decodes the remaining bytes, because an error may arrive without a final newline.
+    /// Checks the bytes after the last newline for an error from etcd, which may arrive without a final newline, and
+    /// stores it in `error`.
     func finish() {
         guard let status = try? EtcdStatus(parsing: line) else { return }
         error = error ?? EtcdError(status, status: 200, from: endpoint)
     }
 }
 
-/// The clock that requests are timed by.
+/// Returns the time of the monotonic system clock, which is used for the timeouts of etcd requests.
 func monotonicNow() -> Instant { Instant(systemClock: CLOCK_MONOTONIC) }

@@ -1,7 +1,7 @@
 import KVBase
 import MetadataCore
 
-/// A full read of the metadata in etcd, from which a mirror starts.
+/// A full read of the metadata in etcd, from which the local copy (`EtcdMirror`) is initialized or reloaded.
 struct EtcdImage: Sendable {
     /// The etcd revision of the image, after which a watch continues.
     var revision: UInt64 = 0
@@ -21,7 +21,8 @@ struct EtcdImage: Sendable {
 struct EtcdImageReader {
     let gateway: EtcdGateway
     let layout: EtcdLayout
-    /// The sequence number of the state that the caller holds, or nil if it holds none.
+    /// The sequence number of the newest mutation in the caller's copy, or nil if it has no copy. If etcd is at the
+    /// same mutation, the records are not read.
     let known: UInt64?
     /// The ID of the migration whose staged, not yet valid metadata is read, or nil for committed metadata.
     let incoming: UInt64?
@@ -31,7 +32,8 @@ struct EtcdImageReader {
     private static let pageRecordsMax = 2_000
     private static let pageBytesWanted = 8 << 20
 
-    /// Reads all metadata at one etcd revision. Throws `outOfRange` if it is compacted meanwhile; the caller retries.
+    /// Reads all metadata at one etcd revision. Throws `outOfRange` if etcd compacts that revision during the read, in
+    /// which case the caller must retry.
     func read() throws(EtcdFailure) -> EtcdImage {
         do throws(DatabaseError) {
             return try readImage()
@@ -41,7 +43,8 @@ struct EtcdImageReader {
         }
     }
 
-    /// Records etcd's refusals, to distinguish them from unreadable data.
+    /// Keeps the error of the last failed etcd request, so that `read` can distinguish it from data that cannot be
+    /// decoded.
     private let refusals = Refusals()
     private final class Refusals { var last: EtcdFailure? }
     private var refusal: EtcdFailure? { refusals.last }
@@ -149,7 +152,7 @@ struct EtcdImageReader {
         }
         var whole = state(Revision(image.head.revision.rawValue - 1))
         whole.apply(.changes(changes), now: .origin)
-        // Its event would hold only those parts, so it is dropped from the history.
+        // The mutation's event would hold only the parts applied here, so it is dropped from the history.
         whole.compact(below: image.head.revision.next())
         return whole
     }
@@ -193,14 +196,15 @@ struct EtcdImageReader {
     }
 }
 
-/// The key range for the next page. Etcd 3.4 and 3.5 scan the index of the whole range for each
-/// page, which is quadratic. Each page therefore requests only about as many keys as it will hold,
-/// judging by their density so far.
+/// Chooses the key range (the window) for each page of a prefix scan in etcd. Etcd 3.4 and 3.5 scan the index of the
+/// whole requested range for each page, which is quadratic. Each window therefore covers only about as many keys as a
+/// page holds, judging by their density so far.
 struct EtcdWindow {
     private let prefix: Bytes
     private let end: Bytes
     private var from: Bytes
-    /// The window's width, reading the 16 bytes after the prefix as a number. Nil is unbounded.
+    /// The width of the next key range, where a key's position is its first 16 bytes after the prefix, read as a
+    /// number. Nil if the range extends to the end of the prefix.
     private var width: UInt128?
     private var isDone = false
 
@@ -220,7 +224,8 @@ struct EtcdWindow {
         return overflows ? nil : prefix + withUnsafeBytes(of: sum.bigEndian) { Bytes($0) }
     }
 
-    /// Moves the window past `keys`, the page that was requested with `limit`.
+    /// Moves on to the next key range after a page that returned `keys`, and adapts the range's width to their density.
+    /// `limit` is the page's record limit, and `hasMore` means that it was reached before the end of the range.
     mutating func advance(_ keys: [Bytes], hasMore: Bool, limit: Int) {
         if hasMore, let first = keys.first, let last = keys.last {
             // The next window is as wide as this page was.

@@ -11,7 +11,7 @@
 import KVBase
 import MetadataCore
 
-/// Builds and classifies the keys under one cluster's prefix.
+/// Builds and classifies the etcd keys under one cluster's prefix.
 struct EtcdLayout: Hashable, Sendable {
     let prefix: Bytes
     let head: Bytes
@@ -97,13 +97,15 @@ struct EtcdHead: Hashable, Sendable {
     /// The encoding version of a head that ends with a `FormatVersionMarker`. The first release cannot read it.
     private static let markedVersion: UInt8 = 2
 
-    /// The first byte of a head staged by a migration into etcd. The migration and cluster IDs (8 each) and head
-    /// follow.
+    /// The first byte of the head key's value while a migration into etcd is staged. It is followed by the migration ID
+    /// and the cluster ID (8 bytes each), and then the encoded `EtcdHead`.
     static let incomingVersion: UInt8 = 254
-    /// The first byte of the head key once the metadata has left etcd. A `MetadataMove` follows, unless 0.1 wrote it.
+    /// The first byte of the head key's value once the metadata has been migrated out of etcd. A `MetadataMove`
+    /// follows, unless release 0.1 wrote the value.
     static let movedVersion: UInt8 = 255
 
-    /// The content of the head key: a valid head, one staged by a migration, or the record of a migration away.
+    /// The value of etcd's head key: a valid head, a head staged by a migration into etcd, or the record of a migration
+    /// out of etcd.
     enum Mark: Hashable, Sendable {
         case head(EtcdHead)
         case incoming(id: UInt64, cluster: UInt64, EtcdHead)
@@ -145,7 +147,8 @@ struct EtcdHead: Hashable, Sendable {
     var writer: UInt64 = 0
     var revision: Revision = .none
     var leaseHighest: LeaseID = .none
-    /// Set while the newest mutation is a large one whose parts are not all applied yet.
+    /// For a mutation too large for one etcd transaction, its number of parts and the next part to apply to the data
+    /// keys. Nil once all are applied, and for other mutations.
     var staged: Staged?
     /// The marker of the finalized format version. Nil at version 1.
     var mark: FormatVersionMarker?
@@ -248,7 +251,8 @@ extension MetadataRecord {
     }
 }
 
-/// A lease of the store, encoded as the underlying etcd lease (8 bytes) and the TTL in nanoseconds (8).
+/// A lease of the metadata store, encoded as the ID of the underlying etcd lease (8 bytes) and the TTL in nanoseconds
+/// (8 bytes).
 struct EtcdLease: Hashable, Sendable {
     var etcd: UInt64
     var ttl: Nanoseconds
@@ -272,7 +276,8 @@ struct EtcdLease: Hashable, Sendable {
     }
 }
 
-/// Encodes part of a large transaction, in the same way as the other backends' logs.
+/// Splits a mutation that is too large for one etcd transaction into parts, and encodes each part as a
+/// `MetadataMutation`.
 enum EtcdPart {
     /// The most changes in one etcd transaction, which stays below etcd's limit of 128 operations (`--max-txn-ops`).
     static let changesMax = 96
@@ -332,7 +337,7 @@ enum EtcdPart {
     }
 }
 
-/// A controller's entry in etcd: incarnation (8 bytes), name, client and admin HTTP addresses.
+/// A controller's entry in etcd, encoded as its incarnation (8 bytes), name, `address` and admin HTTP address.
 public struct EtcdControllerEntry: Hashable, Sendable {
     /// A random ID of the controller's process, generated at each start.
     public var incarnation: UInt64

@@ -31,7 +31,8 @@ public final class EtcdMetadataStore: MetadataStore {
 
     /// The pause before a retry after etcd failed to respond, or refused a request.
     static let retryPause = Nanoseconds.milliseconds(250)
-    /// How long the etcd watch may lag behind a mutation that is known to exist before it switches to another endpoint.
+    /// How long the local copy may lack a mutation that is known to exist in etcd before the watch switches to another
+    /// endpoint.
     static let lagMax = Nanoseconds.seconds(1)
 
     let layout: EtcdLayout
@@ -47,9 +48,9 @@ public final class EtcdMetadataStore: MetadataStore {
     public var fence: Fence
     /// Set once the store has failed permanently, because the metadata in etcd is unreadable or was rolled back.
     public private(set) var failure: DatabaseError?
-    /// Whether `failure` means that etcd holds an older history than the one seen before, or none.
+    /// Whether the store has failed because etcd's history was rolled back, deleted or replaced.
     public private(set) var isHistoryLost = false
-    /// Why etcd does not respond, or nil while it does.
+    /// Why etcd is unusable, because it does not respond or is out of space, or nil while it works.
     public private(set) var outage: String?
     /// Whether etcd responds but is out of space.
     private(set) var isFull = false
@@ -59,17 +60,19 @@ public final class EtcdMetadataStore: MetadataStore {
 
     var waiting: [EtcdWork.Request] = []
     var work: EtcdWork?
-    /// The one request in flight.
+    /// The etcd request in flight, if any. There is at most one.
     var calling: EtcdCall?
     /// The sequence number of the newest known mutation when `calling` was sent.
     private(set) var sequenceAtCall: UInt64 = 0
     /// The sequence number of the mutation that the local copy must reach before the next request is processed.
     var awaited: UInt64 = 0
-    /// The sequence number of the newest mutation that the caller has seen in etcd by other means (see `expect`).
+    /// The highest mutation sequence number that the store's owner has reported with `expect`, after reading it from
+    /// etcd itself.
     private var polled: UInt64 = 0
     private var lagsSince: Instant?
     private var needsLoad = false
-    /// Whether etcd's head key must be read again, because the caller saw an older mutation there than in this copy.
+    /// Whether etcd's head key must be read again to detect a rollback, because the store's owner saw an older mutation
+    /// there than the local copy has.
     var needsHeadCheck = false
     /// The store's own background requests are not sent before this time.
     private var retryAt = Instant.origin
@@ -79,7 +82,7 @@ public final class EtcdMetadataStore: MetadataStore {
     private var isChanged = false
     private var isClosed = false
 
-    /// The responses and events that wait to be delivered, in order.
+    /// The callbacks that deliver responses and watch events, in the order in which `flush` will run them.
     private var ready: [() -> Void] = []
     private var watches: [Watch] = []
     private var watchesIssued: UInt64 = 0
@@ -97,7 +100,8 @@ public final class EtcdMetadataStore: MetadataStore {
         worker = try WorkerThread(name: "etcd-requests")
         responses = EtcdInbox(wake: wake)
         news = EtcdInbox(wake: wake)
-        // Its own, so that a member that is slow for one kind of request stays in use for the other.
+        // The watcher has its own gateway, so that an etcd member that is slow for one kind of request stays in use for
+        // the other.
         watcher = try EtcdWatcher(
             gateway: try EtcdGateway(settings), layout: layout, inbox: news)
         self.fence = fence
@@ -115,21 +119,23 @@ public final class EtcdMetadataStore: MetadataStore {
 
     // MARK: The copy
 
-    /// The state as far as this store has seen it.
+    /// The local copy of the metadata, which may lag behind etcd.
     public var state: RevisionedState { mirror.state }
-    /// Controllers with a session, by name.
+    /// The controllers that have a session in etcd, sorted by name.
     public var controllers: [EtcdControllerEntry] { mirror.controllers }
     public var election: (place: EtcdControllerEntry, createRevision: UInt64)? {
         mirror.election.map { ($0.entry, $0.createRevision) }
     }
 
-    /// Reports that the mutation `sequence` exists in etcd. If the watch does not deliver it in time, it reconnects.
+    /// Tells the store that the mutation with this sequence number exists in etcd. If the watch does not deliver it
+    /// within `lagMax`, the watch reconnects to another endpoint.
     public func expect(sequence: UInt64) { polled = max(polled, sequence) }
 
     /// The sequence number of the newest mutation in the local copy.
     public var sequence: UInt64 { mirror.head.sequence }
 
-    /// Schedules a read of etcd's head key to detect a rollback, because the caller saw it behind the local copy.
+    /// Schedules a read of etcd's head key, to detect whether etcd was rolled back. Call it after seeing an older
+    /// mutation in etcd than the local copy has.
     public func requestHeadCheck() { needsHeadCheck = true }
 
     /// Fails the store permanently because etcd's history was rolled back, deleted or replaced by another cluster's.
@@ -181,7 +187,7 @@ public final class EtcdMetadataStore: MetadataStore {
 
     public func cancel(_ watch: WatchID) { watches.removeAll { $0.id == watch } }
 
-    /// Compacts only this copy's history, not that of etcd.
+    /// Discards the local copy's watch history below `revision`. It does not compact etcd.
     public func compact(below revision: Revision) { mirror.compact(below: revision) }
 
     /// Creates a lease. `now` is ignored, because etcd expires the lease by its own clock.
@@ -294,7 +300,7 @@ public final class EtcdMetadataStore: MetadataStore {
                 answered(call, response)
             }
         case .failure(.refused(let code, let message)):
-            // A compaction overtook the reading: it starts over.
+            // Etcd compacted the revision that was being read, so the load starts over.
             if case .load = call, code == EtcdFailure.outOfRange { return }
             if case .load = call { return unreachable(message) }
             if code == EtcdFailure.full {
@@ -308,7 +314,8 @@ public final class EtcdMetadataStore: MetadataStore {
         }
     }
 
-    /// Fails the pending requests, because etcd does not respond.
+    /// Records an outage, because etcd does not respond or is out of space, and fails all pending requests. A write
+    /// that was already sent fails with `unknownOutcome`, and the others with `unavailable`.
     private func unreachable(_ message: String) {
         statistics.failures += 1
         retryAt = clock() + Self.retryPause
@@ -369,7 +376,8 @@ public final class EtcdMetadataStore: MetadataStore {
                 headModRevision: image.headModRevision))
     }
 
-    /// Fails the store because etcd's head is older than the local copy or, unless `isThere`, was deleted.
+    /// Fails the store permanently because etcd has lost history: its `head` is older than the local copy or diverges
+    /// from it, or, if `isThere` is false, the head key was deleted.
     func wentBack(_ head: EtcdHead, isThere: Bool) {
         abandon(isThere ? mirror.wentBack(to: head) : mirror.deleted)
     }
@@ -449,15 +457,17 @@ public final class EtcdMetadataStore: MetadataStore {
     }
 }
 
-/// Counters since the store was opened.
+/// Counters of an `EtcdMetadataStore` since it was opened.
 public struct EtcdStatistics: Hashable, Sendable {
     public var requests: UInt64 = 0
-    /// The requests to which no endpoint responded in time.
+    /// The requests that failed because no endpoint responded in time, etcd was out of space, or it refused a full
+    /// read.
     public var failures: UInt64 = 0
-    /// The full reads: one at the start, and one whenever compaction overtook the watch.
+    /// The full reads of the metadata: one at the start, and one whenever the watch could not continue, as after a
+    /// compaction.
     public var images: UInt64 = 0
     /// The watches that were interrupted and resumed.
     public var interruptions: UInt64 = 0
-    /// The transactions that lost a race against another store's.
+    /// The write transactions whose comparisons failed, usually because another store wrote first.
     public var conflicts: UInt64 = 0
 }

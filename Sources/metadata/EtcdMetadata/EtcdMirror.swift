@@ -6,13 +6,14 @@ import MetadataCore
 struct EtcdMirror {
     private(set) var state = RevisionedState()
     private(set) var head = EtcdHead()
-    /// The etcd revision at which the head was written; 0 when there is none yet.
+    /// The etcd revision at which the head key was last written, or 0 if it does not exist yet.
     private(set) var headModRevision: UInt64 = 0
     /// The etcd lease behind each lease of the store. Its iteration order must not affect results.
     private(set) var leases: [LeaseID: EtcdLease] = [:]
     /// The leases whose etcd lease has not expired. Its iteration order must not affect results.
     private(set) var alive: Set<LeaseID> = []
-    /// The pieces of mutations too large for one etcd transaction: of the newest mutation, and of any being staged.
+    /// The parts of mutations that are too large for one etcd transaction. It has the parts of the newest mutation
+    /// until all are applied, and the parts of mutations still being staged.
     private(set) var parts: [PartSet] = []
     /// Controllers with a session, sorted by name.
     private(set) var controllers: [EtcdControllerEntry] = []
@@ -31,7 +32,7 @@ struct EtcdMirror {
         var parts: [Int: Bytes]
     }
 
-    /// Bounds the parts kept of unfinished mutations, of which only a few are ever in progress.
+    /// The most large mutations whose staged parts are kept in `parts`. Only a few are ever in progress.
     private static let partSetsMax = 16
 
     init(layout: EtcdLayout, writer: UInt64) {
@@ -90,19 +91,21 @@ struct EtcdMirror {
         return event
     }
 
-    /// Records the parts that were just staged for the next mutation.
+    /// Adds the staged parts of a large mutation to `parts`, replacing an earlier set for the same mutation. Drops the
+    /// oldest set beyond `partSetsMax`.
     mutating func hold(_ set: PartSet) {
         parts.removeAll { $0.writer == set.writer && $0.sequence == set.sequence }
         parts.append(set)
         if parts.count > Self.partSetsMax { parts.removeFirst() }
     }
 
-    /// Forgets the parts of unfinished mutations.
+    /// Forgets the staged parts of all large mutations.
     mutating func dropParts() { parts.removeAll() }
 
     mutating func compact(below revision: Revision) { state.compact(below: revision) }
 
-    /// Adopts a newer value of the head key for the current mutation, which shows more of its staged parts as applied.
+    /// Updates `head` from a later write of the head key for the same mutation, which records that more of its staged
+    /// parts are applied. Ignores other mutations' heads and earlier writes.
     mutating func observe(_ new: EtcdHead, modRevision: UInt64) {
         guard new.sequence == head.sequence, modRevision > headModRevision else { return }
         head = new
@@ -129,14 +132,15 @@ struct EtcdMirror {
 
     // MARK: Another history
 
-    /// The error message for a head that has been deleted.
+    /// The error message to report if etcd's head key has been deleted.
     var deleted: String {
         "the metadata in etcd under prefix \(String(decoding: layout.prefix, as: UTF8.self))"
             + " was deleted; it was last seen at mutation \(head.sequence), revision"
             + " \(state.revision.rawValue)"
     }
 
-    /// The error message for a head that cannot follow the one that the copy knows.
+    /// Returns the error message for finding the head `other` in etcd, which is older than the local copy's head or
+    /// diverges from it.
     func wentBack(to other: EtcdHead) -> String {
         let known = "mutation \(head.sequence), revision \(state.revision.rawValue)"
         let found = "mutation \(other.sequence), revision \(other.revision.rawValue)"
@@ -148,8 +152,9 @@ struct EtcdMirror {
 
     // MARK: The watch
 
-    /// Applies the events of whole etcd revisions in order, ignoring mutations that are already known. Throws if the
-    /// copy must be reloaded.
+    /// Applies watch events, which must cover whole etcd revisions in order, and returns the resulting metadata events.
+    /// Ignores mutations that are already known. Throws `unavailable` if events were missed and the copy must be
+    /// reloaded, and other errors for invalid data.
     mutating func take(_ events: [EtcdEvent]) throws(DatabaseError) -> [MetadataEvent] {
         var made: [MetadataEvent] = []
         var index = 0

@@ -13,7 +13,7 @@ enum EtcdPath {
     static let authenticate = "/v3/auth/authenticate"
 }
 
-/// An equality condition of an etcd transaction. Zero means that the key does not exist.
+/// An equality condition of an etcd transaction. A revision of zero matches a key that does not exist.
 enum EtcdComparison: Hashable, Sendable {
     case modRevision(key: Bytes, UInt64)
     case createRevision(key: Bytes, UInt64)

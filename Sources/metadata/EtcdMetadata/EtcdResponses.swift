@@ -1,6 +1,7 @@
 import KVBase
 
-/// A response or a line of a stream. Either can hold an error despite HTTP status 200.
+/// A decoded response from etcd, or one line of a stream: the expected message, or an error, which can arrive despite
+/// HTTP status 200.
 enum EtcdReply<Message: EtcdMessage>: EtcdMessage {
     case message(Message)
     case failure(EtcdStatus)
@@ -45,7 +46,7 @@ struct EtcdKeepAliveResponse: EtcdMessage {
 
 struct EtcdHeader: Hashable, Sendable {
     var cluster: UInt64
-    /// The revision of the whole store, other applications' keys included.
+    /// The current revision of the whole etcd keyspace, which also advances when other applications write.
     var revision: UInt64
 
     init(_ json: EtcdJSON) throws {
@@ -79,7 +80,7 @@ struct EtcdRecord: Hashable, Sendable {
 struct EtcdTransactionResponse: EtcdMessage, Sendable {
     var header: EtcdHeader
     var succeeded: Bool
-    /// The records that each operation read, which are empty for writes.
+    /// The records returned by each operation of the transaction, in order. A write's list is empty.
     var records: [[EtcdRecord]]
 
     init(_ json: EtcdJSON) throws {
@@ -108,7 +109,7 @@ struct EtcdEvent: Hashable, Sendable {
     var record: EtcdRecord
 }
 
-/// One line of a watch.
+/// One message of an etcd watch stream.
 enum EtcdWatchMessage: EtcdMessage, Sendable {
     case created(EtcdHeader)
     /// The events of whole revisions, in order.

@@ -11,15 +11,16 @@ import Threads
 public final class EtcdSession {
     private struct KeepAliveResult: Sendable {
         var lease: UInt64 = 0
-        /// The lease's remaining seconds according to etcd. To be safe, they count from before the request was sent.
+        /// The lease's remaining seconds according to etcd. To be safe, they are counted from before the keep-alive was
+        /// sent.
         var seconds: UInt64 = 0
         var isNamed = false
         /// Whether another process has registered this controller's name.
         var isNameTaken = false
         var election: EtcdElectionRecord?
-        /// The sequence number of the head in etcd.
+        /// The sequence number of the newest metadata mutation, as read from etcd's head key.
         var sequence: UInt64 = 0
-        /// Why the keep-alive did not complete.
+        /// Why the keep-alive did not complete, or nil if it did.
         var failure: String?
     }
 
@@ -32,16 +33,17 @@ public final class EtcdSession {
     private var beganAt = Instant.origin
     private var isNamed = false
     private var isClosed = false
-    /// The etcd lease of this controller's previous process, or 0. That process has exited, so it is revoked at once.
+    /// The etcd lease of this controller's previous process, or 0 if none is left. That process has exited, so the
+    /// first keep-alive revokes the lease.
     private var earlier: UInt64
 
-    /// Whether a keep-alive is in flight.
     public private(set) var isKeepAliveInFlight = false
     /// The session's etcd lease, or 0 while there is none.
     public private(set) var lease: UInt64 = 0
-    /// The time until which the session's lease is certain to live, so that no other controller can take its election.
+    /// The time until which the session's lease is certain not to expire. If this controller is elected, no other can
+    /// be elected before then.
     public private(set) var validUntil = Instant.origin
-    /// The create revision of the election key, when this session holds it.
+    /// The create revision of etcd's election key while this session holds the key, and otherwise nil.
     public private(set) var electionRevision: UInt64?
     public private(set) var outage: String?
     public private(set) var isNameTaken = false
@@ -53,7 +55,8 @@ public final class EtcdSession {
     /// The number of consecutive keep-alive responses that arrived with less than half of the lease's lifetime left.
     private var lateBeats = 0
     /// Whether the lease may expire before the next renewal, because the last keep-alive response was late, as after an
-    /// outage. False if the one before was late too: if etcd is always this slow, waiting gains nothing.
+    /// outage. False if the previous response was late too, because if etcd is always this slow, waiting for a timely
+    /// renewal gains nothing.
     public var isNearlyOver: Bool { lateBeats == 1 }
 
     /// Creates a session whose lease lasts `seconds`. `earlierLease` is the previous process's lease, or 0. `wake` is
@@ -74,8 +77,9 @@ public final class EtcdSession {
         inbox = EtcdInbox(wake: wake)
     }
 
-    /// Starts to renew the lease and read the election key; with `campaigns`, it claims the key if that is vacant. Call
-    /// it a few times per lease lifetime. `known` is the sequence number of the newest known mutation.
+    /// Starts an asynchronous keep-alive, unless one is in flight. It obtains or renews the lease, registers the
+    /// controller's name and reads the election key. With `campaigns`, it also claims the key if nobody holds it. Call
+    /// it a few times per lease lifetime. `known` is the sequence number of the newest known mutation, for `isBehind`.
     public func keepAlive(now: Instant, known: UInt64, campaigns: Bool) {
         guard !isKeepAliveInFlight, !isClosed else { return }
         isKeepAliveInFlight = true
@@ -116,7 +120,8 @@ public final class EtcdSession {
         }
     }
 
-    /// Revokes the lease, so that other controllers need not wait for it to expire.
+    /// Ends the session and revokes its lease in the background, so that other controllers need not wait for it to
+    /// expire. Does nothing without a lease.
     public func release() {
         guard !isClosed, lease != 0 else { return }
         let ended = lease

@@ -4,7 +4,8 @@ public struct EtcdSettings: Sendable {
     public var endpoints: [String]
     /// The prefix of every key, which is unique to a Rangekeeper cluster.
     public var prefix: String
-    /// The path of the PEM file with the CA that verifies etcd's certificate. The next two are the client's PEM files.
+    /// The path of the PEM file with the CA that verifies etcd's certificate. `certificateFile` and `keyFile` are the
+    /// paths of the client's own PEM files.
     public var authorityFile: String?
     public var certificateFile: String?
     public var keyFile: String?

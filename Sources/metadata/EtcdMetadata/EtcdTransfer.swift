@@ -14,8 +14,8 @@ public struct EtcdTransfer: Sendable {
         prefix = settings.prefix
     }
 
-    /// The etcdctl command that deletes the metadata. It includes the prefix's final slash, or deleting `prod` would
-    /// delete `prod2/` too.
+    /// The etcdctl command that deletes the cluster's metadata. The prefix in it ends with a slash, because deleting
+    /// `prod` would also delete `prod2/`.
     public var deleteCommand: String {
         "etcdctl del --prefix " + (prefix.hasPrefix("-") ? "-- " : "")
             + Shell.quote(String(decoding: layout.prefix, as: UTF8.self))
@@ -29,7 +29,7 @@ public struct EtcdTransfer: Sendable {
         case nothing
         /// Metadata staged by the migration `id`, which is not valid yet.
         case incoming(id: UInt64, cluster: UInt64)
-        /// The metadata has moved away. Nil if the destination was not recorded.
+        /// The metadata was migrated out of etcd. The value is the migration's record, or nil if none was stored.
         case moved(MetadataMove?)
         case metadata(revision: Revision)
     }
@@ -44,7 +44,8 @@ public struct EtcdTransfer: Sendable {
         }
     }
 
-    /// Throws `.newer` if a later release wrote the data. A slow or silent etcd passes the check.
+    /// Throws `.newer` if a later release wrote the metadata in etcd. It ignores all other errors, so an etcd that does
+    /// not respond within 2 s passes.
     public static func refuseNewer(_ settings: EtcdSettings) throws(DatabaseError) {
         var hasty = settings
         (hasty.attemptTimeout, hasty.totalTimeout) = (.seconds(1), .seconds(2))
@@ -100,9 +101,9 @@ public struct EtcdTransfer: Sendable {
         }
     }
 
-    /// Stages `state` under an empty prefix for the migration `id`, removing what an earlier
-    /// attempt left. It becomes valid with `complete`. `progress` gets the number of records
-    /// stored.
+    /// Copies `state` into etcd for the migration `id`, and verifies the copy, which becomes valid only with
+    /// `complete`. Removes what an earlier attempt left, and throws `.refused` if the prefix holds other metadata or is
+    /// in use. `progress` gets the number of records stored so far.
     public func stage(
         _ state: RevisionedState, id: UInt64, cluster: UInt64, progress: (Int) -> Void = { _ in }
     ) throws(DatabaseError) {
@@ -167,8 +168,9 @@ public struct EtcdTransfer: Sendable {
         }.state ?? RevisionedState()
     }
 
-    /// Makes the staged metadata valid. Call only once the migration `id` has closed the old store;
-    /// several controllers may do so. Throws `.refused` if the prefix holds something else.
+    /// Makes the metadata that the migration `id` has staged in etcd valid. Call it only after the migration is
+    /// committed in the old store. Several controllers may call it: it does nothing if the metadata is valid already.
+    /// Throws `.refused` if the prefix holds anything else.
     public func complete(id: UInt64) throws(DatabaseError) {
         let (record, _) = try head()
         guard let record, case .incoming(id, _, let head) = try EtcdHead.Mark(record.value) else {
@@ -238,8 +240,9 @@ public struct EtcdTransfer: Sendable {
         return (record, places)
     }
 
-    /// Runs `operations` in one transaction if the head key is still at the etcd revision `head` and `others` hold, and
-    /// returns etcd's new revision. It is safe to resend, since its own effect is not a conflict.
+    /// Runs `operations` in one transaction, provided that the head key was last written at the etcd revision `head`
+    /// and the comparisons `others` hold. Returns etcd's new revision, or throws `.refused`. It is safe to resend:
+    /// finding the head key as the transaction itself writes it counts as success.
     private func step(
         _ operations: [EtcdOperation], head: UInt64, and others: [EtcdComparison] = []
     ) throws(DatabaseError) -> UInt64 {

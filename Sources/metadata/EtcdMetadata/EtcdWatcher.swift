@@ -12,7 +12,8 @@ enum EtcdWatchUpdate: Sendable {
     /// The missed revisions are compacted, or too large to receive. The watch ends, and the store must reload all keys.
     case needsReload
     case interrupted(String)
-    /// Etcd's history is not the watched one, as after a restore. The value is its head key, if any. The watch ends.
+    /// Etcd's history is no longer the one that was watched, as after a restore of etcd. The value is the head key that
+    /// etcd has now, if any. The watch ends.
     case replaced(EtcdRecord?)
 }
 
@@ -20,7 +21,8 @@ enum EtcdWatchUpdate: Sendable {
 struct EtcdAnchor: Sendable {
     /// Everything up to this etcd revision was seen.
     var revision: UInt64
-    /// The value of the head key at `revision`, or nil if it did not exist. It was last written at `headModRevision`.
+    /// The value of the head key at `revision`, or nil if the key did not exist. `headModRevision` is the revision that
+    /// wrote this value.
     var head: Bytes?
     var headModRevision: UInt64 = 0
 
@@ -46,7 +48,8 @@ final class EtcdWatcher: Sendable {
     private struct State {
         var isClosed = false
         var abort = HTTPAbort()
-        /// Increases with every start, so that updates from an earlier one can be ignored.
+        /// The number of the current watch. It increases with each call of `start`, so that updates from earlier
+        /// watches can be ignored.
         var generation: UInt64 = 0
     }
 
@@ -66,7 +69,8 @@ final class EtcdWatcher: Sendable {
         worker = try WorkerThread(name: "etcd-watch")
     }
 
-    /// Watches the events after `anchor`, replacing any earlier watch.
+    /// Starts to watch the events after `anchor`, replacing any earlier watch. Returns the number with which this
+    /// watch's updates are tagged.
     func start(behind anchor: EtcdAnchor) -> UInt64 {
         let generation = state.withLock { state in
             state.generation += 1
@@ -77,7 +81,7 @@ final class EtcdWatcher: Sendable {
         return generation
     }
 
-    /// Continues from the current position at another endpoint.
+    /// Moves the watch to the next etcd endpoint, where it resumes from its current position.
     func reconnect() {
         gateway.moveOn()
         state.withLock { $0.abort.abort() }
@@ -141,8 +145,9 @@ final class EtcdWatcher: Sendable {
         }
     }
 
-    /// Checks that etcd still has the history that was followed: a restored or replaced server has
-    /// a different head at that revision. Returns nil if etcd does not respond.
+    /// Checks that etcd still has the history that was watched up to `anchor`; a restored or replaced server has a
+    /// different head key at that revision. Returns `following` if it does, `replaced` if not, `needsReload` if that
+    /// revision is compacted, and nil if etcd does not respond.
     private func examine(_ anchor: EtcdAnchor) -> EtcdWatchUpdate? {
         let request = EtcdRequest.get(key: layout.head, at: anchor.revision)
         do throws(EtcdFailure) {
@@ -150,7 +155,7 @@ final class EtcdWatcher: Sendable {
             if anchor.matches(response.records.first) { return .following }
         } catch {
             guard case .refused(EtcdFailure.outOfRange, let message) = error else { return nil }
-            // Else the revision lies ahead of etcd's newest.
+            // Unless it was compacted, the revision is newer than etcd's newest.
             if message.contains("compacted") { return .needsReload }
         }
         let look = EtcdTransaction(success: [.get(key: layout.head)])

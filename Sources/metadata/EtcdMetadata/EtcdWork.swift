@@ -9,7 +9,7 @@ struct EtcdWork {
         case read((Result<Void, MetadataError>) -> Void)
         case grant(Nanoseconds, EtcdMetadataStore.Completion<LeaseID>)
         case keepAlive(LeaseID, EtcdMetadataStore.Completion<Void>)
-        /// The completion is nil if the lease expired rather than being revoked on request.
+        /// Ends a lease. The completion is nil if the store itself ends an expired lease, rather than a caller.
         case revoke(LeaseID, EtcdMetadataStore.Completion<Void>?)
 
         func fail(_ error: MetadataError) {
@@ -29,8 +29,8 @@ struct EtcdWork {
     /// For a lease grant, the ID of the etcd lease that was obtained for it, or 0 if there is none yet.
     var granted: UInt64 = 0
     var plan: EtcdPlan?
-    /// The sequence number of the mutation that was sent. It succeeded if the mutation with that number turns out to be
-    /// this writer's.
+    /// The sequence number of the mutation that was sent to etcd for this request, or nil if none is outstanding. The
+    /// write has succeeded if the mutation with that number turns out to be this store's.
     var sent: UInt64?
 
     init(_ request: Request) { self.request = request }
@@ -42,7 +42,7 @@ struct EtcdPlan {
     var lease: EtcdLease?
     var base: UInt64
     var head: EtcdHead
-    /// The mutation's changes in pieces, if they are too large for one etcd transaction. Otherwise empty.
+    /// The mutation's changes divided into parts, if they are too large for one etcd transaction. Otherwise empty.
     var parts: [[MetadataChange]] = []
     var staged = 0
     var transaction = EtcdTransaction()
@@ -93,7 +93,8 @@ extension EtcdMetadataStore {
         }
     }
 
-    /// Runs `body` if the local copy is confirmed to be current for this request, or else starts that confirmation.
+    /// Runs `body` if etcd has confirmed for this request that the local copy is current. Otherwise reads etcd's head
+    /// key to confirm that, and does not run `body`; `proceed` tries again afterwards.
     private func confirmed(_ body: () -> Void) {
         if work?.isConfirmed == true { body() } else { call(.confirm) }
     }
@@ -104,7 +105,8 @@ extension EtcdMetadataStore {
         finish(work.request, error)
     }
 
-    /// Completes the current request successfully. The local copy has its mutation, if any, and maybe later ones.
+    /// Completes the current request successfully. The local copy must already include the request's mutation, if any,
+    /// and may include later ones.
     private func succeeded(_ request: EtcdWork.Request) {
         let revision = work?.plan?.head.revision ?? mirror.state.revision
         let lease = work?.plan?.head.leaseHighest ?? .none
@@ -112,7 +114,7 @@ extension EtcdMetadataStore {
         work = nil
         switch request {
         case .commit(_, let completion): respond { completion(.success(revision)) }
-        // At once: a read sees no later change of the copy.
+        // A read completes at once, so that it sees no later change of the local copy.
         case .read(let completion): completion(.success(()))
         case .grant(_, let completion): respond { completion(.success(lease)) }
         case .keepAlive(_, let completion): respond { completion(.success(())) }
@@ -195,7 +197,8 @@ extension EtcdMetadataStore {
         return plan
     }
 
-    /// Builds a transaction of `operations` that requires an unchanged head key and, if fenced, the same election.
+    /// Builds a transaction that runs `operations` only if the head key still matches the local copy and, with the
+    /// fence `held`, this controller is still elected. Otherwise it reads the head and election keys.
     private func guarded(_ operations: [EtcdOperation]) -> EtcdTransaction {
         var comparisons: [EtcdComparison] = [
             .modRevision(key: layout.head, mirror.headModRevision)
@@ -237,7 +240,8 @@ extension EtcdMetadataStore {
             failure: [.get(key: layout.head), .get(key: layout.election)])
     }
 
-    /// Applies the next staged part of the newest mutation. Any store may, with the same result.
+    /// Starts the etcd transaction that copies the next staged part of the newest mutation to the data keys. Any
+    /// controller's store may do this, with the same result.
     private func place() {
         guard let staged = mirror.head.staged else { return }
         let changes: [MetadataChange]
@@ -247,7 +251,7 @@ extension EtcdMetadataStore {
             return fail(error)
         }
         var operations = changes.map { change -> EtcdOperation in
-            // As the copy has it: the mutation is the newest one.
+            // The mutation is the newest, so the local copy has exactly the records that it wrote.
             guard case .put(let key, _, _) = change, let record = mirror.state.get(key) else {
                 return .delete(key: layout.data(change.key))
             }
@@ -266,7 +270,8 @@ extension EtcdMetadataStore {
         call(.place(guarded(operations), head: head))
     }
 
-    /// Does idle work: probes etcd after an outage, and finishes or deletes staged parts of large mutations.
+    /// Starts at most one background request while the store is idle: a probe of etcd after an outage, a requested
+    /// check of the head key, or applying or deleting the staged parts of large mutations.
     func cleanUp() {
         if outage != nil {
             // Whether etcd is back.
@@ -326,7 +331,7 @@ extension EtcdMetadataStore {
             if case .some(let record) = response.records.first?.first,
                 let head = try? EtcdHead(record.value), head.sequence >= plan.head.sequence
             {
-                // Which store made it shows once the copy has reached it.
+                // The local copy shows which store wrote that mutation once it has caught up.
                 return see(record)
             }
             work?.sent = nil
@@ -353,7 +358,9 @@ extension EtcdMetadataStore {
         }
     }
 
-    /// Handles a failed comparison: the head has changed, or another controller is elected.
+    /// Handles a transaction whose comparisons failed. If this controller is no longer elected, closes the fence and
+    /// fails the current request with `fenced`. Then checks the head key in the response, which the local copy must
+    /// catch up with.
     private func deposed(_ response: EtcdTransactionResponse) {
         if case .held(let revision) = fence {
             let held = response.records.dropFirst().first?.first?.createRevision ?? 0
@@ -389,7 +396,7 @@ extension EtcdMetadataStore {
         }
     }
 
-    /// Handles a request that etcd has refused.
+    /// Fails the current request, if any, because etcd has refused it.
     func refused(_ code: UInt64, _ message: String) {
         guard work != nil else { return }
         failed(.failed(DatabaseError(.refused, "etcd refused the request: \(message)")))

@@ -8,7 +8,8 @@ public struct ControllerMember: Hashable, Sendable {
     public var name: String
     /// The `host:port` at which the other controllers reach this one.
     public var address: String
-    /// Whether the controller has stored its replica ID on disk. From then on, no empty controller gets that ID.
+    /// Whether the controller has stored its replica ID on disk. From then on, the ID is never given to a controller
+    /// with an empty data directory.
     public var isJoined: Bool
     /// Whether the controller is being removed from the group.
     public var isLeaving: Bool
@@ -25,7 +26,8 @@ public struct ControllerMember: Hashable, Sendable {
     }
 }
 
-/// The replicated list of controllers with their names and addresses, sorted by replica ID, and the highest ID issued.
+/// The replicated list of controllers with their names and addresses, sorted by replica ID, and the highest replica ID
+/// issued so far.
 public struct ControllerRoster: Hashable, Sendable {
     /// The most controllers that a cluster may have.
     public static let membersMax = 5
@@ -43,7 +45,8 @@ public struct ControllerRoster: Hashable, Sendable {
         members.first { $0.name == name }
     }
 
-    /// Adds a member under a new id, or returns the id of an identical existing member.
+    /// Adds a controller and returns its new replica ID, or returns the ID of the member with the same name and
+    /// address. Throws `.refused` if the name or address is otherwise taken, or the roster is full.
     public mutating func admit(name: String, address: String) throws(DatabaseError) -> ReplicaID {
         if let known = member(named: name) {
             guard known.address == address, !known.isLeaving else {
@@ -102,7 +105,7 @@ public struct ControllerRoster: Hashable, Sendable {
 }
 
 extension ControllerRoster {
-    /// The roster of a new group whose first member, which founds it, is `founder`.
+    /// Creates the roster of a new metadata group, whose only member is the controller named `founder`.
     public init(founder: String, address: String, replica: ReplicaID) {
         members = [
             ControllerMember(replica: replica, name: founder, address: address, isJoined: true)

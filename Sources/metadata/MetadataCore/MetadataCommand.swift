@@ -1,6 +1,7 @@
 import KVBase
 
-/// An entry of the replicated log. Whether it succeeds is decided at apply, alike on every replica.
+/// A command in the metadata group's replicated log. Whether it succeeds is decided when it is applied, with the same
+/// result on every replica.
 public enum MetadataCommand: Hashable, Sendable {
     /// A transaction, whose comparisons are evaluated when it is applied.
     case transaction(MetadataTransaction)

@@ -21,8 +21,9 @@ public struct MetadataImage: Sendable {
         self.state = state
     }
 
-    /// The first image of a group that one controller founds, possibly from an older state.
-    /// `replica` is the founder's id, and later members get the following ones.
+    /// Creates the first image of a metadata group whose only voter is the controller `founder`. `state` is its initial
+    /// metadata, which may come from an earlier store. `replica` is the founder's ID, and later members get the
+    /// following IDs.
     public init(
         founder: String, address: String, state: RevisionedState, replica: ReplicaID = ReplicaID(1)
     ) {
@@ -56,7 +57,7 @@ public struct MetadataImage: Sendable {
         state.encode(into: &writer)
     }
 
-    /// Decodes an image. Its leases restart at `now`.
+    /// Decodes an image. Each lease gets its full TTL again, counted from `now`.
     public init(from reader: inout ByteReader, now: Instant) throws(DatabaseError) {
         position = LogPosition(index: try reader.read(), term: try reader.read())
         membership = try Membership(from: &reader)
@@ -69,7 +70,7 @@ public struct MetadataImage: Sendable {
         Result<MetadataResponse, MetadataError>, MetadataEvent?
     ) {
         switch command {
-        // The mark of a move was the last mutation of this store.
+        // The record of a migration to etcd is this store's last mutation.
         case .transaction, .grantLease, .endLease:
             if state.hasLeft(.embedded) { return (.failure(.failed(Self.moved)), nil) }
         default: break

@@ -4,9 +4,9 @@ import KVBase
 /// performs its effects. See docs/internals/metadata-move.md.
 public struct MetadataMigration {
     public enum Phase: String, Sendable {
-        /// Every reachable controller tests the target. Nothing has changed yet.
+        /// Every reachable controller tests whether it can use the target backend. Nothing has changed yet.
         case check
-        /// The controller goes inactive but keeps its leadership, so the metadata cannot change.
+        /// The active controller suspends its work but keeps its leadership, so that the metadata cannot change.
         case freeze
         /// The metadata, with the record of this migration (the marker), is staged and verified in the target backend.
         /// The backup catches up.
@@ -39,7 +39,8 @@ public struct MetadataMigration {
 
     public enum Event: Sendable {
         case check(peers: [Participant], backupProblem: String?)
-        /// A controller has tested the target. On success, the result is the name that it reported.
+        /// A controller has tested the target backend. On success, the result is the controller's name as it reports
+        /// it.
         case checked(Participant, Result<String, DatabaseError>)
         case begin(isActive: Bool, leadership: UInt64?)
         case leadershipChanged(UInt64?)
@@ -48,7 +49,8 @@ public struct MetadataMigration {
         case copiedToEtcd
         case digested(String)
         case prepared(Participant, Result<(records: Int, digest: String), DatabaseError>)
-        /// The backup was polled. `obstacle` is nil if it has caught up, or if there is no backup.
+        /// The metadata backup was polled. `obstacle` says why it has not caught up, and is nil if it has or if there
+        /// is no backup.
         case backupPolled(obstacle: String?)
         case committed
         /// An effect failed, and has no event of its own to report the error.
@@ -65,17 +67,19 @@ public struct MetadataMigration {
         case read(afterRevoking: [LeaseID])
         case copyToEtcd(RevisionedState, MetadataMove)
         case digest(RevisionedState, MetadataMove)
-        /// Has a controller stage its embedded replica from its copy of etcd plus `marker`, the migration's record.
+        /// Has a controller build its embedded replica, without using it yet, from its local copy of the metadata in
+        /// etcd plus `marker`, the changes that record the migration.
         case prepare(Participant, MetadataMove, marker: [MetadataChange])
         case pollBackup(before: Revision, delay: Nanoseconds)
         case commitToEmbedded(MetadataTransaction, MetadataMove)
         case commitToEtcd([MetadataRecord], MetadataMove)
         case follow(MetadataMove)
-        /// Resume on the old backend. If the migration was committed despite the error, its record is found there.
+        /// Abandons the migration, and resumes on the old backend. If the migration was committed despite the error,
+        /// the controller finds its record there.
         case abort(DatabaseError)
     }
 
-    /// Builds the transaction that records a migration in the given state. It must be a pure function.
+    /// Builds the transaction that adds the migration's record to the given metadata state. It must be a pure function.
     public typealias MarkerBuilder =
         (RevisionedState, MetadataMove) throws(DatabaseError) -> MetadataTransaction
 
@@ -95,9 +99,10 @@ public struct MetadataMigration {
     public private(set) var failure: DatabaseError?
     /// The number of records to copy, which is 0 before the copy phase.
     public private(set) var records = 0
-    /// The progress of a move to the embedded store: `records` times the share of controllers that have a copy.
+    /// The progress of a migration to the embedded store, in records: `records` times the fraction of controllers that
+    /// have verified their copy.
     public private(set) var recordsPrepared = 0
-    /// Controllers that are known to be down.
+    /// The names of the controllers that were down during the check, and do not take part in the migration.
     public private(set) var absent: [String] = []
 
     private let cluster: UInt64
@@ -124,7 +129,7 @@ public struct MetadataMigration {
         self.buildMarker = buildMarker
     }
 
-    /// This controller, then the others that passed the check, by name.
+    /// This controller, followed by the other controllers that passed the check, sorted by name.
     public var participants: [Participant] { [own] + peers }
 
     public mutating func step(_ event: Event, now: Instant) -> [Effect] {
@@ -279,8 +284,9 @@ public struct MetadataMigration {
         }
     }
 
-    /// Returns the effect that checks after `delay` whether the metadata backup has all revisions before the migration.
-    /// It needs them first, because the new backend's history starts at the migration's record.
+    /// Returns the effect that checks, after `delay`, whether the metadata backup has all revisions before the
+    /// migration. The backup must get them before the migration commits, because the new backend's history starts at
+    /// the migration's record.
     private func pollBackup(delay: Nanoseconds) -> Effect {
         .pollBackup(before: staged.move.revision, delay: delay)
     }

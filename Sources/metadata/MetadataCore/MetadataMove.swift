@@ -13,8 +13,9 @@ public enum MetadataBackendKind: UInt8, Sendable, CustomStringConvertible {
     public var description: String { self == .etcd ? "etcd" : "embedded" }
 }
 
-/// The record of the metadata's last migration between backends. It is the old store's last mutation, and makes it
-/// read-only. The new store has it from the start, at the same revision, and stays writable because `to` names it.
+/// The record of the metadata's last migration between backends. It is the last mutation of the old store, and makes
+/// that store read-only. The new store has the same record at the same revision from the start, but stays writable
+/// because it is the backend named in `to`.
 public struct MetadataMove: Hashable, Sendable {
     /// A controller of the embedded group to which the metadata migrates.
     public struct Member: Hashable, Sendable {
@@ -34,7 +35,8 @@ public struct MetadataMove: Hashable, Sendable {
     public static let key = Bytes("controller/home".utf8)
     private static let version: UInt8 = 1
 
-    /// The migration's ID, generated per attempt to distinguish it from the remains of earlier ones.
+    /// The migration's ID. Each attempt gets a new ID, which distinguishes its data from the leftovers of earlier
+    /// attempts.
     public var id: UInt64
     public var to: MetadataBackendKind
     /// The revision of this record, which is the last one of the old store.
@@ -47,7 +49,8 @@ public struct MetadataMove: Hashable, Sendable {
     /// The endpoints of etcd, whether it is the new store or the old one.
     public var endpoints: [String]
     public var prefix: String
-    /// For a move to the embedded backend, the controllers that hold a copy. Otherwise empty.
+    /// For a migration to the embedded backend, the controllers that form the new metadata group, each with a copy of
+    /// the metadata. Otherwise empty.
     public var members: [Member]
 
     public init(
@@ -155,17 +158,20 @@ extension MetadataImage {
     }
 }
 
-/// What a controller does at startup, given the last migration it knows of.
+/// The metadata backend that a controller uses at startup, given the last migration that it knows of.
 public enum MetadataStartAction: Hashable, Sendable {
     /// The metadata never moved, so the settings decide.
     case configured
     /// Use etcd, with the migration's prefix.
     case etcd(MetadataMove)
-    /// Use this controller's embedded replica from the migration. With `adopts`, it is staged and must be moved in.
+    /// Use the embedded replica that the migration created on this controller. If `adopts` is true, the replica is
+    /// still staged, and must first be moved into place.
     case embedded(MetadataMove, adopts: Bool)
 
-    /// Chooses the backend at startup from the last migration, `move`. `hasGroup`: the data directory has an embedded
-    /// replica; `hasIncoming`: it has one staged for `move`. Throws if the etcd prefix differs or the replica is gone.
+    /// Chooses the backend at startup from the last migration, `move`. `hasGroup` is whether the data directory has an
+    /// embedded replica, and `hasIncoming` whether it has one staged for `move`. Throws if the configured etcd prefix
+    /// differs from the migration's, or if the migration was to the embedded backend and this controller has no
+    /// replica.
     public static func find(
         _ move: MetadataMove?, configured: MetadataBackendKind, prefix: String, name: String,
         hasGroup: Bool, hasIncoming: Bool
@@ -203,8 +209,8 @@ public enum MetadataStartAction: Hashable, Sendable {
         }
     }
 
-    /// Whether the settings name an etcd prefix other than the migration's target. Settings that do
-    /// not name etcd contradict nothing.
+    /// Returns whether the settings select etcd with a `prefix` other than the migration's `target` prefix. Returns
+    /// false if they select the embedded backend.
     private static func contradicts(
         _ target: String, configured: MetadataBackendKind, prefix: String
     ) -> Bool {
@@ -212,8 +218,8 @@ public enum MetadataStartAction: Hashable, Sendable {
         return configured == .etcd && whole(prefix) != whole(target)
     }
 
-    /// Why a controller could not follow a migration to etcd: its settings name a different
-    /// location. Nil if it can. Endpoint lists may be partial, so one common endpoint suffices.
+    /// Returns why a controller's settings name a different etcd location than the `endpoints` and prefix (`target`) of
+    /// a planned migration, or nil if they do not. Endpoint lists may be partial, so one common endpoint suffices.
     public static func objection(
         toMoveTo endpoints: [String], _ target: String, configured: MetadataBackendKind,
         endpoints own: [String], prefix: String
@@ -230,7 +236,8 @@ public enum MetadataStartAction: Hashable, Sendable {
         return "it is configured with etcd.endpoints = \(own.joined(separator: ",")); \(advice)"
     }
 
-    /// Returns advice if the settings do not name the metadata's current location.
+    /// Returns advice on changing the settings if the `configured` backend is not the one to which the last migration
+    /// moved the metadata. Otherwise returns nil.
     public static func objection(
         to configured: MetadataBackendKind, after move: MetadataMove?
     ) -> String? {

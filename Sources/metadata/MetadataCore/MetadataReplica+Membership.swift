@@ -9,7 +9,7 @@ import ReplicationCore
 /// The leader's membership change in progress.
 struct MembershipWork: Sendable {
     static let interval = Nanoseconds.milliseconds(100)
-    /// The pause after the Raft core has refused a change.
+    /// How long to wait before the next attempt after a membership change has failed.
     static let pause = Nanoseconds.milliseconds(500)
     /// A learner becomes a voter once it lags by at most this many entries.
     static let lagMax: UInt64 = 64
@@ -28,7 +28,8 @@ struct MembershipWork: Sendable {
 }
 
 extension MetadataReplica {
-    /// The leader's view of a member: how far behind it is, and whether it responded recently.
+    /// Returns, on the leader, how many log entries a member lags behind and whether it has responded recently. Returns
+    /// nil if the leader does not track that replica.
     public func progress(of replica: ReplicaID, now: Instant) -> (lag: UInt64, isLive: Bool)? {
         if replica == id { return (0, true) }
         guard let found = core.progress.first(where: { $0.member.replica == replica }) else {
@@ -79,7 +80,8 @@ extension MetadataReplica {
             .changeMembership(change, token: memberships.token), now: now, into: &effects)
     }
 
-    /// Why a controller must not be removed now, or nil. Only the leader can judge that.
+    /// Returns why the controller `name` must not be removed now, or nil if it may be: it is unknown, the only voter,
+    /// or needed for a live quorum. Call it only on the leader, which knows which members are live.
     public func objection(toDismissing name: String, now: Instant) -> DatabaseError? {
         guard let member = image.roster.member(named: name) else {
             let names = image.roster.members.map(\.name).joined(separator: ", ")

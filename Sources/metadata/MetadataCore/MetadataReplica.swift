@@ -10,11 +10,11 @@ import ReplicationCore
 public enum MetadataReplicaEvent: Sendable {
     /// An event for the Raft core. Snapshots arrive through `installed` instead.
     case replication(Event)
-    /// Submits commands. Each gets one response, in the order of submission, which also holds across reads and
-    /// keep-alives.
+    /// Submits commands, each of which gets one response. All responses, including those of reads and keep-alives, are
+    /// delivered in the order of submission.
     case submit([(token: UInt64, command: MetadataCommand)])
-    /// Completes with `.done` once the state includes everything submitted before it, and
-    /// everything that any leader acknowledged before it was requested.
+    /// A linearizable read barrier. It completes with `.done` once the state includes every command submitted before
+    /// it, and every command that any leader acknowledged before it was requested.
     case read(token: UInt64)
     case keepAlive(token: UInt64, LeaseID)
     /// A snapshot from the leader `from` has been stored durably here, and replaces the state unless it is outdated.
@@ -34,7 +34,8 @@ public struct MetadataEffects: Sendable {
     public var responses: [(token: UInt64, result: Result<MetadataResponse, MetadataError>)] = []
     /// Whether a snapshot replaced the whole state, in which case there are no events for what changed.
     public var isStateReplaced = false
-    /// The new controllers that must be sent their replica ID. Set only while no other leader can exist.
+    /// The new controllers that must be sent their replica ID. Set only while this leader holds its lease, so that no
+    /// other leader can exist.
     public var welcomes: [ControllerMember] = []
     /// Whether the role, the term, the known leader or `isServing` changed.
     public var roleChanged = false
@@ -50,7 +51,7 @@ public struct MetadataReplica: Sendable {
     public static let group = GroupID(1)
     /// The most requests that may be pending.
     public static let pendingMax = 100_000
-    /// If no entry is applied for this long while some wait, the replica counts as stalled.
+    /// If log entries are waiting and none is applied for this long, the replica counts as stalled.
     private static let standstillMax = Nanoseconds.seconds(2)
 
     enum Wait: Sendable {
@@ -74,16 +75,18 @@ public struct MetadataReplica: Sendable {
     public internal(set) var image: MetadataImage
     /// The requests without a response, in the order of submission.
     var pending: [Pending] = []
-    /// The term that `pending` belongs to; none when this replica does not lead.
+    /// The term in which this replica leads and accepted the `pending` requests, or `none` if it does not lead.
     var leadingTerm = Term.none
     var servingTerm = Term.none
     /// The leases whose end has been proposed but not applied.
     var endingLeases: [LeaseID] = []
     var memberships = MembershipWork()
-    /// The newest applied entry, and since when later entries have waited without being applied.
+    /// The index of the last applied entry, and the last time at which that index advanced or no entry was waiting.
+    /// `isStalled` measures from that time.
     private var newest: (applied: LogIndex, at: Instant)
 
-    /// `restored` is the state recovered from the log, whose entries follow `image`.
+    /// Creates a replica from its latest snapshot, `image`, and from the Raft state and later entries recovered from
+    /// its log, `restored`.
     public init(
         id: ReplicaID, image: MetadataImage, restored: RestoredState, tuning: Tuning,
         seed: UInt64, now: Instant
@@ -109,7 +112,8 @@ public struct MetadataReplica: Sendable {
     /// Whether this replica leads, and has applied everything that earlier leaders committed.
     public var isServing: Bool { isLeader && servingTerm == core.term }
 
-    /// Whether no other leader can exist at `now`, so that this replica's state is authoritative.
+    /// Returns whether this replica is a serving leader and holds its lease at `now`. No other leader can exist then,
+    /// so its state is authoritative.
     public func isAlone(at now: Instant) -> Bool { isServing && core.canServeReads(at: now) }
 
     /// Whether applying has stalled, because entries are not durable here or on a majority.
@@ -206,7 +210,8 @@ public struct MetadataReplica: Sendable {
         return .success(.done)
     }
 
-    /// The error for a request that was certainly not executed.
+    /// The `unavailable` error for a request that was not executed because this replica does not lead. It names the
+    /// leader, if known.
     var notLeading: DatabaseError {
         guard let leader = image.roster[core.leader] else {
             return DatabaseError(.unavailable, "this controller does not lead the metadata group")
@@ -270,7 +275,7 @@ public struct MetadataReplica: Sendable {
         for position in pending.indices {
             guard case .entry(let index, let term) = pending[position].wait else { continue }
             if index == entry.index, term == entry.term { pending[position].wait = .ended(result) }
-            // Logged in order: the first that waits is the only one that can be meant.
+            // Requests are logged in order, so only the first that waits for an entry can match.
             return
         }
     }
@@ -337,7 +342,8 @@ public struct MetadataReplica: Sendable {
         }
     }
 
-    /// Proposes the replica's own commands, for which no request waits.
+    /// Proposes commands that the replica issues itself, for which no request waits. Drops them if the replica cannot
+    /// propose now, or if a request has yet to be proposed.
     mutating func propose(
         _ commands: [MetadataCommand], now: Instant, into effects: inout MetadataEffects
     ) {
@@ -345,8 +351,8 @@ public struct MetadataReplica: Sendable {
         run(.propose(commands.map { $0.encoded() }), now: now, into: &effects)
     }
 
-    /// Assigns the log positions of the entries just proposed to the waiting requests, in order. The replica proposes
-    /// its own commands only while no request waits, so they cannot be confused.
+    /// Assigns the log positions of the entries just proposed to the requests that were not proposed before, in order.
+    /// The replica proposes its own commands only while there are no such requests, so the entries cannot be confused.
     private mutating func logged(_ proposed: (term: Term, first: LogIndex, count: Int)) {
         var index = proposed.first
         for position in pending.indices where pending[position].isUnproposed {

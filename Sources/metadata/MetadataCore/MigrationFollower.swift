@@ -1,9 +1,11 @@
 import KVBase
 
-/// Makes one controller's decisions about a migration, from its copy of the metadata in the current backend.
+/// Decides how one controller takes part in a metadata migration: what to stage, whether the migration is committed,
+/// and whether the controller has missed one. It uses the controller's copy of the metadata in the current backend.
 public struct MigrationFollower {
     private static let mirrorTimeout = Nanoseconds.seconds(10)
-    /// The old leader's shortest wait before it restarts, so that followers learn that the migration is committed.
+    /// The shortest time that the embedded group's leader waits between committing a migration to etcd and restarting,
+    /// so that its followers learn of the commit.
     private static let handoverMin = Nanoseconds.milliseconds(300)
     private static let handoverMax = Nanoseconds.seconds(2)
 
@@ -12,7 +14,8 @@ public struct MigrationFollower {
     private let state: RevisionedState?
     private let lastMove: MetadataMove?
 
-    /// `backend` is the one in use, `state` its local copy, and `lastMove` the migration recorded on disk.
+    /// `backend` is the metadata backend in use, `state` is this controller's copy of its metadata, and `lastMove` is
+    /// the last migration recorded on this controller's disk.
     public init(
         backend: MetadataBackendKind, cluster: UInt64, state: RevisionedState?,
         lastMove: MetadataMove?
@@ -50,8 +53,9 @@ public struct MigrationFollower {
         return move
     }
 
-    /// Whether a migration that a peer reports happened while this controller was down. An empty
-    /// controller belongs to no cluster, so it follows none.
+    /// Returns whether this controller has missed `move`, a migration that a peer reports: it moved this cluster's
+    /// metadata to the other backend, at a revision beyond the local copy. A controller without data belongs to no
+    /// cluster, so it has missed none.
     public func hasMissed(_ move: MetadataMove) -> Bool {
         move.to != backend && move.cluster == cluster && move.revision > state?.revision ?? .none
     }
@@ -66,8 +70,8 @@ public struct MigrationFollower {
         }
     }
 
-    /// Whether the embedded group's leader may restart on etcd, `waited` after committing the migration. It waits 300
-    /// ms, or up to 2 s while a live follower lacks that entry.
+    /// Returns whether the embedded group's leader may restart on etcd, once `waited` has passed since it committed the
+    /// migration. It must wait 300 ms, or up to 2 s while a live follower lacks the migration's log entry.
     public static func mayLeaderRestart(waited: Nanoseconds, hasLaggingFollower: Bool) -> Bool {
         waited >= (hasLaggingFollower ? handoverMax : handoverMin)
     }

@@ -23,7 +23,7 @@ extension RevisionedState {
         }
     }
 
-    /// Decodes a state. Its leases restart at `now`.
+    /// Decodes a state. Each lease gets its full TTL again, counted from `now`.
     public init(from reader: inout ByteReader, now: Instant) throws(DatabaseError) {
         let revision: Revision = try reader.read()
         let leaseHighest: LeaseID = try reader.read()

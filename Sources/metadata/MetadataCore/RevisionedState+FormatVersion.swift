@@ -1,7 +1,8 @@
 import KVBase
 
 extension RevisionedState {
-    /// Creates a state that holds only its format version. `program` is the version of the writer.
+    /// Creates a state whose only record is the marker of `formatVersion`, or an empty state for version 1. `program`
+    /// is the release version of the program that writes the marker.
     public init(formatVersion: FormatVersion, program: String) {
         guard formatVersion > .first else {
             self.init()

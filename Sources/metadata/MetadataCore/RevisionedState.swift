@@ -1,9 +1,9 @@
 import KVBase
 
-/// Records by key, the events of the latest revisions, and leases.
+/// The metadata in memory: the records by key, the events of the latest revisions for watches, and the leases.
 ///
-/// Invariants: `history` holds every event with a revision in `historyStart...revision`, revisions
-/// rising; every record with a lease is listed by that lease.
+/// Invariants: `history` holds every event with a revision in `historyStart...revision`, in ascending order; every
+/// record with a lease is listed by that lease.
 public struct RevisionedState: Sendable {
     public struct Lease: Sendable {
         public var id: LeaseID
@@ -13,7 +13,7 @@ public struct RevisionedState: Sendable {
         public var keys: [Bytes]
     }
 
-    /// The header before each value: create revision, mod revision and lease.
+    /// The length of the header stored before each value in `records`: create revision, mod revision and lease ID.
     private static let headerByteCount = 24
     /// Once the history has this many changes, the older half of its events is dropped.
     public static let historyChangesMax = 50_000
@@ -78,7 +78,7 @@ public struct RevisionedState: Sendable {
         return found
     }
 
-    /// Every record below `prefix` in order of key, while `body` returns true.
+    /// Calls `body` with each record whose key starts with `prefix`, in key order, until `body` returns false.
     public func scan(prefix: Bytes, _ body: (MetadataRecord) -> Bool) {
         prefix.withUnsafeBytes { from in
             records.scan(from: from, to: nil) { key, stored in
@@ -88,7 +88,7 @@ public struct RevisionedState: Sendable {
         }
     }
 
-    /// Every record that is not below `prefix`, in order of key. Precondition: `prefix` ends with a byte
+    /// Returns the records whose keys do not start with `prefix`, in key order. Precondition: `prefix` ends with a byte
     /// below 255.
     public func range(without prefix: Bytes) -> [MetadataRecord] {
         var behind = prefix
@@ -108,7 +108,8 @@ public struct RevisionedState: Sendable {
         (get(comparison.key)?.modRevision ?? .none) == comparison.modRevision
     }
 
-    /// Why the transaction may not be applied, or nil.
+    /// Returns why the transaction cannot be applied, because a comparison fails or it names an unknown lease, or nil
+    /// if it can.
     public func objection(to transaction: MetadataTransaction) -> MetadataError? {
         for comparison in transaction.comparisons where !holds(comparison) {
             return .conditionFailed(at: revision)
@@ -121,7 +122,8 @@ public struct RevisionedState: Sendable {
         return nil
     }
 
-    /// Returns the events from `from` on that touch `prefix`, restricted to it.
+    /// Returns the events from revision `from` on, reduced to their changes of keys that start with `prefix`. Events
+    /// without such changes are left out. Throws `compacted` if `from` is older than the history.
     public func events(prefix: Bytes, from: Revision) throws(MetadataError) -> [MetadataEvent] {
         guard from >= historyStart else { throw .compacted(oldest: historyStart) }
         var low = 0

@@ -4,9 +4,9 @@ import KVBase
 
 /// Checksummed files: an 8-byte magic that ends in the format version, the payload, and a 4-byte CRC32C of both.
 enum ChecksummedFile {
-    /// Decodes the content with `body`, which must read all of it. `magics` lists the known
-    /// versions, newest last. Throws `.newer`, naming `location`, for a later one, and otherwise
-    /// `.malformed`.
+    /// Verifies a file's checksum and magic, and decodes its payload with `body`, which must read all of it. `magics`
+    /// lists the known versions, newest last. Throws `.newer`, naming `location`, for a later version, and `.malformed`
+    /// for invalid content.
     static func decode<Value>(
         _ bytes: Bytes, at location: String, _ magics: [UInt64],
         _ body: (_ content: inout ByteReader, _ magic: UInt64) throws(DatabaseError) -> Value
@@ -46,8 +46,8 @@ enum ChecksummedFile {
         }
     }
 
-    /// Throws `.newer` if a later release wrote the file at `path`. Only then is the whole file
-    /// read. Damage is left for its reader to report.
+    /// Throws `.newer` if a later release wrote the file at `path`. It reads only the magic, unless that indicates a
+    /// later version. A missing or damaged file is not an error here.
     static func refuseNewer(_ path: String, _ magics: [UInt64]) throws(DatabaseError) {
         let file = open(path, O_RDONLY | O_CLOEXEC)
         guard file >= 0 else { return }

@@ -1,8 +1,8 @@
 // What one controller of the metadata group keeps on its disk.
 //
-// In the directory: `LOCK`, `identity`, `snapshot-I` (I: 16 hexadecimal digits, the log index up to
-// which it holds everything) and `log/`, a replicated log with one group. The identity is written last
-// when a directory is made: without it nothing there counts, with it everything must be there.
+// The directory has `LOCK`, `identity`, `snapshot-I` (I is the snapshot's last log index, in 16 hexadecimal digits) and
+// `log/`, a replicated log with one group. The identity is written last when a directory is created. Without it the
+// other files are ignored, and with it they must all be present.
 
 import Checksum
 import Glibc
@@ -13,7 +13,6 @@ import ReplicationCore
 
 /// Identifies the cluster and metadata replica that own a directory.
 public struct MetadataRaftIdentity: Hashable, Sendable {
-    /// The cluster's id.
     public var cluster: UInt64
     public var replica: ReplicaID
     /// The controller's name when the directory was created.
@@ -46,7 +45,8 @@ public final class MetadataRaftFiles: Sendable {
     private let lock: DirectoryLock
     private let logStorage: any MetadataLogStorage
     private static let magic: UInt64 = 0x3130_4D55_5251_4B52  // "RKQRUM01"
-    /// The magic of an identity with a version marker, which programs of format version 1 refuse.
+    /// The magic of an identity file that includes a `FormatVersionMarker`. Programs that support only format version 1
+    /// refuse such a file.
     private static let markedMagic: UInt64 = 0x3230_4D55_5251_4B52  // "RKQRUM02"
     private static let snapshotMagic: UInt64 = 0x3130_504E_5351_4B52  // "RKQSNP01"
 
@@ -66,7 +66,8 @@ public final class MetadataRaftFiles: Sendable {
         try Self.identity(in: directory)
     }
 
-    /// Reads the identity without locking the directory. Throws `.newer` for a later release's.
+    /// Reads the identity file without locking the directory, or returns nil if there is none. Throws `.newer` if a
+    /// later release wrote it.
     public static func identity(in directory: String) throws(DatabaseError) -> MetadataRaftIdentity?
     {
         let path = "\(directory)/identity"
@@ -107,7 +108,8 @@ public final class MetadataRaftFiles: Sendable {
     }
 
     /// Initializes the directory for a replica: with the group's first `image`, or empty for a member that joins later.
-    /// The identity, which gets the image's format version marker, is written last, so a crash leaves none.
+    /// The identity file, which gets the image's format version marker, is written last, so that after a crash the
+    /// directory still counts as uninitialized.
     public func create(
         _ identity: MetadataRaftIdentity, image: MetadataImage?
     ) throws(DatabaseError) {
@@ -119,7 +121,7 @@ public final class MetadataRaftFiles: Sendable {
         try write(marked)
     }
 
-    /// Removes what an interrupted creation left.
+    /// Deletes all snapshots and log files, which an interrupted `create` may have left.
     private func clear() throws(DatabaseError) {
         for name in try listDirectory(directory) where Self.index(of: name) != nil {
             unlink(path(name))
@@ -153,7 +155,7 @@ public final class MetadataRaftFiles: Sendable {
                 "wrong or incomplete data directory: \(path("log")) does not hold replica"
                     + " \(identity.replica) of the metadata group")
         }
-        // What the snapshot holds was committed in its term, so that term was seen here.
+        // The snapshot's last entry was committed in its term, so this replica's term must be at least that.
         var hardState = group.hardState
         if hardState.term < image.position.term { hardState = HardState(term: image.position.term) }
         let restored = RestoredState(

@@ -7,7 +7,7 @@ public struct LostHostAdvice: Sendable {
     private let path: String
     private let down: Set<String>
 
-    /// `path` is that of the topology file, and `down` has the names of the daemons that do not respond.
+    /// `path` is the path of the topology file, and `down` has the names of the daemons that do not respond.
     public init(_ topology: Topology, path: String, down: Set<String>) {
         (self.topology, self.path, self.down) = (topology, path, down)
     }

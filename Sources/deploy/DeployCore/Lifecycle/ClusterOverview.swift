@@ -3,11 +3,11 @@ public struct ClusterOverview: Equatable, Sendable {
     public struct Service: Equatable, Sendable {
         public enum State: String, Sendable {
             case running, starting, stopping, failed
-            /// It runs, but the active controller does not hear from it.
+            /// The service runs, but the active controller does not hear from it.
             case disconnected
             /// `kvctl cluster stop` has stopped it.
             case stopped
-            /// It is not running for another reason.
+            /// The service is not running, although it has neither failed nor been stopped by `kvctl cluster stop`.
             case down
             /// Its unit does not exist.
             case missing
@@ -34,15 +34,17 @@ public struct ClusterOverview: Equatable, Sendable {
         public var services: [Service] = []
     }
 
-    /// The active controller's verdict. Without one it is `stopped` if all hosts are, `down` if no daemon is known to
-    /// run, and otherwise `unknown`.
+    /// The active controller's health verdict, such as `healthy`. Without an active controller, it is `stopped` or
+    /// `down` if no service runs on the reachable hosts (`stopped` if `kvctl cluster stop` has stopped any), and
+    /// otherwise `unknown`.
     public let verdict: String
     public let findings: [String]
     public let hosts: [Host]
-    /// The commands that were left unfinished.
+    /// Messages for the operator about stopped hosts, paused repair and unfinished `kvctl cluster` commands.
     public let notes: [String]
 
-    /// `names` selects the hosts to show. An empty list selects all.
+    /// `names` selects the hosts to show, and an empty list selects all. `foreign` names the hosts that belong to
+    /// another cluster.
     public init(_ observed: ObservedCluster, hosts names: [String], foreign: [String]) {
         let all = observed.topology.hosts.map { host in
             Self.host(host, observed, isForeign: foreign.contains(host.name))

@@ -2,7 +2,7 @@
 public struct DataDirectory: Equatable, Sendable {
     /// What a host reports about the directory.
     public struct Facts: Equatable, Sendable {
-        /// The cluster that the identity file of a node or controller names, or nil without such a file.
+        /// The cluster ID in the directory's identity file, which nodes and controllers write. Nil without such a file.
         public var clusterID: String?
         public var hasData: Bool
         /// The symbolic link or mount point that stands in the way of deleting the data, or nil.
@@ -15,8 +15,8 @@ public struct DataDirectory: Equatable, Sendable {
 
     public var host: String
     public var path: String
-    /// Shell patterns in the order of deletion. What identifies the cluster comes last, so that an interrupted deletion
-    /// can still prove whose data the rest is.
+    /// Shell patterns for the service's files and subdirectories, in the order of deletion. The entry that identifies
+    /// the cluster comes last, so that after an interrupted deletion the remaining data can still be attributed to it.
     public var entries: [String]
 
     public init(host: String, path: String, entries: [String]) {
@@ -25,7 +25,8 @@ public struct DataDirectory: Equatable, Sendable {
         self.entries = entries
     }
 
-    /// The entries of docs/internals/files.md. A file's `.tmp` sibling is implied.
+    /// Returns patterns for the files and subdirectories that a daemon creates in its data directory, as listed in
+    /// docs/internals/files.md. A file's `.tmp` sibling is implied.
     static func entries(of role: DaemonRole) -> [String] {
         let own =
             switch role {
@@ -45,6 +46,6 @@ public struct DataDirectory: Equatable, Sendable {
         return ["LOCK", "running", "security"] + own
     }
 
-    /// The files of a `security.dir`.
+    /// The names of the files that a daemon keeps in the directory set by `security.dir`.
     static let securityEntries = ["state", "seal", "host.pem", "key.pem", "certificate.pem"]
 }

@@ -3,7 +3,8 @@ import KVBase
 /// Plans `kvctl cluster destroy`. A host is touched only if its own records show that it is this cluster's.
 public struct DestroyPlanner {
     public struct Request: Sendable {
-        /// Former members to clean. An empty list destroys the whole cluster.
+        /// The names of hosts that have left the cluster, and whose installation is to be removed. An empty list
+        /// destroys the whole cluster.
         public var hosts: [String]
         public var deletesData = false
         public var deletesBackups = false
@@ -11,17 +12,19 @@ public struct DestroyPlanner {
         public init(hosts: [String] = []) { self.hosts = hosts }
     }
 
-    /// The hosts' records, in addition to `ObservedCluster`, whose `hosts` include those outside the topology file.
+    /// What the planner needs from the hosts besides `ObservedCluster`: their copies of the inventory and the state of
+    /// their data directories. For this planner, `ObservedCluster.hosts` also includes hosts outside the topology file.
     public struct Records: Sendable {
         public var inventories: [String: Inventory]
-        /// By host and path, for the `Installation.directories` of the hosts to clean.
+        /// The state of each data directory (`Installation.directories`) of the hosts to clean, by host name and then
+        /// path.
         public var directories: [String: [String: DataDirectory.Facts]] = [:]
 
         public init(inventories: [String: Inventory]) { self.inventories = inventories }
     }
 
-    /// A former member has no inventory. It stores the cluster's ID under this key while the data that proves its past
-    /// is deleted.
+    /// The key under which a former member host stores the cluster's ID while its data is deleted. Such a host has no
+    /// inventory, so an interrupted deletion could otherwise leave no proof that it was a member.
     static let proofKey = "destroy"
 
     private let request: Request
@@ -34,14 +37,16 @@ public struct DestroyPlanner {
     private var isWhole: Bool { request.hosts.isEmpty }
     private var clusterID: String? { observed.cluster?.id ?? inventory.clusterID }
 
-    /// Where the file makes the daemons back up. A restored cluster may use a folder in the file's destination.
+    /// The backup destination of the daemons according to the topology file, or nil if it names none. A restored
+    /// cluster may use a folder within the file's destination.
     private var destination: String? {
         var diverted = topology
         diverted.divertBackup(after: inventory.restore)
         return diverted.backup?.destination
     }
 
-    /// Throws `refused`, with every reason, if the request would touch a member or something that is not this cluster's.
+    /// Returns the steps of the request. Throws `refused`, with every reason, if a named host is still a member, or if
+    /// the request would touch something that is not this cluster's or cannot be deleted safely.
     public static func plan(_ request: Request, _ observed: ObservedCluster, _ records: Records)
         throws(DeployError) -> LifecyclePlan
     {
@@ -112,7 +117,7 @@ public struct DestroyPlanner {
                 (isWhole ? nil : membership(of: host) ?? doubt(about: host)) ?? barrier(on: host)
             if let reason { refusals.append("\(host.facts.name): \(reason)") }
         }
-        // Such a file would skip the final backup, or delete the secrets of a backup that stays.
+        // A file with the wrong destination would skip the final backup, or delete the secrets of a backup that stays.
         if isWhole, request.deletesData || request.deletesBackups, let actual = inventory.backup,
             BackupLocation(actual).path != destination.map({ BackupLocation($0).path })
         {
@@ -125,7 +130,7 @@ public struct DestroyPlanner {
         return refusals
     }
 
-    /// Why the host counts as a member under this or another name, or nil.
+    /// Returns why the host is still a member of the cluster, under this or another host name, or nil if it is not.
     private func membership(of host: Installation) -> String? {
         let remedy = "; first remove it from the file, and run kvctl cluster apply"
         if let member = inventory.hosts.first(where: {
@@ -141,7 +146,7 @@ public struct DestroyPlanner {
         return member.map { "\($0.name) is a member of \(topology.name)" + remedy }
     }
 
-    /// Why the host may not be a former member, or nil if it is one.
+    /// Returns why the host cannot be shown to be a former member of this cluster, or nil if it can.
     private func doubt(about host: Installation) -> String? {
         guard let clusterID else {
             return
@@ -208,8 +213,9 @@ public struct DestroyPlanner {
         isWhole && !request.deletesBackups && !topology.backupCommands.isEmpty
     }
 
-    /// Once the data is deleted, the backup is the only copy, so it must be complete. An unfinished restore has
-    /// served no client, and so has nothing that its source lacks.
+    /// Returns the step that updates the backup before the shutdown, or nil if no backup is kept, too few controllers
+    /// run, or a restore is unfinished (it has served no client, so there is nothing new). If the data is to be
+    /// deleted, the backup becomes the only copy, so the step must succeed, and a cluster that is down gets a warning.
     private mutating func finalBackup(hasData: Bool) -> LifecycleStep? {
         guard keepsBackup, inventory.restore?.isComplete != false else { return nil }
         if observed.runsControllers { return .backUp(isRequired: request.deletesData) }
@@ -219,7 +225,8 @@ public struct DestroyPlanner {
         return nil
     }
 
-    /// Settings and credentials stay with the data, and the secrets that a restore needs stay with the backup.
+    /// Returns whether `destroy` removes the deployed file at `path`. Settings and credentials stay unless the data is
+    /// deleted, and the secrets that a restore needs stay while the backup is kept.
     private func isRemoved(_ path: String) -> Bool {
         guard request.deletesData else {
             return !path.hasSuffix(".ini") && !path.hasPrefix(HostPaths.credentials)
@@ -227,7 +234,8 @@ public struct DestroyPlanner {
         return !keepsBackup || path != ApplyPlanner.rootSecretPath && !path.hasSuffix("backup.key")
     }
 
-    /// The stored values to remove. The proofs of ownership go last, and only with the data.
+    /// Returns the keys to remove from the host's stored state. The keys that prove which cluster owns the host are
+    /// removed last, and only if the data is deleted.
     private func obsoleteState(of host: Installation) -> [LifecycleStep.StoredValue] {
         let proofs = isWhole ? [Inventory.stateKey] : [Inventory.stateKey, Self.proofKey]
         let keys = host.facts.state.keys.sorted().filter {

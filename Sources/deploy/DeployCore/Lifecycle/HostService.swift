@@ -33,13 +33,14 @@ extension Topology {
             }
     }
 
-    /// The query for the units of all services that the host `name` may have.
+    /// Returns a query for the systemd units of the host's daemons and of all optional services.
     public func serviceQuery(_ name: String) -> HostQuery {
         HostQuery(
             units: (host(named: name)?.daemons.map(\.unit) ?? []) + ManagedService.optionalUnits)
     }
 
-    /// Whether so many running controllers can have an active one.
+    /// Returns whether `count` running controllers can elect an active controller. That takes a majority or, with etcd,
+    /// one controller.
     func isControllerQuorum(_ count: Int) -> Bool {
         2 * count > controllerHosts.count
             || count > 0 && daemons(.controller).contains(where: \.daemon.usesEtcd)

@@ -10,7 +10,8 @@ public struct Installation: Sendable {
 
     private static let settingsDirectory = "/etc/rangekeeper/"
 
-    /// `inventory` is the host's copy, which still names a daemon whose settings file is gone.
+    /// Derives the installation from the files in `facts`. `inventory` is the host's copy of the cluster inventory,
+    /// which supplies the daemons whose settings files are gone.
     public init(_ facts: HostFacts, inventory: Inventory?) {
         self.facts = facts
         let files = facts.files.filter {
@@ -45,7 +46,7 @@ public struct Installation: Sendable {
 
     var daemons: [Topology.Daemon] { services.compactMap(\.daemon) }
 
-    /// The directories that may hold data. Those of optional services are included even if their units are gone.
+    /// The directories that may hold data, including the directories of optional services whose units are gone.
     public var directories: [DataDirectory] {
         var result: [DataDirectory] = []
         func add(_ paths: [String], _ entries: [String]) {

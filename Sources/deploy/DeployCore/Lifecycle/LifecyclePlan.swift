@@ -23,8 +23,9 @@ public struct LifecyclePlan: Equatable, Sendable {
         if !values.isEmpty { steps.append(.store(values)) }
     }
 
-    /// Stops the `running` services from the outside in. Routers drain first, so the backup gets every acknowledged
-    /// write. Controllers stop before nodes, so that none sees a node fail and repairs it.
+    /// Adds steps that stop the `running` services: optional services, routers, controllers, then nodes. `backup`
+    /// follows the routers, so that it gets every acknowledged write. Controllers stop before nodes, so that no
+    /// controller sees a node fail and starts a repair.
     mutating func addShutdown(of running: [HostService], backup: LifecycleStep?) {
         for role in [nil, DaemonRole.router] { add(.stop, running.filter { $0.role == role }) }
         if let backup { steps.append(backup) }
@@ -39,7 +40,7 @@ public enum LifecycleStep: Equatable, Sendable {
         case enable, disable, start, stop
     }
 
-    /// A change to a host's stored state. Nil removes the key.
+    /// A change to one key of a host's stored state. A nil `value` removes the key.
     public struct StoredValue: Equatable, Sendable {
         public var host: String
         public var key: String
@@ -52,13 +53,15 @@ public enum LifecycleStep: Equatable, Sendable {
     }
 
     case store([StoredValue])
-    /// Changes the services of all hosts in parallel.
+    /// Enables, disables, starts or stops the services, on all their hosts in parallel.
     case units(UnitChange, [HostService])
-    /// Puts the nodes among the daemons into maintenance as far as listed, and waits until the cluster can spare all.
+    /// Prepares the daemons to stop: waits until the cluster can spare them, puts the nodes in `maintenance` into
+    /// maintenance mode, and waits for leadership to move off the nodes.
     case drain([RolloutTarget], maintenance: [RolloutTarget])
     /// Waits until the backup has all data and metadata. Unless it is required, a failure is only a warning.
     case backUp(isRequired: Bool)
-    /// Waits for an active controller, stores the mode of repair on the hosts unless one is stored, and turns it off.
+    /// Waits for an active controller and turns the `repair` setting off. The hosts in `recordOn` first store the value
+    /// that it had before the pause.
     case pauseRepair(recordOn: [String])
     case resumeRepair
     case awaitConnection([RolloutTarget])
@@ -75,12 +78,12 @@ extension LifecycleStep {
     public struct Description: Equatable, Sendable {
         /// The kind of step, for JSON output.
         public var action: String
-        /// Nil for the whole cluster.
+        /// The host that the line concerns, or nil if it concerns the whole cluster.
         public var host: String?
         public var text: String
     }
 
-    /// The lines that show the step, at most one per host. Bookkeeping has none.
+    /// The lines that show the step in a printed plan, at most one per host. Empty for `store`.
     public var descriptions: [Description] {
         func perHost(_ action: String, _ verb: String, _ items: [(host: String, name: String)])
             -> [Description]
@@ -119,7 +122,7 @@ extension LifecycleStep {
         }
     }
 
-    /// The steps with which a rollout carries this one out, or none if it is of another kind.
+    /// The equivalent rollout steps of `drain`, `awaitCatchUp` and `endMaintenance`. Empty for all other steps.
     public var rolloutSteps: [RolloutStep] {
         switch self {
         case .drain(let running, let nodes):
@@ -142,7 +145,7 @@ public struct ObservedCluster: Sendable {
         (self.topology, self.hosts, self.cluster) = (topology, hosts, cluster)
     }
 
-    /// The services of the reachable hosts among `names`. An empty list selects all.
+    /// Returns the services of the reachable hosts among `names`, or of all reachable hosts if `names` is empty.
     func services(on names: [String] = []) -> [HostService] {
         topology.hosts.filter {
             hosts[$0.name] != nil && (names.isEmpty || names.contains($0.name))
@@ -172,7 +175,8 @@ public struct ObservedCluster: Sendable {
 }
 
 extension Topology {
-    /// The commands that bring the configured backups up to date, in a spelling that release 0.3 has too.
+    /// The `kvctl` subcommands that bring the configured backups up to date, spelled so that release 0.3 accepts them
+    /// too.
     public var backupCommands: [String] {
         [("data-backup.to", "data-backup now"), ("backup.to", "backup now")].filter { setting, _ in
             backup != nil || daemons(.controller).contains { $0.daemon.setting(setting) != nil }

@@ -7,8 +7,9 @@ public struct StartPlanner {
     private let all: [HostService]
     private let omitsMembers: Bool
 
-    /// `names` selects hosts. An empty list selects all. `omitsMembers` says that the cluster has hosts that the file
-    /// lacks, so that it may not become healthy. Throws `refused` if nothing would run on the hosts.
+    /// Returns the steps that start the hosts `names`, or all hosts if the list is empty. `omitsMembers` means that the
+    /// topology file lacks some of the cluster's hosts, so the plan does not wait for the cluster to become healthy.
+    /// Throws `refused` if nothing would run on the hosts.
     public static func plan(
         hosts names: [String], _ observed: ObservedCluster, omitsMembers: Bool = false
     ) throws(DeployError) -> LifecyclePlan {
@@ -91,7 +92,8 @@ public struct StartPlanner {
                 && observed.record(item)?.changes.contains(.stopped) == true
     }
 
-    /// Whether a controller could take a node that is not up yet for lost, because no maintenance protects it.
+    /// Whether repair must be paused during the start. Otherwise a controller could treat a node as lost that is not up
+    /// yet and not in maintenance.
     private var needsPause: Bool {
         observed.cluster == nil
             || changed(.stopped).contains {
@@ -100,7 +102,7 @@ public struct StartPlanner {
             }
     }
 
-    /// The hosts that stay stopped or unreachable.
+    /// The hosts that are unreachable, or that are stopped and not selected to start.
     private var absentHosts: [String] {
         let stopped = observed.topology.stoppedHosts(among: observed.hosts).filter {
             !names.isEmpty && !names.contains($0)

@@ -4,7 +4,8 @@ public struct StopPlanner {
         /// The hosts to stop while the others keep serving. An empty list stops the whole cluster.
         public var hosts: [String]
         public var allowsDowntime = false
-        /// Whether the maintenance of nodes that are already stopped begins again.
+        /// Whether to begin maintenance mode again for the nodes that an earlier `stop` put into maintenance and
+        /// stopped.
         public var renewsMaintenance = false
 
         public init(hosts: [String] = []) { self.hosts = hosts }
@@ -15,7 +16,8 @@ public struct StopPlanner {
     private let services: [HostService]
     private let running: [HostService]
 
-    /// Throws `unhealthy` if stopping the named hosts would cause an outage that the request does not allow.
+    /// Returns the steps that stop the requested hosts, or the whole cluster. Throws `unhealthy` if stopping named
+    /// hosts would cause an outage and the request does not allow downtime.
     public static func plan(_ request: Request, _ observed: ObservedCluster) throws(DeployError)
         -> LifecyclePlan
     {
@@ -67,7 +69,8 @@ public struct StopPlanner {
         services.filter { $0.startsAtBoot(on: observed.facts($0)) }
     }
 
-    /// Why clients would notice the stop, or nil. Unlike a restart, it cannot rely on clients waiting it out.
+    /// Why stopping the selected hosts would cause an outage, or nil if it would not. This is stricter than the check
+    /// for a restart, which clients can wait out.
     private var outage: String? {
         if running.contains(where: { $0.service.unit == Topology.HAProxy.unit }) {
             return "clients connect through its HAProxy"
@@ -87,11 +90,12 @@ public struct StopPlanner {
             let members = observed.topology.controllerHosts.count
             return Tolerance.Obstacle.controllerQuorum(left: left, members: members).description
         }
-        // The count makes a sole router indispensable too.
+        // With `routerCount: .max`, stopping the only router counts as an outage too.
         return Tolerance.obstacle(toStopping: daemons, in: cluster, routerCount: .max)?.description
     }
 
-    /// An operator's maintenance is left as it is. That of an interrupted rollout is taken over.
+    /// Returns whether this `stop` must put the service, a node, into maintenance mode. Maintenance that an operator
+    /// began is left as it is, and maintenance left by an interrupted rollout is taken over.
     private func needsMaintenance(_ item: HostService) -> Bool {
         guard let node = item.daemon, node.role == .node, observed.cluster?.node(node.name) != nil
         else { return false }
@@ -102,7 +106,8 @@ public struct StopPlanner {
             || observed.facts(item).state[node.recoveryMarker] != nil
     }
 
-    /// Adds this run's changes to those of earlier runs.
+    /// Returns the `StopRecord`s that the hosts must store, with this run's changes added to the changes of earlier
+    /// runs. Unchanged records are left out. `nodes` are the nodes that enter maintenance.
     private func records(maintenance nodes: [HostService]) -> [LifecycleStep.StoredValue] {
         services.compactMap { item in
             let (facts, old) = (observed.facts(item), observed.record(item) ?? StopRecord())

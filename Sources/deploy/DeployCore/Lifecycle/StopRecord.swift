@@ -1,5 +1,5 @@
-/// What `kvctl cluster stop` has changed about a service. Its host stores it from before the first change until `start`
-/// has undone the last.
+/// What `kvctl cluster stop` has changed about a service. The service's host stores the record before the first change,
+/// and keeps it until `kvctl cluster start` has undone all changes.
 struct StopRecord: Equatable {
     enum Change: String, CaseIterable {
         case disabled, stopped, maintenance
@@ -24,8 +24,8 @@ extension HostFacts {
         }
     }
 
-    /// Whether `stop` keeps the service down. That ends when `start` enables it, even if it then fails, so that `apply`
-    /// can correct its settings.
+    /// Returns whether `kvctl cluster stop` keeps the service down: it has a stop record and is disabled. This ends
+    /// when `start` enables the service, even if it then fails to start, so that `apply` can correct its settings.
     func isHeldStopped(_ service: ManagedService) -> Bool {
         stopRecord(of: service) != nil && !service.isEnabled(on: self)
     }
@@ -33,7 +33,8 @@ extension HostFacts {
 
 /// Repair is off while a cluster starts, so that it does not replace the nodes that are last to come up.
 public enum RepairPause {
-    /// Under this key the controllers' hosts store the value that the setting had before, or `default`.
+    /// The key under which the controllers' hosts store the value that the `repair` setting had before the pause, or
+    /// `default`.
     public static let stateKey = "paused.repair"
     public static let setting = "repair"
 
@@ -53,7 +54,8 @@ extension Topology {
         }.map(\.name)
     }
 
-    /// Refuses `apply` while a host of the file is stopped. It would start the host and leave its nodes in maintenance.
+    /// Returns a refusal of `apply` for each host that `kvctl cluster stop` has stopped. `apply` would start the host
+    /// and leave its nodes in maintenance.
     func stoppedHostRefusals(among facts: [String: HostFacts]) -> [ApplyRemark] {
         stoppedHosts(among: facts).map {
             ApplyRemark(.stopped, host: $0, "it is stopped; first run: kvctl cluster start")

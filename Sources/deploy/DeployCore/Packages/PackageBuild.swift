@@ -10,10 +10,11 @@ public struct PackageBuild: Hashable, Sendable, CustomStringConvertible {
     public static let stateKey = "packages"
     public static let installing = "installing"
 
-    /// Under this key a host stores the `digests` of the build that it was last installed from, separated by spaces.
+    /// The key under which a host stores the `digests` of its last installed build, for all distributions and separated
+    /// by spaces. They identify the same build on hosts with other distributions.
     public static let relativesKey = "packages.relatives"
 
-    /// The hosts that have package files of their own.
+    /// The set of hosts to which one of the `variants` of the package files applies.
     public enum Scope: Hashable, Sendable {
         /// All hosts with this `SystemFacts.platform`.
         case platform(String)
@@ -43,7 +44,8 @@ public struct PackageBuild: Hashable, Sendable, CustomStringConvertible {
         self.init(version: parts.first ?? "", digest: parts.dropFirst().first)
     }
 
-    /// The build installed on `host`. Fails if it has no packages, several versions or an unfinished installation.
+    /// Identifies the build installed on `host`. Returns nil if the host has no packages, several versions or an
+    /// unfinished installation.
     public init?(installedOn host: HostFacts) {
         let versions = Set(Self.packageNames.compactMap { host.packages[$0] })
         let state = host.state[Self.stateKey] ?? ""
@@ -90,7 +92,8 @@ public struct PackageBuild: Hashable, Sendable, CustomStringConvertible {
         return matches(installed) && !variant(for: host).matches(installed)
     }
 
-    /// Returns this build with a variant for each host that has other files of its version in `builds`.
+    /// Returns this build with a per-host variant for each entry of `builds` (by host name) that has the same version
+    /// and a digest. Returns the build unchanged if those digests are all equal.
     func withVariants(_ builds: [String: PackageBuild]) -> PackageBuild {
         let digests = builds.filter { $1.version == version }.compactMapValues(\.digest)
         guard Set(digests.values).count > 1 else { return self }
@@ -128,8 +131,8 @@ extension HostFacts {
 }
 
 extension Topology {
-    /// Returns the Rangekeeper packages to install together on a host: those it has, and those that the topology
-    /// requires of it, which an interrupted dpkg may have left unconfigured.
+    /// Returns the Rangekeeper packages to install together on a host: all that are installed there, and all that the
+    /// topology requires there, which an interrupted dpkg may have left unconfigured.
     public func packageNames(on facts: HostFacts?) -> [String] {
         guard let facts, let host = host(named: facts.name) else { return [] }
         let needed = desired(host).packages

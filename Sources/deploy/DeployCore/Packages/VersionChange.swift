@@ -2,12 +2,14 @@
 
 import KVBase
 
-/// The build before the latest upgrade. Every host stores its own variant before that upgrade installs anything.
+/// The build that was installed before the latest upgrade, to which a rollback returns. Every host stores its own
+/// variant of the build before the upgrade installs anything.
 public struct RollbackPoint: Equatable, Sendable {
     public static let stateKey = "rollback"
 
     public let build: PackageBuild
-    /// Counts upgrades, so that the latest record wins if the hosts disagree.
+    /// The number of the upgrade, which increases with each one. If the hosts store different rollback points, the
+    /// highest wins.
     let sequence: Int
 
     public var stored: String { "\(sequence) \(build.id)" }
@@ -124,8 +126,8 @@ public enum VersionChange {
             .withVariants(hosts.compactMapValues(PackageBuild.init(installedOn:)))
     }
 
-    /// Returns whether the hosts' builds differ in more than their distribution. Two builds belong together if one was
-    /// installed from a directory that also had the other.
+    /// Returns whether the hosts have different builds, other than variants of one build for different distributions.
+    /// Two builds count as such variants if one was installed from a directory that also held the other.
     private static func isMixed(_ hosts: [String: HostFacts]) -> Bool {
         var relatives: [PackageBuild: Set<String>] = [:]
         for host in hosts.values {

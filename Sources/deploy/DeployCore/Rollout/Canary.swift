@@ -14,7 +14,8 @@ public struct HealthSample: Equatable, Sendable {
     }
 }
 
-/// Consecutive health samples, divided into intervals so that one stall cannot decide a comparison with the baseline.
+/// Consecutive health samples, kept as separate intervals so that a single stall cannot decide the comparison with the
+/// health before the rollout (`Baseline`).
 public struct HealthWindow: Sendable {
     public static let intervalCount = 5
 
@@ -75,7 +76,7 @@ public struct Baseline: Equatable, Sendable {
     public init(_ window: HealthWindow) {
         let total = window.total
         errorsPerMillion = total.errorsPerMillion
-        // The second worst interval: the usual noise counts, a single stall does not.
+        // Use the second worst interval, so that usual noise counts but a single stall does not.
         p99Bucket =
             total.timed < Self.timedMin
             ? nil
@@ -108,8 +109,8 @@ public struct Baseline: Equatable, Sendable {
         [health(window), errors(window), latency(window, p99Max), traffic(window)].compactMap { $0 }
     }
 
-    /// Returns a regression if the baseline had reads or writes and the window has none. Clients that cannot connect
-    /// cause no errors that a router counts.
+    /// Returns a regression if the baseline had reads or writes and the window has none. This detects clients that
+    /// cannot connect, for which routers count no errors.
     private func traffic(_ window: HealthWindow) -> Regression? {
         guard p99Bucket != nil, window.total.timed == 0 else { return nil }
         return Regression(signal: .traffic, text: "the routers no longer report reads or writes")

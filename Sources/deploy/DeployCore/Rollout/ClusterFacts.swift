@@ -60,7 +60,7 @@ public struct ClusterFacts: Hashable, Sendable {
         public var voters: [Replica]
         /// Whether the group holds quorum tables, and therefore elects no leader.
         public var isLeaderless = false
-        /// The largest read or write quorum of its quorum tables.
+        /// The largest read or write quorum among the group's quorum tables.
         public var tableQuorum = 0
         public var requestsPerSecond: UInt64 = 0
 

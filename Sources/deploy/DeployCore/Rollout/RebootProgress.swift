@@ -1,5 +1,5 @@
-/// Which hosts `kvctl cluster reboot` has yet to reboot. Each selected host stores the ID of the boot that it must leave,
-/// so a later run can tell whether a reboot has happened, even if nobody saw it.
+/// The hosts that `kvctl cluster reboot` has yet to reboot. Each selected host stores its boot ID beforehand, so that a
+/// later run can tell from a different ID that the host has rebooted.
 struct RebootProgress {
     static let bootKey = "reboot.boot"
     static let selectionKey = "reboot.selection"
@@ -9,14 +9,16 @@ struct RebootProgress {
     /// The hosts that have rebooted, and still store the ID of their previous boot.
     private(set) var finished: [String] = []
     private(set) var isResumed = false
-    /// The steps that begin a new run. The selection is stored last, because it declares hosts without an ID as done.
+    /// The steps that record a new run on the hosts: each selected host's boot ID, then the list of selected hosts. The
+    /// list comes last, because once it is stored, a host without a stored boot ID counts as rebooted.
     private(set) var opening: [RolloutStep] = []
     private(set) var closing: [RolloutStep] = []
 
     /// The progress of a rollout that reboots nothing.
     init() {}
 
-    /// `names` selects hosts. An empty list selects all.
+    /// Resumes the stored run if it selected the same hosts, and otherwise begins a new run. `names` selects the hosts,
+    /// and an empty list selects all.
     init(hosts names: [String], _ topology: Topology, _ facts: [String: HostFacts]) {
         let selected = topology.hosts.filter { names.isEmpty || names.contains($0.name) }
             .compactMap { facts[$0.name] }

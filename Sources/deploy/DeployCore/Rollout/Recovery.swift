@@ -13,14 +13,15 @@ public struct ReplicaPosition: Equatable, Sendable {
     }
 }
 
-/// Decides when a restarted daemon has recovered. The controller's view may predate the restart, so
-/// a node must also show that it applied what its leaders committed later.
+/// Decides when a restarted daemon has recovered. The controller's report may predate the restart, so a node must also
+/// show that it has applied what its groups' leaders had committed after the restart.
 struct Recovery {
     /// A node has caught up once it applies its leader's commit index within this time of that index being read.
     private static let roundMax = Nanoseconds.seconds(10)
     /// How long a restarted router must stay ready, since load balancers need a few health checks to use it again.
     private static let routerDelay = Nanoseconds.seconds(2)
-    /// How long the controller must report a daemon as healthy if admin endpoints that confirm it cannot be read.
+    /// How long the controller must report a daemon as healthy before it counts as recovered, if the daemons' admin
+    /// endpoints cannot be read to confirm the report.
     private static let unconfirmedDelay = Nanoseconds.seconds(10)
 
     /// By group ID, the leader's commit index that the node must apply, and when it was read. Never iterated.

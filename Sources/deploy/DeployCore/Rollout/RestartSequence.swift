@@ -13,12 +13,14 @@ struct RestartSequence {
         let stopped = batch.filter {
             !running.contains($0) && (isManaged($0) || !survey.isRunning($0))
         }
-        // Those that were stopped may span failure domains and share groups.
+        // Daemons that were stopped at planning time may span failure domains and share groups, so they restart one by
+        // one.
         let parts = running.allSatisfy(survey.isRunning) ? [running] : running.map { [$0] }
         return mark(stopped) + restart(stopped) + parts.flatMap { drain($0) + restart($0) }
     }
 
-    /// The steps that reboot `hosts`, on which the daemons `running` run.
+    /// Returns the steps that drain the `running` daemons of `hosts`, reboot the hosts, and wait until the daemons have
+    /// recovered.
     func steps(rebooting hosts: [String], running: [RolloutTarget]) -> [RolloutStep] {
         var steps = drain(running) + [.perform(.reboot(hosts: hosts))]
         steps += hosts.map { .awaitBoot(host: $0) }
@@ -39,7 +41,8 @@ struct RestartSequence {
             + hosts.map { .perform(.setState(host: $0, key: RebootProgress.bootKey, value: nil)) }
     }
 
-    /// The steps after which the `running` daemons can stop. `marking` runs once the cluster can spare them.
+    /// Returns the steps that prepare the `running` daemons to stop: wait until the cluster can spare them, run the
+    /// `marking` steps, put the nodes in `maintenance` into maintenance mode, and wait for their leaders to move away.
     static func drain(
         _ running: [RolloutTarget], maintenance: [RolloutTarget], marking: [RolloutStep]
     )

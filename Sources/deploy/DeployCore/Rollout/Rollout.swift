@@ -53,7 +53,8 @@ public struct Rollout {
     }
 
     private static let pollInterval = Nanoseconds.milliseconds(250)
-    /// Each attempt to reach a booting host is a login, which a jump host may count.
+    /// The time between attempts to reach a rebooting host. It exceeds `pollInterval` because each attempt is an SSH
+    /// login, which a jump host may count.
     private static let bootPollInterval = Nanoseconds.seconds(2)
     /// How long to wait for a node's leaders to move away. The node then stops anyway, and transfers the rest on
     /// shutdown.
@@ -69,7 +70,7 @@ public struct Rollout {
     private var current: StepState
     /// The time to wait before `action`.
     public private(set) var delay = Nanoseconds.zero
-    /// What the step is waiting for or, once it has ended, what it found.
+    /// A progress message: what the current step is waiting for, or what the step that just ended found.
     public private(set) var detail: String?
     public private(set) var completedSteps = 0
 
@@ -79,7 +80,8 @@ public struct Rollout {
         var window = HealthWindow()
         /// The health signals that were worse than the baseline in an earlier window of this canary watch.
         var suspected: [RolloutStop.Cause] = []
-        /// The canary host's active systemd units when its health watch began, by name, to detect crashes during it.
+        /// The canary host's active systemd units, by name, as they were when the host's health watch began. Their
+        /// restart counts reveal crashes during the watch.
         var units: [String: UnitFacts]?
     }
 
@@ -196,7 +198,9 @@ public struct Rollout {
         }
     }
 
-    /// Every failure is retried. Even the lock may be taken briefly, by a command that then finds the other hosts locked.
+    /// Returns whether the host reports a different boot ID than when the rollout was planned, and throws after the
+    /// timeout. Until then every failure is retried, even a held deployment lock: another command may take it briefly
+    /// before it finds the other hosts locked.
     private mutating func hasRebooted(
         _ host: String, _ seen: RolloutObservation, _ elapsed: Nanoseconds
     )
@@ -256,7 +260,7 @@ public struct Rollout {
     private func checkRunning(_ unit: String, on host: String, _ seen: RolloutObservation)
         throws(RolloutStop)
     {
-        // A restart by this run has reset the count.
+        // A restart by this run has reset systemd's restart count.
         let known = restarted[host]?.contains(unit) == true ? 0 : current.units?[unit]?.restarts
         if let facts = seen.units[unit], facts.isActive, facts.restarts <= known ?? .max { return }
         throw RolloutStop(
@@ -274,7 +278,8 @@ public struct Rollout {
     }
 
     /// Adds a health sample after a canary host's restart, and compares each full window of samples with the baseline.
-    /// Returns true at the first window without a regression. Throws if a signal is worse in two, or a daemon crashed.
+    /// Returns true at the first window without a regression. Throws if the same signal is worse in two windows, or if
+    /// a daemon crashed.
     private mutating func watch(_ host: String, _ seen: RolloutObservation) throws(RolloutStop)
         -> Bool
     {
@@ -304,7 +309,8 @@ public struct Rollout {
         return false
     }
 
-    /// Returns the node's busiest group, or nil if the node already leads a group that has requests.
+    /// Returns the ID of the group that the canary node should lead: its busiest Raft group. Returns nil if none of its
+    /// Raft groups has requests, or if it already leads a group that has.
     private func groupToLead(by node: RolloutTarget, _ cluster: ClusterFacts?) -> UInt32? {
         let busy = (cluster?.groups(on: node.name) ?? []).filter {
             !$0.isLeaderless && $0.requestsPerSecond > 0

@@ -13,7 +13,8 @@ public struct RolloutPlan: Sendable {
     let baseline: Baseline?
 
     /// Plans a rollout. Hosts missing from `hosts` are unreachable, and are skipped. `cluster` is nil if no controller
-    /// is active. Throws `unhealthy` if the cluster cannot tolerate the rollout at present.
+    /// is active. Throws `unhealthy` if the cluster cannot tolerate the rollout at present, and `refused` for the other
+    /// obstacles of `RolloutSurvey.admit`.
     public init(
         _ request: RolloutRequest, _ topology: Topology, hosts: [String: HostFacts],
         cluster: ClusterFacts?

@@ -25,7 +25,8 @@ public struct RolloutRequest: Sendable {
     public var timeout = Nanoseconds.seconds(600)
     /// Whether to restart daemons even if that costs a quorum or the last router.
     public var allowsDowntime = false
-    /// Replaces the default of `maintenanceTime`.
+    /// If set, the duration of a node's maintenance mode, instead of the default that `maintenanceTime` derives from
+    /// `timeout`.
     public var maintenanceLimit: Nanoseconds?
 
     public init(_ goal: Goal) { self.goal = goal }

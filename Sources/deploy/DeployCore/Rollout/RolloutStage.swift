@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// One stage of a rollout: the restarts on hosts of one failure domain, or those of all stopped daemons.
+/// One stage of a rollout. It restarts either the daemons on hosts of one failure domain, or all stopped daemons.
 public struct RolloutStage: Equatable, Sendable {
     /// The most daemons in one batch. It bounds the leader transfers and the catch-up traffic in flight.
     private static let batchMax = 8
@@ -10,7 +10,8 @@ public struct RolloutStage: Equatable, Sendable {
     public var hosts: [String]
     /// The batches restart in order, and the daemons of one batch at the same time.
     public var batches: [[RolloutTarget]]
-    /// Whether the stage restarts one host, and then compares the cluster's health with that before the rollout.
+    /// Whether the stage restarts a single host, and then compares the cluster's health with its health before the
+    /// rollout.
     public var isCanary = false
     /// In a reboot, the sets of hosts that go down together, in order. `batches` then lists their daemons.
     public var reboots: [[String]] = []
@@ -58,8 +59,9 @@ public struct RolloutStage: Equatable, Sendable {
         return stages
     }
 
-    /// Hosts with a higher result restart earlier. Impaired daemons go first, because the cluster may be unable to
-    /// spare any other.
+    /// Returns the host's restart priority, where higher restarts earlier: 3 for an interrupted restart, 2 for an
+    /// unfinished canary check, 1 for an impaired daemon, otherwise 0. Impaired daemons go early because the cluster
+    /// may be unable to spare any other.
     private static func urgency(of host: Topology.Host, _ survey: RolloutSurvey) -> Int {
         let targets = survey.pending.filter { $0.host == host.name }
         if targets.contains(where: survey.interrupted.contains) { return 3 }
@@ -67,7 +69,8 @@ public struct RolloutStage: Equatable, Sendable {
         return targets.contains(where: survey.isImpaired) ? 1 : 0
     }
 
-    /// Orders the hosts zone by zone, with the active controller's last so that it fails over only once.
+    /// Returns the hosts of the rollout in restart order: by `urgency`, then zone by zone. The active controller's zone
+    /// and host come late, so that it fails over only once. Only hosts with empty nodes and no controller come later.
     private static func orderedHosts(_ survey: RolloutSurvey) -> [Topology.Host] {
         let active = survey.pending.first(where: survey.isActiveController)
             .flatMap { survey.topology.host(named: $0.host) }
@@ -92,8 +95,9 @@ public struct RolloutStage: Equatable, Sendable {
         }.sorted { $0.1 < $1.1 }.map(\.0)
     }
 
-    /// Divides the hosts of one failure domain into sets that share no group and leave a router. A controller's host
-    /// reboots alone, so that the deployment lock keeps its majority.
+    /// Divides the hosts of one failure domain into sets that can reboot together: no two nodes of a set share a group,
+    /// and at least one router stays up. A controller's host reboots alone, so that the deployment lock keeps its
+    /// majority.
     private static func rebootSets(_ hosts: [String], _ survey: RolloutSurvey) -> [[String]] {
         func fit(_ hosts: [String]) -> Bool {
             let targets = survey.pending.filter { hosts.contains($0.host) }
@@ -117,7 +121,8 @@ public struct RolloutStage: Equatable, Sendable {
         return sets
     }
 
-    /// Orders the daemons as controllers, nodes, then routers. Only nodes that share no group restart together.
+    /// Divides the daemons into restart batches, in this order: standby controllers, the active controller, nodes,
+    /// routers. Only nodes that share no group restart in the same batch.
     private static func batches(_ targets: [RolloutTarget], _ survey: RolloutSurvey)
         -> [[RolloutTarget]]
     {

@@ -52,7 +52,7 @@ public enum RolloutOperation: Equatable, Sendable {
     case transferLeader(group: UInt32, to: RolloutTarget)
     /// Asks the hosts to reboot, and does not wait.
     case reboot(hosts: [String])
-    /// Waits for units that start at boot, and starts those that do not.
+    /// Starts the systemd units after a reboot, or waits for them if they are already starting at boot.
     case start(host: String, units: [String])
 }
 
@@ -66,12 +66,14 @@ public enum RolloutStep: Equatable, Sendable {
     case restart([RolloutTarget])
     /// Reboots hosts together. Like `restart`, it is replaced by detailed steps when it is due.
     case reboot(hosts: [String])
-    /// Waits until the host is connected and locked again, in another boot than when the rollout was planned.
+    /// Waits until the host has a different boot ID than when the rollout was planned, and until `kvctl` has
+    /// reconnected to it and holds its deployment lock again.
     case awaitBoot(host: String)
     case awaitTolerance([RolloutTarget])
     case awaitLeadersMoved(RolloutTarget)
     case awaitRecovery(RolloutTarget)
-    /// Gives the canary node a group to lead. Without one it serves no requests, so watching it would show nothing.
+    /// Transfers the leadership of a busy group to the canary node, unless it already leads one. A node that leads no
+    /// group serves no requests, so watching it would show nothing.
     case ensureLeader(RolloutTarget)
     case watch(host: String)
 }

@@ -16,9 +16,9 @@ struct RolloutSurvey {
     private(set) var interrupted: [RolloutTarget] = []
     /// The canary hosts that store an earlier run's health baseline, and have yet to pass the comparison with it.
     private(set) var unverified: [String] = []
-    /// The hosts and roles that `kvctl cluster restart` selected (`value`), and the host that stores them once all
-    /// selected daemons are marked for restart. Only a later run with the same selection skips the daemons already
-    /// done.
+    /// For `kvctl cluster restart`, the selected hosts and roles as text (`value`), and the `host` that stores this
+    /// text once all selected daemons are marked for restart. A later run skips the daemons already restarted only if
+    /// its selection is the same.
     private(set) var selection: (host: String, value: String)?
     private(set) var isResumed = false
     private(set) var reboot = RebootProgress()
@@ -123,8 +123,9 @@ struct RolloutSurvey {
             && !interrupted.contains(target)
     }
 
-    /// Throws if the rollout would predictably stop halfway. A rollback, which goes as far as it safely can, and a run
-    /// that allows downtime are refused only for a node that is not a member.
+    /// Throws if the rollout would predictably stop halfway. A rollback goes as far as it safely can, so it is refused
+    /// only if a node to restart is not a cluster member. A run that allows downtime is refused only for that reason
+    /// or, in an upgrade, because a host is stopped.
     func admit() throws(DeployError) {
         // Nothing is known about the groups that depend on such a node.
         if let cluster,
@@ -152,7 +153,8 @@ struct RolloutSurvey {
         if let intolerance { throw DeployError(.unhealthy, intolerance) }
     }
 
-    /// Describes the first restart that the cluster cannot tolerate even after impaired daemons recover, or is nil.
+    /// A description of the first restart that the cluster cannot tolerate even after impaired daemons recover, or nil
+    /// if it can tolerate all.
     private var intolerance: String? {
         let recovering =
             interrupted

@@ -30,8 +30,8 @@ public enum Tolerance {
 
     /// Returns why `targets` cannot stop together, or nil if they can. `recovering` daemons count as healthy.
     ///
-    /// A sole router may restart, because its socket queues connections. So may one of fewer than three controllers,
-    /// because nodes and routers serve without them.
+    /// A cluster's only router may restart, because its socket queues connections. A controller may restart in a
+    /// cluster with fewer than three, because nodes and routers serve without controllers.
     public static func obstacle(
         toStopping targets: [RolloutTarget], in cluster: ClusterFacts?, routerCount: Int,
         recovering: [RolloutTarget] = []
@@ -69,7 +69,7 @@ public enum Tolerance {
         _ stopping: Set<String>, _ recovering: Set<String>, _ cluster: ClusterFacts
     ) -> Obstacle? {
         let inMaintenance = Set(cluster.nodes.filter(\.isInMaintenance).map(\.name))
-        // A replica reported as unreachable is no exception: after a controller failover, all are.
+        // A stopping replica counts even if it is reported as unreachable, because all are after a controller failover.
         for group in cluster.groups
         where group.voters.contains(where: { stopping.contains($0.node) && $0.state != .failed }) {
             let others = group.voters.filter { !stopping.contains($0.node) }

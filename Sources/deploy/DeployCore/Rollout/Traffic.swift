@@ -55,7 +55,8 @@ public struct Traffic: Equatable, Sendable {
 
     func slower(thanBucket index: Int) -> UInt64 { timed - min(timed, buckets[index]) }
 
-    /// Adds the increase from `earlier` to `later`. A router that has restarted counts from zero.
+    /// Adds the increase of the counters from `earlier` to `later`. If any counter has decreased, the router has
+    /// restarted, and all of `later` is added.
     mutating func add(_ later: Traffic, since earlier: Traffic = Traffic()) {
         let isReset =
             later.requests < earlier.requests || later.errors < earlier.errors

@@ -8,10 +8,11 @@ extension Topology {
 
         public var host: String
         public var port: UInt16
-        /// Gets critical alerts, and also warnings unless `warnings` is set.
+        /// The channels that get critical alerts, and also warnings unless `warnings` is set.
         public var receiver: [Channel]
         public var warnings: [Channel]?
-        /// A dead man's switch: a service that pages when the notification of every minute stops.
+        /// The webhook of a dead man's switch: an outside service that is notified every minute, and pages when the
+        /// notifications stop.
         public var heartbeat: Webhook?
 
         public init(host: String, port: UInt16 = defaultPort, receiver: [Channel]) {
@@ -21,8 +22,8 @@ extension Topology {
         }
     }
 
-    /// Where Prometheus reaches the Alertmanager of the file. Anyone who can connect to it can silence alerts, so it
-    /// listens only on loopback if both share a host.
+    /// The address at which Prometheus reaches the topology's Alertmanager, or nil without one. Anyone who can connect
+    /// to Alertmanager can silence alerts, so it listens only on loopback if it shares a host with Prometheus.
     public var alertmanagerAddress: SocketAddress? {
         guard let alertmanager, let host = host(named: alertmanager.host) else { return nil }
         return SocketAddress(
@@ -43,7 +44,8 @@ extension Topology.Alertmanager {
     }
 
     public struct Webhook: Equatable, Sendable {
-        /// It cannot be a secret: Alertmanager 0.25 reads it from no file, and shows it on its status page.
+        /// The webhook's URL. It must not contain a secret, because Alertmanager 0.25 cannot read it from a file, and
+        /// shows it on its status page.
         public var url: String
         /// A bearer token.
         public var token: Topology.SecretSource?
@@ -59,7 +61,7 @@ extension Topology.Alertmanager {
         public var sender: String
         public var server: SocketAddress
         public var requiresTLS = true
-        /// The SMTP login. Either both are set, or neither.
+        /// The SMTP user name. `user` and `password` are either both set or both nil.
         public var user: String?
         public var password: Topology.SecretSource?
 

@@ -1,4 +1,4 @@
-/// Where a host is and what it runs, for the table that begins a plan or a check.
+/// A host's address, zone, roles and disks, for the table printed at the start of a deployment plan or a host check.
 public struct HostOverview: Equatable, Sendable {
     public let name: String
     public let address: String

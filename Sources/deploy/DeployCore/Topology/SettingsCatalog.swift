@@ -1,6 +1,7 @@
 import SettingsCore
 
-/// A copy of the daemons' setting declarations, since kvctl does not link them. A test checks it.
+/// A copy of the daemons' setting declarations, because kvctl does not link the daemons' code. A test checks that the
+/// copy matches.
 public enum SettingsCatalog {
     public static func settings(of role: DaemonRole) -> [Setting] {
         switch role {
@@ -40,7 +41,8 @@ public enum SettingsCatalog {
         return lines.joined(separator: "\n")
     }
 
-    /// Whether the `settings` section of a topology file may set `name`: it is not secret, derived, or a join setting.
+    /// Returns whether the `settings` section of a topology file may set `name`. It may set any setting of the role
+    /// except secrets, `derived` settings and `join.*`.
     static func isConfigurable(_ name: String, of role: DaemonRole) -> Bool {
         setting(name, of: role)?.isSecret == false && derived[name] == nil
             && !name.hasPrefix("join.")

@@ -6,7 +6,7 @@ public struct Topology: Equatable, Sendable {
     public var packages: PackageSource
     /// The name of the admin user that `apply` creates, or nil for the operator's login name.
     public var admin: String?
-    /// Sorted by name, so that the order in the file has no effect.
+    /// The cluster's hosts, sorted by name so that their order in the file has no effect.
     public var hosts: [Host]
     public var backup: Backup?
     /// Runtime settings (`kvctl config set`).
@@ -30,7 +30,7 @@ public struct Topology: Equatable, Sendable {
 
     public struct Host: Equatable, Sendable {
         public var name: String
-        /// Where other hosts reach it: a host name or an IP address, without brackets.
+        /// The address at which other hosts reach this host: a host name, or an IP address without brackets.
         public var address: String
         /// The destination argument of `ssh`.
         public var ssh: String
@@ -71,11 +71,12 @@ public struct Topology: Equatable, Sendable {
     public struct Backup: Equatable, Sendable {
         /// An `s3://` URL, or a directory that all hosts share.
         public var destination: String
-        /// The source of the backup's credentials. If it or `key` is nil, the corresponding file on the hosts stays as
-        /// it is.
+        /// The source of the backup destination's credentials. If `credentials` or `key` is nil, the corresponding file
+        /// on the hosts is left unchanged.
         public var credentials: SecretSource?
         public var key: SecretSource?
-        /// Whether the daemons get the separate backup settings of release 0.3; see `chooseBackupSettings`.
+        /// Whether the daemons get release 0.3's separate settings for the metadata and data backups, instead of
+        /// `backup.destination`; see `chooseBackupSettings`.
         var usesSeparateSettings = false
 
         public init(destination: String, credentials: SecretSource? = nil, key: SecretSource? = nil)

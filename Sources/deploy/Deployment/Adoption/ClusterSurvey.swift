@@ -83,7 +83,8 @@ public struct ClusterSurvey {
         return host
     }
 
-    /// Prints the host name, the version, and the names of the settings files in use.
+    /// A script that prints the host name, the package version, and one line for each daemon that is enabled or
+    /// running: `controller`, `router` or a node's name.
     private static let inventory: Script = """
         uname -n
         dpkg-query -W -f '${Version}' rangekeeper-common || exit 0

@@ -25,7 +25,7 @@ struct ApplySurvey {
         let inventory = Inventory(of: topology.name, among: observed.inventories)
         observed.restore = SiteRestore.resolve(stored: inventory.restore, restore, topology)
         self.topology.divertBackup(after: observed.restore)
-        // The facts are those of the file's backup directory.
+        // The facts gathered so far describe the file's backup directory, not the diverted one, so gather them again.
         if self.topology.backup?.directory != topology.backup?.directory { observed.hosts = [:] }
         try fleet.connect(
             inventory.hosts(removedFrom: topology).map {
@@ -93,7 +93,8 @@ struct ApplySurvey {
 }
 
 extension ClusterCalls {
-    /// Returns members without settings and users. Throws `unhealthy` if no controller is active.
+    /// Returns the cluster's ID and members, leaving its settings and users empty. Throws `unhealthy` if no controller
+    /// is active.
     func members() throws(DeployError) -> ClusterConfiguration {
         let status = try view("status", as: StatusView.self)
         guard status.controllers.contains(where: \.acting) else {

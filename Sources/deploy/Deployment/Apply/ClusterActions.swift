@@ -112,7 +112,8 @@ struct ClusterActions {
         }
     }
 
-    /// Returns the daemon's systemd status line, in which it reports why it cannot join.
+    /// Returns the daemon's systemd state and status text, in which it reports why it cannot join, or nil if they
+    /// cannot be read.
     private func status(of daemon: Topology.Daemon) -> String? {
         guard let host = topology.hosts.first(where: { $0.daemons.contains(daemon) }),
             let text = try? fleet.session(host.name).require(
@@ -133,7 +134,8 @@ struct ClusterActions {
         }
     }
 
-    /// Changes runtime settings. Some limit each other, so a refused change is tried again after the rest.
+    /// Changes runtime settings. One setting can limit the values of another, so a refused change is tried again after
+    /// all the others.
     private func set(_ changes: [SettingChange]) throws(DeployError) {
         var refused: [[String]] = []
         for words in changes.map({ [$0.name, $0.new ?? "default"] }) {

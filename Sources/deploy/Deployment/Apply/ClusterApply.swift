@@ -45,8 +45,9 @@ public struct ClusterApply {
     /// The cluster's configuration as it was observed before planning.
     public var cluster: ClusterConfiguration? { survey.observed.cluster }
 
-    /// Checks what the planner cannot: that the packages exist, that other nodes can take the replicas of leaving ones,
-    /// and that a restore is possible. Returns the result of the host checks, or nil if the plan puts nothing new on a host.
+    /// Checks what the planner cannot: that the packages exist, that the remaining nodes can take the replicas of
+    /// leaving nodes, and that a restore is possible. Throws if not. Returns the result of the host checks, or nil if
+    /// the plan puts nothing new on a host.
     public func check() throws(DeployError) -> CheckReport? {
         for step in plan.steps {
             guard case .host(let name, .install(let names, _)) = step.action else { continue }
@@ -65,8 +66,8 @@ public struct ClusterApply {
         }
     }
 
-    /// Runs the plan's steps. `adminPassword` is required if the plan creates a user. Returns false if the plan has
-    /// restored only a part of a backup.
+    /// Runs the plan's steps. `adminPassword` is required if the plan creates a user. Returns false if a restore has
+    /// left out part of the backup, and true otherwise.
     public func run(adminPassword: Bytes?) throws(DeployError) -> Bool {
         let onHosts = HostActions(
             topology: survey.topology, request: request, progress: fleet.progress)
@@ -111,7 +112,8 @@ public struct ClusterApply {
         return try survey.calls.facts()
     }
 
-    /// Returns the signing CA's fingerprint. It arrives over SSH, so a login can trust it.
+    /// Returns the fingerprint of the cluster's signing CA, or nil if there is none. It is read over SSH, so `kvctl
+    /// user login` can trust it.
     public func fingerprint() throws(DeployError) -> String? {
         try survey.calls.call("security status")["authorities"].elements
             .first { $0["phase"] == "signing" }?["fingerprint"].string

@@ -5,8 +5,8 @@ import DeployCore
 import KVBase
 import OperatorClient
 
-/// Adds members to a cluster and removes them. Long operations are polled, because a command that waited on a host
-/// would hold that host's lock after the operator has interrupted the run.
+/// Adds members to a cluster and removes them. It polls long operations, because a kvctl command that waited on a host
+/// would keep that host's deployment lock after the operator has interrupted the run.
 struct Membership {
     /// How long a failing call is repeated. It outlasts an election and the detection of a stopped daemon.
     private static let patience = Nanoseconds.seconds(30)
@@ -22,9 +22,10 @@ struct Membership {
         (self.calls, self.progress) = (calls, progress)
     }
 
-    /// Runs a kvctl command, retrying for up to `patience` until it succeeds or `isDone` accepts the failed reply.
-    /// A permanent error ends that at once. With `awaitsMembers` a refusal does not, because the controller refuses
-    /// such a command until it has noticed that a daemon has started, stopped or dropped its replicas.
+    /// Runs a kvctl command and returns its JSON output. Retries for up to `patience` until the command succeeds or
+    /// `isDone` accepts the failed reply, but throws a permanent error at once. With `awaitsMembers`, refusals are
+    /// retried too, because the controller refuses some commands until it has noticed that a daemon has started,
+    /// stopped or dropped its replicas.
     @discardableResult
     func call(
         _ command: String, _ arguments: [String] = [], flags: [String] = [], input: Bytes = [],
@@ -80,7 +81,8 @@ struct Membership {
         }
     }
 
-    /// Throws if the other nodes cannot take the replicas. With release 0.3, only the drain finds out.
+    /// Throws if a dry run shows that the other nodes cannot take the replicas of the nodes `names`. Release 0.3 has no
+    /// dry run, so there the problem shows only during the drain.
     func checkDecommission(_ names: [String]) throws(DeployError) {
         let reply = try calls.reply("node decommission", names, flags: ["--dry-run"])
         if reply.status == Self.refused { throw reply.error }
@@ -92,7 +94,7 @@ struct Membership {
         if try plan(decommissionOf: nodes.map(\.name))["durable"] == .bool(true) {
             return try runOperation(decommissioning: nodes.map(\.name))
         }
-        // The groups of a dead node lack redundancy already.
+        // Dead nodes go first, because their groups already lack redundancy.
         let ordered = nodes.filter { !$0.isLive } + nodes.filter(\.isLive)
         var decommission = LegacyDecommission(self)
         try decommission.run(ordered.map(\.name))
@@ -130,7 +132,8 @@ struct Membership {
         }
     }
 
-    /// Adds a node to the spare pool, after moving its replicas away, or takes it out of the pool.
+    /// With `isSpare`, moves the node's replicas away and adds it to the spare pool. Otherwise takes it out of the
+    /// pool.
     func changeSpare(_ name: String, to isSpare: Bool) throws(DeployError) {
         if isSpare {
             try checkDecommission([name])
@@ -151,7 +154,7 @@ struct Membership {
         try call("ops cancel", ["\(operation.id)"]) { $0.status == Self.refused }
     }
 
-    /// Waits for the operation to finish. Returns its last step, and the error to throw if that is not `done`.
+    /// Waits for the operation to finish. Returns its last step, and the error to throw unless that step is `done`.
     private func awaitEnd(ofOperation id: String) throws(DeployError) -> (
         step: String, error: DeployError
     ) {

@@ -21,7 +21,7 @@ struct OperatorSecrets: Sendable {
         secrets.first { $0.source == source }?.content ?? []
     }
 
-    /// Returns the content of an optional secret.
+    /// Returns the content that was read from `source`, or nil if `source` is nil or was not read.
     func content(of source: Topology.SecretSource?) -> Bytes? {
         source.map { self[$0] }.flatMap { $0.isEmpty ? nil : $0 }
     }

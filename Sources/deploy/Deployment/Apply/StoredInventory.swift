@@ -26,8 +26,9 @@ extension Inventory {
         return copies
     }
 
-    /// Returns when release 0.4 stored the current inventory, in milliseconds since 1970, or nil if it has a history.
-    /// The hosts report an age, so their clocks need not agree with the operator's. It errs on the early side.
+    /// Returns when the current inventory was stored, in milliseconds since 1970, if release 0.4 stored it. Returns nil
+    /// for later inventories, which have a `history`, or if no host can tell. The hosts report the file's age, so their
+    /// clocks need not agree with the operator's. The result errs on the early side.
     static func lastChange(of name: String, among copies: [String: Inventory], _ fleet: Fleet)
         -> Int64?
     {

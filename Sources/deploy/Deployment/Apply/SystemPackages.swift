@@ -10,8 +10,9 @@ struct SystemPackages {
     private static let isForeign: Script =
         #"is_foreign() { [ -e "$1" ] && [ -z "$(dpkg-query -S "$1" "/usr$1" "${1#/usr}" 2>/dev/null)" ]; }"#
 
-    /// Installs packages for their programs alone. Their units would take the ports of the cluster's instances, so a
-    /// preset keeps them disabled. Unlike a mask, it does not affect another installation's unit of the same name.
+    /// Installs distribution packages without enabling their systemd units, which would take the ports of the cluster's
+    /// own instances. A temporary systemd preset keeps the units disabled. Unlike a mask, it does not affect another
+    /// installation's unit of the same name.
     func install(_ names: [String]) throws(DeployError) {
         let packages = SystemPackage.all.filter { names.contains($0.name) }
         let preset = "/etc/systemd/system-preset/00-rangekeeper.preset"
@@ -23,8 +24,9 @@ struct SystemPackages {
         try session.require("remove \(preset)", "rm -f \(preset)")
     }
 
-    /// Fails if the package would replace another installation's program, or could not be configured beside it. If its
-    /// unit would replace or hide that installation's unit or init script, dpkg is told to store it under another name.
+    /// Protects a copy of the package's software that was installed without dpkg. Throws if the package would replace
+    /// that copy's programs, or if the package's user exists and is not a system user. If the package's unit would
+    /// replace or hide that copy's unit or init script, tells dpkg to store the unit under another name.
     private func protectOtherInstallation(from package: SystemPackage) throws(DeployError) {
         try session.require(
             "install \(package.name)",
@@ -47,11 +49,12 @@ struct SystemPackages {
             """)
     }
 
-    /// Removes the mask of the package's unit if release 0.4 made it. That left no record, so the times decide: it
-    /// masked after the host's first deployment, and before it installed the package and wrote the instance's unit.
+    /// Unmasks the package's systemd unit if release 0.4 masked it. That release left no record, so file times decide:
+    /// the mask must date from after the host's first deployment, and from before the package's installation and the
+    /// unit of the cluster's instance.
     ///
-    /// The mask kept Debian from recording the unit as disabled, so the package's next upgrade would enable it without
-    /// `update-state`.
+    /// The mask kept Debian from recording the unit as disabled, so this also runs `update-state`. Otherwise the
+    /// package's next upgrade would enable the unit.
     func removeOwnMask(of package: SystemPackage) throws(DeployError) {
         try session.require(
             "unmask \(package.unit)",

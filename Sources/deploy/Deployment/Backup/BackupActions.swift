@@ -9,9 +9,9 @@ struct BackupActions {
     private let request: ClusterApply.Request
     private let destination: BackupProbe
     private let established: Set<String>
-    /// What `checkSource` has found, which precedes the other steps of a restore.
+    /// The backup to restore, as `checkSource` found it before the other steps of the restore. Nil until then.
     private var lost: LostCluster?
-    /// False once a restore has left something out.
+    /// False once a restore has left out part of the backup.
     private(set) var isRestoreComplete = true
 
     init(_ survey: ApplySurvey, _ plan: ApplyPlan, _ fleet: Fleet, _ request: ClusterApply.Request)
@@ -23,7 +23,8 @@ struct BackupActions {
             credentials: request.secrets.content(of: survey.topology.backup?.credentials))
     }
 
-    /// Examines the destination before the plan has started a controller.
+    /// Finds out whose backup the destination holds and, if `writes` is true, tests whether the hosts can write to it.
+    /// It needs no running controller. Returns nil if the topology has no backup.
     func observeDestination(writes: Bool = true) -> BackupObservations? {
         let observed = survey.observed
         let inventory = Inventory(of: survey.topology.name, among: observed.inventories)
@@ -34,7 +35,8 @@ struct BackupActions {
         return seen
     }
 
-    /// Throws if the destination is unusable. `--skip-checks` never admits one that holds another cluster's backup.
+    /// Throws if the backup destination is unusable. With `--skip-checks`, throws only if the destination holds another
+    /// cluster's backup.
     func probe() throws(DeployError) {
         let skipsChecks = request.options.skipsChecks
         let findings = observeDestination(writes: !skipsChecks)?.findings ?? []

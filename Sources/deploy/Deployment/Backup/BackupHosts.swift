@@ -1,12 +1,13 @@
 import DeployCore
 import KVBase
 
-/// The reachable hosts whose daemons use a backup location, and what each of them can do there now.
+/// The reachable hosts of controllers and nodes, and whether each can currently read and write a backup location.
 struct BackupHosts: Sendable {
-    /// How many hosts try a read before it has failed. Each may wait for a timeout.
+    /// The most hosts on which a read is tried before it counts as failed. Each attempt may wait for a timeout.
     private static let readersMax = 3
 
-    /// A failed read. `host` is nil unless it was the service user of that host who failed.
+    /// A failed read of the backup location. `host` names the host whose service user failed to read, and is nil if the
+    /// read ran as root or on the operator's machine.
     struct ReadFailure: Error {
         var host: String?
         var error: DatabaseError
@@ -29,8 +30,9 @@ struct BackupHosts: Sendable {
         fallback = location.isDirectory ? nil : OperatorStores(credentials: credentials)
     }
 
-    /// Runs `body` with the stores of one host after another until it succeeds, or else with those of the operator's
-    /// machine if no host can read yet. Returns nil if nothing can.
+    /// Runs `body` against the backup location from up to `readersMax` hosts in turn, and returns the first success or
+    /// else the first failure. If no host can read yet, it runs from the operator's machine. Returns nil if that cannot
+    /// read either.
     func read<Value>(_ body: (any BackupStores) throws(DatabaseError) -> Value) -> Result<
         Value, ReadFailure
     >? {

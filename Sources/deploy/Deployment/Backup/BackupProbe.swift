@@ -6,7 +6,8 @@ import KVBase
 import ObjectStore
 
 struct BackupProbe: Sendable {
-    /// How many other hosts' objects each host reads. They follow it in a ring, so any division of the hosts shows.
+    /// The most test objects of other hosts that each host reads. Each host reads from its successors in a ring, which
+    /// reveals any set of hosts that does not share the destination with the rest.
     private static let peersMax = 4
     /// The end of a test object's name. The daemons ignore such files.
     private static let suffix = ".partial"
@@ -17,8 +18,9 @@ struct BackupProbe: Sendable {
     /// The contents of the topology file's S3 credentials, if it names any.
     let credentials: Bytes?
 
-    /// Finds out whose backup the destination holds. If `writes` is true and it is no other cluster's, each host
-    /// writes an object and reads those of others. Returns nil if the topology has no backup.
+    /// Finds out whose backup the destination holds. If `writes` is true and the destination holds no other cluster's
+    /// backup, each host also writes a test object and reads other hosts' objects. Returns nil if the topology has no
+    /// backup.
     func run(owner: BackupObservations.Owner, writes: Bool = true) -> BackupObservations? {
         guard let destination = topology.backup.map({ BackupLocation($0.destination) }) else {
             return nil
@@ -104,7 +106,7 @@ struct BackupProbe: Sendable {
         }
     }
 
-    /// Runs `body` for the hosts in parallel, and returns the messages of those that failed.
+    /// Runs `body` in parallel for each host and its store, and returns the error messages of the failed hosts by name.
     private func onEach(
         _ stores: [String: any ObjectStore],
         _ body: @escaping @Sendable (String, any ObjectStore) throws(DatabaseError) -> Void
@@ -120,7 +122,8 @@ struct BackupProbe: Sendable {
 }
 
 extension BackupObservations.Owner {
-    /// Determines the owner from the cluster's ID, if that is known, and from the facts of the hosts.
+    /// Determines whose backup the destination is expected to hold: the cluster `clusterID` if it is known, a new
+    /// cluster if `facts` show that no controller has ever run, and otherwise an unknown cluster.
     init(clusterID: String?, _ topology: Topology, _ facts: [String: HostFacts]) {
         let hasRun = topology.daemons(.controller).contains { host, daemon in
             guard let facts = facts[host.name] else { return true }

@@ -15,7 +15,8 @@ public protocol BackupReader: Sendable {
     func contents(of location: BackupLocation, in stores: any BackupStores) throws(DatabaseError)
         -> BackupContents?
 
-    /// Reads the backup of `cluster`, and throws unless the key and the root secret of `inputs` belong to it.
+    /// Reads from the backup of `cluster` what a restore needs to know. Throws unless the backup key and the CA root
+    /// secret in `inputs` belong to that backup.
     func lostCluster(
         _ cluster: String, at location: BackupLocation, in stores: any BackupStores,
         _ inputs: RestoreInputs
@@ -25,7 +26,8 @@ public protocol BackupReader: Sendable {
 /// What the operator supplies for `apply --restore-from`.
 public struct RestoreInputs: Sendable {
     public var source: BackupLocation
-    /// The contents of the S3 credentials file and the key file. For nil, those of the topology file are used.
+    /// The contents of the S3 credentials file. If `credentials` or `key` is nil, the secret that the topology file
+    /// names is used instead.
     public var credentials: Bytes?
     public var key: Bytes?
     /// The text of the lost cluster's CA root secret, or nil if the new cluster gets another CA or none.
@@ -42,7 +44,7 @@ public struct RestoreInputs: Sendable {
 public struct LostCluster: Sendable {
     public var id: String
     public var location: BackupLocation
-    /// An object of the data backup, with which hosts test their access.
+    /// The name of one object of the data backup, which each host reads to test its access.
     public var sample: String
     /// The text of the root secret that the new controllers need.
     public var rootSecret: Bytes?
@@ -55,7 +57,7 @@ public struct LostCluster: Sendable {
 }
 
 extension BackupReader {
-    /// Returns the backup at `location`, followed by those of the restored clusters below it.
+    /// Returns the backup at `location`, if any, followed by the backups that restored clusters keep in its subfolders.
     func allContents(of location: BackupLocation, in stores: any BackupStores) throws(DatabaseError)
         -> [BackupContents]
     {

@@ -10,8 +10,9 @@ struct FirstBackup {
     let calls: ClusterCalls
     let progress: HostProgress
 
-    /// `diagnose` is called after the first failure, because a failed backup does not say whether its cause will pass.
-    /// It throws if the destination is unusable.
+    /// Takes the data backup and then the metadata backup, retrying each for up to `patience`. A failed backup does not
+    /// say whether the cause is temporary, so `diagnose` is called after the first failure, and throws if the
+    /// destination is unusable.
     func run(diagnose: () throws(DeployError) -> Void) throws(DeployError) {
         var isDiagnosed = false
         var commands = ["data-backup now", "backup now"][...]
@@ -41,7 +42,8 @@ struct FirstBackup {
             && status.problem.isEmpty && status.nodes.allSatisfy(\.problem.isEmpty)
     }
 
-    /// Returns the outcome of the failed operation. Standard error has only its progress then.
+    /// Returns why a backup command failed, preferably from the operation's outcome in the JSON output, because
+    /// standard error then holds only progress messages.
     private static func cause(_ reply: ClusterCalls.Reply) -> String {
         [reply.json, reply.json["data"]].filter { $0["step"] != "done" }
             .compactMap { $0["outcome"].string ?? $0["error"].string }.first { !$0.isEmpty }

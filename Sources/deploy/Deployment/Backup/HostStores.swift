@@ -7,21 +7,22 @@ import ObjectStore
 public struct HostStores: BackupStores {
     /// The hidden kvctl command through which a host accesses S3.
     public static let command = "__store"
-    /// The beginning of a test object's name. Nothing else is written or deleted.
+    /// The prefix of test objects' names. `HostStores` writes and deletes no other objects.
     public static let probePrefix = "probe-"
 
-    /// What a host can do at a location at this point of an installation.
+    /// Whether a host can read and write a backup location at the current stage of the installation.
     struct Ability {
         /// The service user's UID, or nil before the packages are installed.
         var userID: String?
         var canRead: Bool
-        /// Whether a write would meet what the daemons meet. It would not in a directory that `apply` has yet to
-        /// create or to hand over to the service user.
+        /// Whether the host can test writes under the same conditions as its daemons. False until the packages are
+        /// installed, without S3 credentials, or for a directory that `apply` has yet to create or hand over to the
+        /// service user.
         var canWrite: Bool
     }
 
     let session: HostSession
-    /// The contents of the S3 credentials file, or nil for the one that is installed on the host.
+    /// The contents of the S3 credentials file, or nil to use the file installed on the host.
     private let credentials: Bytes?
     private let installedCredentials: [String]
 
@@ -50,7 +51,8 @@ public struct HostStores: BackupStores {
             userID: userID, canRead: location.isDirectory || canWrite, canWrite: canWrite)
     }
 
-    /// Runs a script with `ServiceUser.definitions`, after adding the credentials and `key` to its `secrets`.
+    /// Runs `script` on the host after `ServiceUser.definitions`. The shell array `secrets` then holds the kvctl flags
+    /// that pass the S3 credentials and `key`.
     func run(_ script: Script, key: Bytes? = nil) throws(DeployError) -> CommandResult {
         try session.run(
             """
@@ -62,7 +64,8 @@ public struct HostStores: BackupStores {
     }
 }
 
-/// One location. Directories need only the system's tools, so they can be read before anything is installed.
+/// One backup location, accessed from a host over SSH. A directory needs only the system's tools, so it can be read
+/// before any package is installed.
 private final class HostStore: ObjectStore {
     private let host: HostStores
     private let location: BackupLocation
@@ -123,8 +126,9 @@ private final class HostStore: ObjectStore {
         try perform("get", name, inDirectory: "head -c \(count) \"$0/$1\"", bytesMax: count)
     }
 
-    /// Runs `operation` for S3, or `script` for a directory, which finds the path in `$0` and `name` in `$1`.
-    /// An answer of the S3 server becomes `refused`, and any other failure `unavailable`.
+    /// Runs a store operation on the host and returns its output: kvctl's `operation` for S3, or for a directory
+    /// `script`, which gets the directory's path in `$0` and `name` in `$1`. Throws `refused` for an error response
+    /// from the S3 server, and `unavailable` for any other failure.
     private func perform(
         _ operation: String, _ name: String, inDirectory script: String,
         bytesMax: Int = CommandLoop.outputBytesMax

@@ -3,9 +3,10 @@ import Glibc
 import KVBase
 import ObjectStore
 
-/// Reads S3 from the operator's machine, for as long as no host has the programs to do so.
+/// Reads a backup in S3 from the operator's machine, while no host has kvctl installed to do so.
 struct OperatorStores: BackupStores {
-    /// The least capacity of a pipe, in bytes.
+    /// The size limit of the credentials, in bytes. It is the minimum capacity of a pipe, so writing them to one never
+    /// blocks.
     private static let credentialsBytesMax = 4_096
 
     private let keys: S3Keys

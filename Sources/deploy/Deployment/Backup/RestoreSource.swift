@@ -10,8 +10,9 @@ struct RestoreSource {
     let reader: any BackupReader
     let inputs: RestoreInputs
 
-    /// Checks the source, the key and the root secret before anything is installed. Returns without a verdict if only
-    /// the service user or the installed programs can read the backup.
+    /// Checks the backup, its key and the CA root secret before anything is installed, and throws if they are wrong. If
+    /// the backup cannot be read until the service user or the packages exist, it only reports that the check is
+    /// postponed.
     func checkEarly() throws(DeployError) {
         switch try find(from: hosts()) {
         case .success(let lost):
@@ -70,7 +71,7 @@ struct RestoreSource {
         case nil: return nil
         case .failure(let failure): return .failure(failure)
         case .success(let found):
-            // An interrupted run has begun the new cluster's own backup.
+            // Skip the new cluster's own backup, which an interrupted run may have begun.
             let own = topology.backup.map { BackupLocation($0.destination).path }
             let chosen = try BackupContents.choose(
                 among: found.filter { $0.location.path != own }, cluster: inputs.cluster,

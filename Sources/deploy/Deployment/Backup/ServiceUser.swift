@@ -4,8 +4,8 @@ import DeployCore
 import KVBase
 
 enum ServiceUser {
-    /// Sets `$uid`, and the array `as_service`, which is put before a command. Until the packages have created the
-    /// user, `$uid` is empty and commands run as root.
+    /// Shell definitions for running commands as the service user. They set `$uid`, and the array `as_service` to put
+    /// before a command. Until the packages have created the user, `$uid` is empty and commands run as root.
     ///
     /// `share FLAG [PATH...]` reads a secret from the next line of input, or else from the first existing path. It adds
     /// FLAG to the array `secrets`, with the name of a descriptor that only the script's children can read.
@@ -28,7 +28,8 @@ enum ServiceUser {
         }
         """
 
-    /// Returns the input for as many calls of `share` as there are secrets.
+    /// Returns the standard input for a script that calls the shell function `share` once per secret: one Base64 line
+    /// for each, which is empty for nil.
     static func input(_ secrets: [Bytes?]) -> Bytes {
         var input = Bytes()
         for secret in secrets {

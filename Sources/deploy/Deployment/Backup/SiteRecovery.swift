@@ -7,7 +7,8 @@ import KVBase
 struct SiteRecovery {
     private static let rotationTime = Nanoseconds.seconds(300)
     private static let formationTime = Nanoseconds.seconds(60)
-    /// A restore can be repeated for this long, so waiting for it any longer is of no use.
+    /// How long to wait for the restore to finish. A restore can be repeated only for this long, so waiting any longer
+    /// is of no use.
     private static let restoreTime = Nanoseconds.seconds(7 * 86_400)
     /// The exit code with which `kvctl backup restore` reports that it has restored only a part.
     private static let incomplete = 5
@@ -18,7 +19,8 @@ struct SiteRecovery {
     let inputs: RestoreInputs
     let lost: LostCluster
 
-    /// Gives the controllers the lost cluster's root secret. It never replaces another one, which they may be using.
+    /// Installs the lost cluster's CA root secret, if there is one, on the controllers' `hosts`. Throws if a host has a
+    /// different secret, which its controller may be using.
     func installRootSecret(on hosts: [String]) throws(DeployError) {
         guard let secret = lost.rootSecret else { return }
         let path = ApplyPlanner.rootSecretPath
@@ -35,8 +37,8 @@ struct SiteRecovery {
         }
     }
 
-    /// Rotates the CA as often as the lost cluster did. A CA's key depends only on the root secret and its number,
-    /// so this ends at the CA that clients trust.
+    /// Rotates the CA as many times as the lost cluster did. A CA's key depends only on the root secret and the CA's
+    /// number, so the last rotation yields the CA that clients already trust.
     func restoreAuthority() throws(DeployError) {
         try fleet.progress.wait(atMost: Self.rotationTime) { () throws(DeployError) in
             let authorities = try calls.view("security status", as: SecurityView.self).authorities
@@ -47,10 +49,11 @@ struct SiteRecovery {
         }
     }
 
-    /// Runs `kvctl backup restore` on a controller's host, and prints its report. Returns whether nothing is missing.
+    /// Runs `kvctl backup restore` on a controller's host, and prints its report. Returns true if the whole backup was
+    /// restored, and false if only a part.
     ///
-    /// It runs in the background, so that an interruption ends it and releases the host's lock. The restores of the
-    /// tables continue, and the next run waits for them.
+    /// The command runs in the background of the SSH session, so that an interruption ends it and releases the host's
+    /// deployment lock. The restores of the tables continue, and the next run waits for them.
     func restore() throws(DeployError) -> Bool {
         // If the groups do not form, the restore explains why.
         try? fleet.progress.wait(atMost: Self.formationTime) { () throws(DeployError) in

@@ -86,7 +86,8 @@ struct HostProbes {
         try session.require("stop the port test", CommandLoop.stopBackground)
     }
 
-    /// The endpoints that do not accept a connection, or where another host answers.
+    /// Connects from this host to each of the `endpoints`, and returns the endpoints that do not accept a connection or
+    /// at which the wrong host answers.
     func blocked(among endpoints: [Endpoint]) throws(DeployError) -> [Endpoint] {
         var blocked: [Endpoint] = []
         for start in stride(from: 0, to: endpoints.count, by: Self.connectionsAtOnce) {

@@ -19,8 +19,9 @@ public struct Preflight {
         run(topology, fleet, facts: [:]) { examineBackup(topology, fleet, reader, facts: $0) }
     }
 
-    /// `facts` avoids gathering them again, and must cover `HostQuery(topology, host)`. `examineBackup` gets the facts
-    /// of all hosts that responded.
+    /// Checks all hosts and the backup destination. `facts` has the hosts that were already inspected with
+    /// `HostQuery(topology, host)`, which are not inspected again. `examineBackup` gets the facts of all hosts that
+    /// responded.
     static func run(
         _ topology: Topology, _ fleet: Fleet, facts: [String: HostFacts],
         examineBackup: ([String: HostFacts]) -> BackupObservations?

@@ -22,8 +22,8 @@ public final class ClusterCalls: Sendable {
 
         public var error: DeployError { DeployError(.init(kvctlStatus: status), message) }
 
-        /// Whether the cluster produced this result. Any other may come from a broken kvctl, a missing certificate or a
-        /// partitioned host.
+        /// Whether the cluster itself produced this reply. Otherwise it may come from a broken kvctl, a missing
+        /// certificate or a partitioned host.
         fileprivate var isFromCluster: Bool {
             status == 0 || status == 7 || !text.isEmpty && status <= 5
         }
@@ -31,7 +31,8 @@ public final class ClusterCalls: Sendable {
 
     private let fleet: Fleet
     private let addresses: String
-    /// The controllers' hosts, beginning with the one that responded last.
+    /// The controllers' hosts in the order in which to try them, beginning with the host that most recently got an
+    /// answer from the cluster.
     private let hosts: Mutex<[Topology.Host]>
 
     /// `formerControllers` are the RPC addresses of controllers that are still members, but no longer in the topology.
@@ -102,8 +103,8 @@ public final class ClusterCalls: Sendable {
         }
     }
 
-    /// Returns the script that runs kvctl with the controller's certificate, which exists only if the cluster requires
-    /// authentication.
+    /// Returns the script that runs kvctl with the arguments `words`. It authenticates with the certificate of the
+    /// host's controller if there is one, which is only the case if the cluster requires authentication.
     private func script(_ words: [String], on host: Topology.Host) -> Script {
         """
         unset "${!KVCTL_@}"

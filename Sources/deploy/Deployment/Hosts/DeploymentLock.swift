@@ -10,7 +10,7 @@ struct DeploymentLock: Sendable {
     private enum Outcome: Int {
         case acquired = 0
         case held = 10
-        /// The holder's kvctl has gone, and its last script is still running.
+        /// The kvctl that holds the lock has disconnected, but its last script is still running on the host.
         case abandoned = 11
     }
 
@@ -32,8 +32,9 @@ struct DeploymentLock: Sendable {
         self.progress = progress
     }
 
-    /// Locks each host. `sessions` must be sorted, so that one of two simultaneous commands wins. A host whose
-    /// connection is lost is skipped, because no script can run there any more.
+    /// Takes the deployment lock on each host, and throws if another command holds it. `sessions` must be sorted, so
+    /// that one of two simultaneous commands wins. A host whose connection is lost is skipped, because no script can
+    /// run there any more.
     func acquire(on sessions: [HostSession]) throws(DeployError) {
         for session in sessions {
             do {
@@ -64,8 +65,9 @@ struct DeploymentLock: Sendable {
         }
     }
 
-    /// The script that tries to lock one host. It waits briefly, because a host learns of a killed kvctl with a delay.
-    /// A run that finds its own ID has two entries for this machine, which the checks report.
+    /// The script that tries to lock one host, and exits with an `Outcome`. It waits briefly, because a host learns of
+    /// a killed kvctl with a delay. It also succeeds if this run holds the lock already, which means that the topology
+    /// lists the machine twice; the host checks report that.
     private var attempt: Script {
         """
         if ! flock -w 3 9; then

@@ -20,7 +20,8 @@ public final class Fleet: Sendable {
     private let sessions = Sessions()
     private let connector: Mutex<SSHConnector>
     private let heldLock = Mutex<DeploymentLock?>(nil)
-    /// The controller hosts, a majority of which must stay locked. Empty until `lock` is called.
+    /// The names of the controllers' hosts, a majority of which must keep the deployment lock. Empty until `lock` is
+    /// called.
     private let lockVoters = Mutex<[String]>([])
     private let heartbeats: Ticker
 
@@ -67,8 +68,8 @@ public final class Fleet: Sendable {
         try heldLock.withLock { $0 }?.acquire(on: sessions.open.filter { !known.contains($0.name) })
     }
 
-    /// Returns the host's session, or a new one if it was lost, as in a reboot. The new one is locked before anything
-    /// can use it. Meanwhile the locks on the other hosts keep other commands out.
+    /// Returns the host's session, or opens a new one if it was lost, as in a reboot. If the deployment lock is held,
+    /// the new session takes it before it is used. Until then, the locks on the other hosts keep other commands out.
     func reconnect(_ target: SSHTarget) throws(DeployError) -> HostSession {
         if let open = sessions.open.first(where: { $0.name == target.name }) { return open }
         let attempt = Sessions()
@@ -88,7 +89,8 @@ public final class Fleet: Sendable {
         return session
     }
 
-    /// Locks every reachable host until `close`. `command`, such as `apply`, is shown to other operators.
+    /// Takes the deployment lock on every reachable host until `close`, and throws unless that includes a majority of
+    /// the hosts in `controllers`. `command`, such as `apply`, is shown to other operators.
     public func lock(command: String, controllers: [String]) throws(DeployError) {
         try lockReachableHosts(command: command)
         lockVoters.withLock { $0 = controllers }
@@ -102,7 +104,7 @@ public final class Fleet: Sendable {
         heldLock.withLock { $0 = lock }
     }
 
-    /// Runs `body` for the hosts in parallel.
+    /// Runs `body` for the hosts in parallel, and returns each host's result or error by name.
     public func map<Value: Sendable>(
         _ names: [String], _ body: @escaping @Sendable (HostSession) throws(DeployError) -> Value
     ) -> [String: Result<Value, DeployError>] {

@@ -11,16 +11,18 @@ public struct HostDiagnostics: Sendable {
         public var content: Result<String, DeployError>
     }
 
-    /// The name of the file with a host's facts. Unlike the journals, it cannot contain keys.
+    /// The name of the bundle's file that describes a host's system. Unlike the journals, it cannot contain database
+    /// keys, so it needs no redaction.
     public static let factsFile = "system.txt"
 
     private static let journalLinesMax = 10_000
     private static let scriptTime = Nanoseconds.seconds(20)
 
-    /// The size limit of one file. Those of a large cluster are smaller, so that they stay within `totalBytesMax`.
+    /// The size limit of one file. In a large cluster the limit is lower, so that all files together stay within
+    /// `totalBytesMax`.
     var fileBytesMax = 1 << 20
     var totalBytesMax = 128 << 20
-    /// No script starts after this time.
+    /// How long after the start of `collect` a script may still be started on a host.
     var timeMax = Nanoseconds.seconds(180)
     var credentials = HostPaths.credentials
 
@@ -65,7 +67,8 @@ public struct HostDiagnostics: Sendable {
             }
     }
 
-    /// Returns the end of the script's output. Secrets are masked on the host, so that they never leave it.
+    /// Runs the script and returns the last `bytesMax` bytes of its output. Throws if `deadline` has passed. Secrets
+    /// are masked on the host, so that they never leave it.
     private func read(
         _ script: Script, on session: HostSession, bytesMax: Int, by deadline: Instant
     )
@@ -80,9 +83,9 @@ public struct HostDiagnostics: Sendable {
         return String(decoding: result.output, as: UTF8.self)
     }
 
-    /// Defines the filter `mask`. The daemons log no secrets, but systemd and other programs may quote one in an error.
-    /// It hides the lines of the cluster's credentials and their `NAME = VALUE` values, from 8 characters on, and the
-    /// parts of URLs that can hold a password or a token.
+    /// Defines the shell filter `mask`, which hides secrets in its input: each line of the cluster's credential files
+    /// and each value of a `NAME = VALUE` line, if at least 8 characters long, and the parts of URLs that can hold a
+    /// password or a token. The daemons log no secrets, but systemd and other programs may quote one in an error.
     private var masking: Script {
         #"""
         sources=()

@@ -10,8 +10,9 @@ extension HostSession {
     private static let uploadChunkBytes = 2 << 20
     private static let uploadBytesMax = 1 << 30
 
-    /// Defines `replace PATH MODE [OWNER [CHECK]]`, which stores its input atomically and durably. The temporary
-    /// name is fixed, so a repeated run reuses a leftover, and hidden, so no `*.conf` matches it.
+    /// Defines the shell function `replace PATH MODE [OWNER [CHECK]]`, which writes its input to PATH atomically and
+    /// durably. The temporary file has a fixed name, so that a repeated run replaces a leftover, and is hidden, so that
+    /// no `*.conf` pattern matches it.
     private static let definitions: Script = """
         [ -d "$RK_STATE" ] || install -d -m 700 "$RK_STATE"
         replace() {
@@ -32,8 +33,9 @@ extension HostSession {
     public static func digest(_ content: Bytes) -> String { HexText.encode(SHA256.digest(content)) }
 
     /// Atomically writes a file on the host, creating missing parent directories, and records its digest to detect
-    /// later edits. Both digests are on record during the replacement, so a crash never makes the file look edited. The
-    /// script `validate` finds the new content at `$new`, and keeps the old file by failing.
+    /// later edits. The old and new digests are both on record during the replacement, so a crash never makes the file
+    /// look edited. The script `validate` finds the new content at `$new`; if it fails, the old file stays and this
+    /// throws.
     public func writeFile(
         _ path: String, _ content: Bytes, mode: Int = 0o644, owner: String = "root:root",
         validate: Script = "true"

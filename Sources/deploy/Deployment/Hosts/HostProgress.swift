@@ -3,9 +3,9 @@ import KVBase
 import Synchronization
 import Threads
 
-/// Displays the progress of steps on hosts. A terminal gets one live line per running step, below the finished ones. A
-/// log gets a line when a step ends, and periodically during a slow one. Nothing is live between steps, so callers may
-/// print and prompt then.
+/// Displays the progress of steps on hosts. A terminal gets one continually redrawn line per running step, below the
+/// finished steps. A log gets a line when a step ends, and periodically during a slow step. Nothing is redrawn while no
+/// step runs, so callers may print and prompt then.
 public final class HostProgress: Sendable {
     /// Prints `finished` permanently, and replaces the previous live lines with `live`.
     public typealias Output = @Sendable (_ finished: [String], _ live: [String]) -> Void

@@ -27,8 +27,8 @@ extension SystemFacts {
 extension HostSession {
     fileprivate static let bootIDPath = "/proc/sys/kernel/random/boot_id"
 
-    /// Runs `systemctl` and waits for its job. An error quotes what the units logged meanwhile. The default timeout
-    /// allows for a node that replays a long log.
+    /// Runs `systemctl`, waits for its job, and clears the units' `PendingAction` markers that the action fulfills. An
+    /// error quotes what the units logged meanwhile. The default timeout allows for a node that replays a long log.
     public func systemctl(
         _ action: UnitAction, _ units: [String], timeout: Nanoseconds = .seconds(600)
     ) throws(DeployError) {
@@ -36,7 +36,7 @@ extension HostSession {
         func clear(_ pending: [PendingAction], _ unit: String) -> Script {
             Script(lines: pending.map { "rm -f \"$RK_STATE\"/state/\($0.stateKey(unit))" })
         }
-        // Starting a unit that is running applies nothing.
+        // Starting a unit that is already running applies no new settings, so its pending actions stay.
         let before = (action == .start ? units : []).map { unit -> Script in
             "[[ $(systemctl show -P SubState -- \(unit)) != @(dead|failed|auto-restart) ]] || { \(clear(PendingAction.allCases, unit)); }"
         }
@@ -62,7 +62,8 @@ extension HostSession {
             """, timeout: timeout)
     }
 
-    /// Asks the host to reboot. It may close the connection before it answers, so only its boot ID shows success.
+    /// Asks the host to reboot. A lost connection is not an error, because the host may close it before answering. Only
+    /// a new boot ID shows that the reboot has happened.
     func reboot() throws(DeployError) {
         do throws(DeployError) {
             try require("reboot", "systemctl --no-ask-password --no-block reboot")

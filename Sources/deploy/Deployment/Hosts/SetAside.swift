@@ -1,8 +1,8 @@
 import DeployCore
 
 extension HostSession {
-    /// Renames a directory to `PATH.removed-TIME`, which keeps it on its file system. A symbolic link is refused, because
-    /// its successor would be created on another disk.
+    /// Renames a directory, if it exists, to `PATH.removed-TIME`, which keeps it on its file system. Throws for a
+    /// symbolic link, because the directory created in its place would be on another disk.
     func setAside(directory path: String) throws(DeployError) {
         let name = "/" + path.split(separator: "/").joined(separator: "/")
         try require(

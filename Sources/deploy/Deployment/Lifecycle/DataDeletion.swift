@@ -75,7 +75,8 @@ extension HostSession {
         return facts
     }
 
-    /// Deletes the directory's own entries, and returns the names of the others. The directory itself stays.
+    /// Deletes the files and subdirectories that match `directory.entries`, and returns the names of the entries that
+    /// remain. The directory itself stays.
     func deleteData(in directory: DataDirectory) throws(DeployError) -> [String] {
         try require(
             "delete the data in \(directory.path)",

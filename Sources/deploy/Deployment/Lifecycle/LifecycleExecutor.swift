@@ -10,9 +10,9 @@ public struct LifecycleExecutor {
     /// How long a failing backup is retried.
     private static let backupPatience = Nanoseconds.seconds(30)
 
-    /// What went wrong without ending the run.
+    /// Messages about failures that did not end the run, such as a failed optional backup.
     public private(set) var warnings: [String] = []
-    /// What `destroy` has found in data directories and left there.
+    /// One line per data directory, listing the entries that `destroy` left there because they are not the service's.
     public private(set) var kept: [String] = []
 
     private let topology: Topology
@@ -108,7 +108,8 @@ public struct LifecycleExecutor {
         }
     }
 
-    /// Runs `body` in parallel on the hosts that the step describes, and returns the results in their order.
+    /// Runs `body` in parallel on each host that `step.descriptions` names, showing its progress, and returns the
+    /// results in the order of the hosts.
     @discardableResult
     private func onHosts<Value: Sendable>(
         of step: LifecycleStep, title: String? = nil,
@@ -162,7 +163,8 @@ public struct LifecycleExecutor {
         }
     }
 
-    /// Returns the value to restore.
+    /// Turns the `repair` setting off, after storing on `hosts` the value that it had before the pause. Returns that
+    /// value.
     private func pauseRepair(recordOn hosts: [String]) throws(DeployError) -> String {
         let current = try repairMode()
         let previous = previousRepair ?? current
@@ -173,14 +175,15 @@ public struct LifecycleExecutor {
         return previous
     }
 
-    /// A mode that an operator has set meanwhile stays.
+    /// Restores the `repair` setting to its value before the pause, unless an operator has changed it from `off`
+    /// meanwhile.
     private func resumeRepair() throws(DeployError) {
         if let previousRepair, previousRepair != "off", try repairMode() == "off" {
             try setRepair(previousRepair)
         }
     }
 
-    /// Waits for an active controller, and returns the setting's explicit value, or `default`.
+    /// Waits for an active controller, and returns the value of the `repair` setting, or `default` if it is not set.
     private func repairMode() throws(DeployError) -> String {
         var mode = "default"
         try fleet.progress.wait(atMost: request.timeout) { () throws(DeployError) in

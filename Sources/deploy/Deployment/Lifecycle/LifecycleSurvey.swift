@@ -8,7 +8,7 @@ public struct LifecycleSurvey {
     let fleet: Fleet
     private(set) var hosts: [String: HostFacts] = [:]
     private(set) var calls: ClusterCalls
-    /// Why hosts could not be reached or inspected.
+    /// The error of each host that could not be reached or inspected, by host name.
     public private(set) var failures: [String: DeployError] = [:]
 
     public init(_ topology: Topology, _ fleet: Fleet) {
@@ -17,7 +17,8 @@ public struct LifecycleSurvey {
         inspect()
     }
 
-    /// A warning if the cluster has hosts that the file lacks. Only `destroy` includes them.
+    /// A warning if the cluster has hosts that the topology file lacks, or nil. All commands except `destroy` leave
+    /// such hosts out.
     public var omissions: String? { Inventory.omissions(from: topology, hosts) }
 
     public func overview(hosts names: [String]) -> ClusterOverview {
@@ -46,8 +47,9 @@ public struct LifecycleSurvey {
         return try StartPlanner.plan(hosts: names, observe(), omitsMembers: omissions != nil)
     }
 
-    /// Also connects to the recorded hosts that the file lacks, and to the request's hosts. One that neither the file nor
-    /// the inventory knows is taken as an SSH destination.
+    /// Plans `kvctl cluster destroy`. First connects to the hosts that the inventory lists but the topology file lacks,
+    /// and to the request's hosts. A requested name that is in neither the file nor the inventory is used as an SSH
+    /// destination.
     public mutating func planDestroy(_ request: DestroyPlanner.Request) throws(DeployError)
         -> LifecyclePlan
     {

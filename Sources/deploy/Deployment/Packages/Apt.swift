@@ -5,7 +5,8 @@ import KVBase
 import Threads
 
 struct Apt {
-    /// The exit status of a script that found one of apt's locks taken (`EX_TEMPFAIL`). It prints the holder.
+    /// The exit status (`EX_TEMPFAIL`) of a script that found one of apt's locks taken. The script's output then names
+    /// the process that holds the lock.
     private static let locked = 75
     private static let timeout = Nanoseconds.seconds(1_800)
 
@@ -21,11 +22,12 @@ struct Apt {
         }
         """#
 
-    /// `apt_install` completes an interrupted dpkg run first. needrestart must not restart daemons.
+    /// The shell functions that scripts passed to `run` may use. `apt_install` first completes an interrupted dpkg run.
+    /// needrestart is suspended, so that it restarts no daemons.
     ///
-    /// `with_current_lists` refreshes the package lists only if its command fails, and repeats it less quietly, so that
-    /// apt names missing dependencies. A failed refresh is an error only if the command fails again, because one broken
-    /// source need not affect these packages.
+    /// `with_current_lists` refreshes the package lists only if its command fails, and then repeats the command less
+    /// quietly, so that apt names missing dependencies. A failed refresh is an error only if the command fails again,
+    /// because one broken source need not affect these packages.
     private static let definitions: Script = #"""
         export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 APT_LISTCHANGES_FRONTEND=none
         apt() {
@@ -80,7 +82,8 @@ struct Apt {
         }
     }
 
-    /// Polls from here, so that no script is left waiting on the host if kvctl is interrupted.
+    /// Waits until apt's locks on the host are free, and throws `timeout` at `deadline`. It polls from the operator's
+    /// machine, so that no script is left waiting on the host if kvctl is interrupted.
     private func wait(for holder: String, until deadline: Instant) throws(DeployError) {
         try session.progress.step(session.name, "waiting for \(holder) to release apt's lock") {
             () throws(DeployError) in

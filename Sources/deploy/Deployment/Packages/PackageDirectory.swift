@@ -3,14 +3,15 @@ import Glibc
 import KVBase
 
 /// A local directory with one version's packages, named `NAME_VERSION_ARCHITECTURE.deb`. A subdirectory such as
-/// `debian-13` has the files for that distribution, and the top level those for all others. Only the names are parsed
-/// here, which needs no dpkg; the hosts check them against the contents.
+/// `debian-13` has the files for that distribution, and the top level has the files for all other distributions. Only
+/// the file names are parsed here, which needs no dpkg; the hosts check the names against the contents.
 struct PackageDirectory: Sendable {
     private struct File {
         var path, name, version, architecture: String
     }
 
-    /// Subdirectories with other names are ignored, since they may hold other versions.
+    /// The distributions that may have a subdirectory, such as `debian-13`. Other subdirectories are ignored, since
+    /// they may hold other versions.
     private static let distributions = ["debian", "ubuntu"]
 
     let build: PackageBuild
@@ -79,7 +80,8 @@ struct PackageDirectory: Sendable {
         }
     }
 
-    /// Returns the digest of the files' contents, or nil without files. Moving them into a subdirectory keeps it.
+    /// Returns a digest of the package files' contents, or nil if there are no files. It does not depend on their
+    /// directory. Throws if a file is not a Debian package.
     private static func digest(of files: [File]) throws(DeployError) -> String? {
         var digests = ""
         for file in files {

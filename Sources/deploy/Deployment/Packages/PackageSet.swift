@@ -29,7 +29,8 @@ public struct PackageSet: Sendable {
         for name in names { _ = try directory?.file(name, for: system) }
     }
 
-    /// Returns whether the system gets files that are not marked as built for its distribution.
+    /// Returns whether the packages come from a local directory that has no subdirectory for the system's distribution,
+    /// so that the system gets the top-level files.
     func usesCommonFiles(on system: SystemFacts) -> Bool {
         directory?.hasSubdirectory(for: system) == false
     }

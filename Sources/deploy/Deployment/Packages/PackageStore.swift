@@ -2,8 +2,8 @@
 
 import DeployCore
 
-/// The package files kept on a host for rollbacks. Those from apt are kept too, since a repository
-/// may drop old versions. Given a build with variants, each method uses the one for this host.
+/// The package files kept on a host for rollbacks. Files downloaded from apt are kept too, since a repository may drop
+/// old versions. Given a build with variants, each method uses the variant for this host.
 public struct PackageStore {
     private static let root = HostPaths.deployment + "/packages"
 
@@ -12,7 +12,8 @@ public struct PackageStore {
 
     public init(_ session: HostSession) { (self.session, apt) = (session, Apt(session: session)) }
 
-    /// `build` must be a host's variant.
+    /// Returns the path at which a host keeps the package `name`. `build` must be that host's variant
+    /// (`PackageBuild.variant(for:)`).
     static func path(_ name: String, of build: PackageBuild) -> String {
         "\(root)/\(build.id)/\(name).deb"
     }
@@ -24,8 +25,8 @@ public struct PackageStore {
             "install \(names.joined(separator: ", "))", "SYSTEMD_OFFLINE=1 apt_install -- \(names)")
     }
 
-    /// Gets the files that the host lacks from apt. Those that apt supplied for a previous distribution are replaced,
-    /// unless it no longer offers this version.
+    /// Downloads from apt the package files that the host does not have yet. Files downloaded before the host's
+    /// distribution changed are replaced too, unless apt no longer offers this version.
     func downloadMissing(_ names: [String], of build: PackageBuild) throws(DeployError) {
         try apt.run(
             "get version \(build.version) from apt",

@@ -76,7 +76,8 @@ public struct PackageChange: Sendable {
         if let rollbackPoint, !plan.installs.isEmpty { try keep(rollbackPoint, topology, fleet) }
     }
 
-    /// Ends the hold on finalization that a rollback has set. Call it once all daemons run the requested version.
+    /// Lets the cluster finalize its format version again, by resetting `upgrade.hold` if a rollback has set it. Call
+    /// it once all daemons run the requested version.
     public static func releaseHold(
         _ hosts: [String: HostFacts], _ fleet: Fleet, _ calls: ClusterCalls
     ) throws(DeployError) {
@@ -105,8 +106,9 @@ public struct PackageChange: Sendable {
         )
     }
 
-    /// Records the rollback point on each host and keeps its package files. Hosts that were installed by hand have no
-    /// such files, unless apt still offers them.
+    /// Stores the rollback point on each host, and deletes the kept package files of all builds except the rollback
+    /// point and the target. Downloads missing files of the rollback point from apt, and warns where that fails, as it
+    /// may on hosts that were installed by hand.
     private func keep(_ point: RollbackPoint, _ topology: Topology, _ fleet: Fleet)
         throws(DeployError)
     {

@@ -34,7 +34,8 @@ public struct RolloutExecutor: Sendable {
         }
     }
 
-    /// Calls `plan` with the cluster's facts, and for a while again if it finds the cluster too unhealthy.
+    /// Calls `plan` with the cluster's facts, or with nil if they cannot be read, and returns its result. While `plan`
+    /// throws `unhealthy`, retries for up to `admissionTime`, and then throws `refused`.
     func admit<Plan>(_ plan: (ClusterFacts?) throws(DeployError) -> Plan) throws(DeployError)
         -> Plan
     {

@@ -11,7 +11,8 @@ extension HostSession {
         try require("validate the settings of \(daemon.name)", "root=; \(Self.check(daemon))")
     }
 
-    /// Validates `settings` and `credentials` (by name) that are not installed yet.
+    /// Has the daemon's program validate the text of a settings file and credential files (by name) before they are
+    /// installed. Throws if it rejects them.
     func checkSettings(_ settings: String, credentials: [String: Bytes], of daemon: Topology.Daemon)
         throws(DeployError)
     {
@@ -29,8 +30,9 @@ extension HostSession {
             input: input)
     }
 
-    /// Validates the installed settings with the program in a stored package. That program may be unable to run before
-    /// it is installed, so only a rejection of the settings is an error.
+    /// Validates the daemon's installed settings with the program of `build`, unpacked from the package file kept on
+    /// the host. That program may be unable to run before it is installed, so this throws only if it rejects the
+    /// settings.
     func checkSettings(of daemon: Topology.Daemon, against build: PackageBuild) throws(DeployError)
     {
         let result = try run(

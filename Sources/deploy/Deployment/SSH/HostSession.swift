@@ -35,7 +35,7 @@ public final class HostSession: Sendable {
     private static let transferTime = Nanoseconds.seconds(90)
 
     public let name: String
-    /// Shows the waits that arise in the middle of a step.
+    /// The progress display, for waits that arise in the middle of a step, such as for apt's lock.
     let progress: HostProgress
     private let process: Mutex<SSHProcess>
     private let loss = Mutex<DeployError?>(nil)
@@ -48,7 +48,7 @@ public final class HostSession: Sendable {
 
     public var isConnected: Bool { failure == nil }
 
-    /// Why the session has ended.
+    /// Why the session has ended, or nil while it is connected.
     var failure: DeployError? { loss.withLock { $0 } }
 
     /// Runs a script on the host, and returns its exit status and output; a nonzero status does not throw. After

@@ -20,16 +20,18 @@ struct SSHConnector: Sendable {
     private enum Attempt {
         case finished(Result<HostSession, DeployError>)
         case needsPassword(SSHLogin)
-        /// The login failed in a way that a prompt might prevent, and that a jump host might hold against this machine.
+        /// The login failed before its timeout, so it may have been refused. Allowing prompts might make it succeed,
+        /// and a jump host may count it as a failed login from this machine.
         case rejected(SSHLogin.Failure)
     }
 
-    /// A host whose login continues with prompts.
+    /// A host whose login is postponed until prompts can be shown, one host at a time.
     private struct Postponed {
         var target: SSHTarget
-        /// The position of its route.
+        /// The index of the host's `SSHRoute` among the routes of this `connect` call.
         var route: Int
-        /// Its login, if only the sudo password is missing.
+        /// The host's open SSH login if only the sudo password is missing, or nil if the login must be repeated with
+        /// prompts.
         var login: SSHLogin?
     }
 
@@ -80,7 +82,8 @@ struct SSHConnector: Sendable {
                     routes[route].open()
                     postponed.append(Postponed(target: target, route: route, login: login))
                 case .rejected where options.mayPrompt:
-                    // With prompts allowed, the others cause no failed login, and ask only if they must.
+                    // Postpone the route's other hosts too: with prompts allowed, they cause no failed login, and ask
+                    // only if they must.
                     postponed += ([target] + routes[route].takeAll()).map {
                         Postponed(target: $0, route: route)
                     }

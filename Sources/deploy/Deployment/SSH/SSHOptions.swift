@@ -34,8 +34,8 @@ public struct SSHOptions: Sendable {
     var program = "ssh"
     var runtimeDirectory = "/run"
     var stateDirectory = HostPaths.deployment
-    /// A host ends a session that has been silent for this long, which releases the lock of an operator
-    /// whose network has failed.
+    /// How many seconds a session may be silent before the host ends it. That releases the deployment lock of an
+    /// operator whose network has failed.
     var idleSeconds = 90
 
     public init() {}

@@ -3,7 +3,7 @@ import Glibc
 import KVBase
 import Threads
 
-/// A running `ssh` process, for one thread at a time. The program must ignore SIGPIPE.
+/// A running `ssh` process, to be used by one thread at a time. The calling program must ignore SIGPIPE.
 final class SSHProcess: @unchecked Sendable {
     enum Interruption: Error {
         case closed
@@ -22,7 +22,7 @@ final class SSHProcess: @unchecked Sendable {
     private var areErrorsOpen = true
     private var buffer = Bytes(repeating: 0, count: 65_536)
     private var isClosed = false
-    /// What `takeDiagnostics` has returned last.
+    /// The text that the latest call of `takeDiagnostics` returned.
     private(set) var lastDiagnostics = ""
 
     init(_ words: [String], prompts: Bool) throws(DatabaseError) {
@@ -33,7 +33,7 @@ final class SSHProcess: @unchecked Sendable {
 
     deinit { close(waiting: .zero) }
 
-    /// The last lines of standard error since the previous call.
+    /// Returns the last three lines that ssh has written to standard error since the previous call, joined by spaces.
     @discardableResult
     func takeDiagnostics() -> String {
         if !isClosed { readErrors() }
@@ -66,7 +66,7 @@ final class SSHProcess: @unchecked Sendable {
         return Bytes(received[..<count])
     }
 
-    /// Ends the input, and stops ssh unless it exits within `grace`.
+    /// Closes ssh's standard input, and kills ssh unless it exits within `grace`.
     func close(waiting grace: Nanoseconds) {
         guard !isClosed else { return }
         isClosed = true

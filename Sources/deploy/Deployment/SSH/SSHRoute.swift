@@ -29,8 +29,9 @@ struct SSHRoute {
         return routes
     }
 
-    /// Returns whether ssh's standard error shows that a jump host refused the login, and not the host behind it. The
-    /// exit status is 255 in both cases, but only in the first does the connection close before the host's greeting.
+    /// Returns whether ssh's standard error shows that a jump host refused the login, rather than the host behind it.
+    /// The exit status is 255 in both cases, but only a jump host's refusal closes the connection before the target's
+    /// SSH greeting.
     static func isRefusedByJumpHost(_ diagnostics: String) -> Bool {
         let refusals = [
             "Permission denied (", "Host key verification failed",
@@ -42,7 +43,7 @@ struct SSHRoute {
 
     mutating func open() { isOpen = true }
 
-    /// Removes and returns the hosts to try next.
+    /// Removes and returns the hosts to try next: a single host until `open` has been called, and then all that remain.
     mutating func takeNext() -> [SSHTarget] {
         isOpen ? takeAll() : untried.popFirst().map { [$0] } ?? []
     }

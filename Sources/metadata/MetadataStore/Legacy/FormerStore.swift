@@ -1,12 +1,13 @@
-// The form that the metadata had while one process kept it. It is read once, and becomes the first replica of a
-// group.
+// The legacy metadata format, from when a single process stored the metadata. It is read once, and becomes the first
+// replica of a Raft group.
 //
-// In the directory: `snapshot-S` and `log-S`, where S is the sequence (16 hexadecimal digits) of the last
-// mutation that the snapshot holds, and above which the log starts.
+// The directory has `snapshot-S` and `log-S`, where S (16 hexadecimal digits) is the sequence number of the last
+// mutation in the snapshot, after which the log starts.
 //
-// Snapshot, little-endian: magic 8, sequence 8, state, CRC32C of all before 4. Record of a log: body length 4,
-// sequence 8, CRC32C of the body 4, CRC32C of the 16 bytes before 4, marker 0x5A 1, body, marker 0xA5 1. The
-// markers are never zero, so that space which no write reached (it reads as zero) is told from rot.
+// Sizes are in bytes, and numbers are little-endian. A snapshot has a magic (8), the sequence number (8), the state,
+// and a CRC32C of all these (4). A log record has the body length (4), the sequence number (8), a CRC32C of the body
+// (4), a CRC32C of the preceding 16 bytes (4), the marker 0x5A, the body, and the marker 0xA5. The markers are not
+// zero, so that unwritten space, which reads as zeros, can be told from corruption.
 
 import Checksum
 import Glibc
@@ -18,7 +19,7 @@ struct FormerStore {
     private static let snapshotMagic: UInt64 = 0x3130_5041_4E53_4B52  // "RKSNAP01"
     private static let headerByteCount = 21
 
-    /// The recovered state, whose leases restart at `now`.
+    /// The recovered metadata. Its leases have their full TTL from the time of the recovery.
     private(set) var state = RevisionedState()
     /// The sequence number of the last mutation in `state`.
     private var sequence: UInt64 = 0
@@ -109,11 +110,12 @@ struct FormerStore {
 }
 
 extension MetadataRaftFiles {
-    /// Turns the directory `older` into the first replica of a group: its state becomes the first image. Nothing
-    /// happens when it holds no store.
+    /// Converts the legacy single-process store in the directory `older` into the first replica of a new metadata group
+    /// in this directory. Returns the replica's identity, which may exist already, or nil if there is neither a replica
+    /// nor a legacy store. `cluster` derives the cluster ID from the old state.
     ///
-    /// `older` is renamed to `older.converted` only once the new format is durable, identity last,
-    /// so a crash leaves one of the two intact. Returns the identity if there is one.
+    /// `older` is renamed to `older.converted` only once the new replica is durable, with its identity written last, so
+    /// a crash leaves one of the two intact.
     public func convert(
         older: String, name: String, address: String, now: Instant,
         cluster: (RevisionedState) throws(DatabaseError) -> UInt64
