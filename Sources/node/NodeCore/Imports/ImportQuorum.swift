@@ -10,7 +10,7 @@ struct ImportQuorum: Sendable {
     private struct Follower {
         var ingested: CopyPosition?
         var heardAt: Instant
-        /// Since when the leader has waited for it without progress.
+        /// When the leader began to wait for this follower without seeing progress, or nil if it is not waiting.
         var stalledSince: Instant?
     }
 
@@ -27,7 +27,8 @@ struct ImportQuorum: Sendable {
         }
     }
 
-    /// Whether enough members have ingested up to `position` to advance the cursor there. The leader must have done so.
+    /// Returns whether enough members have ingested up to `position` to advance the cursor there. Precondition: the
+    /// leader itself has ingested that far.
     mutating func allowsAdvance(
         to position: CopyPosition, in membership: Membership, leader: NodeID, now: Instant
     ) -> Bool {

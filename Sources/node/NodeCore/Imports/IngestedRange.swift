@@ -11,7 +11,8 @@ public struct CopyPosition: Hashable, Comparable, Sendable {
 
     public init(_ key: Bytes?) { self.key = key }
 
-    /// The shortest position after `last` that is not after `next`. Positions are logged, and keys may be long.
+    /// Creates the position with the shortest key that is after `last` and not after `next`, or the end of the shard if
+    /// `next` is nil. Positions are logged, and keys may be long.
     public init(after last: Bytes, before next: Bytes?) {
         key = next.map { RoutedCut.key(between: last, $0, .range) }
     }
@@ -32,9 +33,10 @@ public struct IngestedRange: Hashable, Sendable {
     public var epoch: Epoch
     public var from: Bytes
     public var to: CopyPosition
-    /// The routed key of a copied record. A replica that lacks it has lost the slice.
+    /// The routed key of one record in the ingested range. A replica that lacks this record has lost the slice.
     public var witness: Bytes?
-    /// An index at which the shard was importing. It distinguishes an import that has ended from one yet to begin.
+    /// A log index at which the shard was importing. It lets a replica that has no such import tell whether the import
+    /// has ended or is yet to begin.
     public var basis: LogIndex
 
     public init(
@@ -60,12 +62,14 @@ public struct IngestedRange: Hashable, Sendable {
     /// The command's effect on the group's state.
     public var advance: ShardCommand { .advance(shard, epoch, from: from, to: to.key) }
 
-    /// Whether a replica that has applied its log through `applied` needs no records for it: the import has ended.
+    /// Returns whether the import has already ended on a replica that has applied its log through `applied`, so that
+    /// the replica does not need the records of this range.
     public func isObsolete(in state: GroupState, applied: LogIndex) -> Bool {
         applied >= basis && state.shards.importing(shard, epoch)?.cursor ?? .end == .end
     }
 
-    /// Whether a follower with `state` has the range's records, or needs none. `running` is its import of the shard.
+    /// Returns whether a follower with `state` may append this command, because it has the range's records or needs
+    /// none. `running` is the follower's import of the shard, if it has one.
     public func mayBeAppended<Block>(in state: GroupState, _ running: ShardImport<Block>?) -> Bool {
         if isObsolete(in: state, applied: state.applied.index) { return true }
         guard let cursor = state.shards.importing(shard, epoch)?.cursor else { return false }
@@ -102,8 +106,9 @@ extension OwnedShard {
         if case .importing(.archive, _, _) = phase { true } else { false }
     }
 
-    /// Whether a record fetched from the former owner must be logged before a write that depends on it. `fetched` and
-    /// `own` are its sequencers there and here. Beyond the cursor, followers may lack even an equal local record.
+    /// Returns whether a record fetched from the former owner must be logged before a write that depends on it.
+    /// `fetched` is the key's sequencer at the former owner, and `own` its sequencer on this replica. At or beyond the
+    /// cursor, an equal record must be logged too, because followers may lack it.
     public func mustLog(fetched: Sequencer, own: Sequencer, of routedKey: Bytes) -> Bool {
         own < fetched || own == fetched && CopyPosition(routedKey) >= cursor
     }

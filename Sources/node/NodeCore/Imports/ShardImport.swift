@@ -10,8 +10,8 @@ public struct ImportContext: Sendable {
         /// The replica leads. `mayPropose` is false while a pending command could end the import before a cursor
         /// advance.
         case leader(NodeID, Membership, isPaused: Bool, mayPropose: Bool)
-        /// The replica follows the leader of `term`. `awaits` is a log entry that it cannot append until it has the
-        /// records.
+        /// The replica follows the leader of `term`. `awaits` is a command from the leader's log that the replica
+        /// cannot append until it has ingested the command's records.
         case follower(awaits: IngestedRange?, term: Term)
     }
 
@@ -46,7 +46,8 @@ extension GroupState {
     /// The most shards that a group restores at a time. It bounds memory, since a restore activates all shards at once.
     private static let restoresMax = 4
 
-    /// The shards that a leader copies now: all moves with records left, and the first few restores.
+    /// Returns the shards among `ids` that a leader should copy now: every moving shard with records left to copy, and
+    /// up to `restoresMax` shards that are being restored.
     public func importsToRun(among ids: [ShardID]) -> [Shard] {
         let open = ids.compactMap { shards[$0] }.filter { $0.cursor != .end }
         let restores = open.filter(\.isRestoring).prefix(Self.restoresMax)
@@ -66,7 +67,8 @@ public struct ShardImport<Block: Sendable>: Sendable {
         case ingest([Block])
         /// Cancel the pull and the ingestion in progress, without reporting their results.
         case cancel
-        /// Log the blocks as imported records and then the command, and call `didSettleProposal` once its outcome is known.
+        /// Log the blocks as imported records, followed by the command. Call `didSettleProposal` once the outcome is
+        /// known.
         case propose([Block], LogCommand, SliceSummary)
         case notifyFollowers(ImportNotice)
         case notifyLeader(ImportNotice)
@@ -83,7 +85,7 @@ public struct ShardImport<Block: Sendable>: Sendable {
     private let floor: Sequencer
     private let loggedBytesMax: Int
     private var since: Sequencer
-    /// The range that this replica has ingested. The pipeline continues at its end.
+    /// The range that this replica has ingested. The slices in `pipeline` continue from the end of this range.
     public private(set) var ingested: Range<CopyPosition>
     /// The ingested slices that the cursor has not passed.
     private var durable: [SliceSummary] = []
@@ -91,29 +93,29 @@ public struct ShardImport<Block: Sendable>: Sendable {
     /// The state of the checkpoint that must precede ingestion. Slices go below the engine's recent writes, so the
     /// activation's range deletion and a reversed move's older records must be flushed first, and never be replayed.
     private var checkpoint = Checkpoint.needed
-    /// Set once the shard has proved too large for the log.
+    /// Whether records are ingested as slices. It is set once the shard has proved too large to copy through the log.
     private var usesSlices = false
-    /// No source has more slices.
+    /// Whether no source can supply more slices.
     private var isExhausted = false
-    /// The leader alone pulls the remainder, and logs it whatever its size.
+    /// Whether the rest of the shard is copied through the log, whatever its size. Only the leader pulls records then.
     private var logsRemainder = false
-    /// Whether the source's unsafe quorum recovery has been noticed. Until then every pull names the floor, to detect
-    /// one.
+    /// Whether this replica has noticed that the source group had an unsafe quorum recovery. Until then, every pull
+    /// carries the import's sequencer floor, which the source compares with its own to detect such a recovery.
     private var isSourceRevived = false
     private var isPulling = false
     private var isIngesting = false
     private var isProposing = false
     private var wasLeader = false
-    /// The earliest next attempts after a failure.
+    /// The earliest time to retry a failed pull. `ingestAt` is the same for a failed ingestion.
     private var pullAt = Instant.origin
     private var ingestAt = Instant.origin
-    /// The last lease that was sent or, on a follower, received.
+    /// The last `ImportLease` that this replica sent as leader or received as follower, and when.
     private var lease: (terms: ImportLease, at: Instant)?
     private var owesReport = false
     private var quorum: ImportQuorum?
 
-    /// The replica already has the records up to `since`. A remainder of up to `loggedBytesMax` is copied through the
-    /// log.
+    /// Starts the import at the shard's cursor. The replica already has the records with sequencers up to `since`. If
+    /// no more than `loggedBytesMax` bytes remain, they are copied through the log instead of being ingested.
     public init(_ owned: OwnedShard, since: Sequencer, loggedBytesMax: Int) {
         shard = owned.shard.id
         epoch = owned.shard.epoch
@@ -130,7 +132,8 @@ public struct ShardImport<Block: Sendable>: Sendable {
     /// The end positions of the durable and the closed slices, in order.
     private var ends: [CopyPosition] { durable.map(\.end) + pipeline.closed.map(\.summary.end) }
 
-    /// Whether this replica has all records of `range`, ingested or below its applied `cursor`, and so may append it.
+    /// Returns whether this replica has all records of `range`, either ingested or below its applied `cursor`, and so
+    /// may append the range's log entry.
     public func covers(_ range: IngestedRange, cursor: CopyPosition) -> Bool {
         let from = max(CopyPosition(range.from), cursor)
         return range.to <= from || ingested.lowerBound <= from && range.to <= ingested.upperBound
@@ -150,7 +153,8 @@ public struct ShardImport<Block: Sendable>: Sendable {
         if usesSlices { pipeline.close() }
     }
 
-    /// No more slices will come. The records pulled so far are kept, because the source may have lost them.
+    /// Records that no source will supply more slices, so that the leader copies the rest through the log. The records
+    /// pulled so far are kept, because the source may have lost them. Does nothing on a follower.
     public mutating func didExhaustSources() {
         guard wasLeader, !logsRemainder else { return }
         isExhausted = true
@@ -172,7 +176,7 @@ public struct ShardImport<Block: Sendable>: Sendable {
         (isIngesting, ingestAt) = (false, time)
     }
 
-    /// The proposal was applied, or never will be.
+    /// Records that the pending proposal was applied, or never will be.
     public mutating func didSettleProposal() { isProposing = false }
 
     public mutating func receive(_ notice: ImportNotice, from node: NodeID, now: Instant) {
@@ -234,7 +238,8 @@ public struct ShardImport<Block: Sendable>: Sendable {
         (isExhausted, logsRemainder) = (false, false)
     }
 
-    /// Starts again at `position`, unless the pipeline reaches it.
+    /// Discards the pending slices and restarts the copy at `position`, unless `position` lies within the range that is
+    /// already ingested or pulled.
     private mutating func continueFrom(_ position: CopyPosition, _ actions: inout [Action]) {
         guard position < ingested.lowerBound || position > pulled else { return }
         cancel(&actions)
@@ -335,9 +340,9 @@ public struct ShardImport<Block: Sendable>: Sendable {
 
     // MARK: Follower
 
-    /// Pulls the records of a log entry that this follower cannot append yet. That needs no lease. It does not wait for
-    /// the cursor to reach `range.from`: under a new leader, earlier entries may only commit after this one is
-    /// appended.
+    /// Pulls the records of a log entry that this follower cannot append yet, even without an `ImportLease`. It does
+    /// not wait for the cursor to reach `range.from`: under a new leader, earlier entries may only commit after this
+    /// one is appended.
     private mutating func catchUp(
         with range: IngestedRange, in term: Term, _ context: ImportContext,
         _ actions: inout [Action]

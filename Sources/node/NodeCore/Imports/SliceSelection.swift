@@ -6,7 +6,7 @@ import ShardCore
 /// the asker that has ingested the range.
 public struct SliceSelection: Sendable {
     public let table: TableID
-    /// The range is in routed keys.
+    /// The routed keys to read.
     public let range: KeyRange
     /// The position after `range`.
     public let end: CopyPosition
@@ -15,9 +15,9 @@ public struct SliceSelection: Sendable {
     private var ceiling: Sequencer?
     private var includesTombstones = true
 
-    /// `ingested` is the part of the shard that this replica has ingested, and `leadsIn` its term if it leads. Throws
-    /// `.fenced` if the records are gone, `.unavailable` if they may still come, and `.staleEpoch` if an unsafe quorum
-    /// recovery may have changed them.
+    /// Selects the records that this replica can send for `query`. `ingested` is the part of the shard that this
+    /// replica has ingested, and `leadsIn` its term if it leads. Throws `.fenced` if the records are gone,
+    /// `.unavailable` if they may still come, and `.staleEpoch` if an unsafe quorum recovery may have changed them.
     public init(
         _ query: SliceQuery, in state: GroupState, ingested: Range<CopyPosition>?, leadsIn: Term?
     ) throws(DatabaseError) {
@@ -76,6 +76,7 @@ public struct SliceSelection: Sendable {
 }
 
 extension RecordVersion {
-    /// The merge rule of ingestion: the higher sequencer wins, even that of a tombstone or an expired record.
+    /// Returns whether an ingested record replaces this one. The higher sequencer wins, even if it belongs to a
+    /// tombstone or an expired record.
     public func isReplaced(by incoming: RecordVersion) -> Bool { sequencer < incoming.sequencer }
 }

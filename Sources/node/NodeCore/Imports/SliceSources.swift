@@ -27,8 +27,10 @@ public struct SliceSources: Sendable {
 
     public init() {}
 
-    /// Orders the former owner's nodes by preference: the requester's own, those in its zone, then the rest. The own
-    /// node comes last if its replica has not applied the fence (`isLocalFenced`), and is omitted if that is nil.
+    /// Returns the nodes of the shard's former owner in order of preference: the requester's node, nodes in its zone,
+    /// then the rest. The requester's node comes last if `isLocalFenced` is false, as when its replica of the former
+    /// owner has not applied the fence. It is omitted if `isLocalFenced` is nil, which means that it has no such
+    /// replica.
     public static func formerOwners(
         _ placed: [NodeID], for asker: Member, isLocalFenced: Bool?, isNear: (NodeID) -> Bool
     ) -> [NodeID] {
@@ -49,7 +51,8 @@ public struct SliceSources: Sendable {
         return ([leader] + followers).filter { $0 != asker.node && $0 != NodeID.none }
     }
 
-    /// Returns the next source among `candidates`, which are in order of preference. Nil ends the round.
+    /// Returns the first of `candidates` that has not failed in this round. If all have failed, returns nil and starts
+    /// a new round.
     public mutating func choose(from candidates: [SliceSource], now: Instant) -> SliceSource? {
         if let source = candidates.first(where: { !failed.contains($0) }) { return source }
         failed.removeAll()

@@ -2,11 +2,11 @@ import KVBase
 import SecurityCore
 import ShardCore
 
-/// Holds transactions until the records that they need from former owners are logged. One may name thousands of large records,
-/// so only some are requested at a time, and each is logged as it arrives. The transaction with the fewest keys left goes
-/// first.
+/// Holds transactions until the records that they need from the former owners of their shards are logged. A transaction
+/// may name thousands of large records, so only some are requested at a time, and each is logged as it arrives. The
+/// transaction with the fewest keys left goes first.
 public struct WaitingTransactions {
-    /// A record that the copy has not reached.
+    /// Identifies a record of an importing shard that has not been copied yet.
     public struct Key: Hashable, Sendable {
         public var shard: ShardID
         public var epoch: Epoch
@@ -26,7 +26,7 @@ public struct WaitingTransactions {
     /// limit.
     public enum Need: Sendable { case nothing, version, value }
 
-    /// A transaction that waits no longer.
+    /// The result for a transaction that has stopped waiting.
     public enum Outcome {
         /// Every record that the transaction depends on is in the log, or queued for it.
         case ready(operation: Bytes, Waiter, deadline: Instant)
@@ -52,19 +52,20 @@ public struct WaitingTransactions {
         public fileprivate(set) var asked: Instant
     }
 
-    /// The approximate limit for bytes requested, or logged and not yet applied. The group's other writes wait behind
-    /// them.
+    /// The approximate limit for the bytes of fetched records that are requested, or logged and not yet applied. The
+    /// group's other writes wait behind these records.
     static let windowBytes = 16 << 20
     /// The limit for the total size of waiting transactions, which users share.
     static let waitingBytesMax = 256 << 20
-    /// The minimum size charged for a fetch or a waiting transaction, which limits them to 256 and 4,096.
+    /// The minimum bytes charged for a fetch or a waiting transaction. This allows at most 256 fetches and 4,096
+    /// transactions.
     static let weightMin = 64 << 10
 
     private let valueBytesMax: Int
     private var waiting: [Int: Waiting] = [:]
     private var lastNumber = 0
     private var waitingBytes = FairShares<UserTag>()
-    /// The numbers of the transactions that have keys left to request, the next one last.
+    /// The numbers of the transactions that have keys left to request. The last one is served next.
     private var order: [Int] = []
     /// The requests in flight, by token. They outlive their transaction, because their responses still use the window.
     private var questions: [UInt64: Question] = [:]
@@ -74,15 +75,15 @@ public struct WaitingTransactions {
     private var unappliedBytes = 0
     private var outcomes: [Outcome] = []
 
-    /// `valueBytesMax`: the most that one transaction may read.
+    /// `valueBytesMax` is the most bytes of values that one transaction may read.
     public init(valueBytesMax: Int) { self.valueBytesMax = valueBytesMax }
 
     public var isEmpty: Bool { waiting.isEmpty && questions.isEmpty && outcomes.isEmpty }
 
     // MARK: Coming and going
 
-    /// Adds a transaction, or returns false if too many bytes wait. `needs` lists its operations in order, then its watched
-    /// keys.
+    /// Adds a transaction. Returns false, and adds nothing, if the waiting transactions already take too many bytes.
+    /// `needs` lists the keys of the transaction's operations in order, then its watched keys.
     public mutating func add(
         _ operation: Bytes, _ waiter: Waiter, needs: [(key: Key, need: Need)], deadline: Instant
     ) -> Bool {
@@ -100,7 +101,8 @@ public struct WaitingTransactions {
         return true
     }
 
-    /// Keeps a ready transaction that the write queue has not admitted. The next tick makes it ready again.
+    /// Holds a ready transaction that the write queue could not admit. The next `tick` reports it as `.ready` again,
+    /// unless its deadline has passed.
     public mutating func keepReady(_ operation: Bytes, _ waiter: Waiter, deadline: Instant) {
         _ = insert(operation, waiter, [], deadline)
     }
@@ -159,7 +161,8 @@ public struct WaitingTransactions {
 
     // MARK: Questions
 
-    /// Returns the next key to fetch, if the window allows it. Settle the request with `didLog`, `putBack`, `pass` or `fail`.
+    /// Returns the next key to fetch and tracks the request under `token`, or returns nil if no key is left or
+    /// `windowBytes` is used up. Settle the request with `didLog`, `putBack`, `pass` or `fail`.
     public mutating func ask(token: UInt64, at now: Instant) -> Key? {
         guard let number = order.last,
             questions.count * expectedBytes + unappliedBytes < Self.windowBytes
@@ -175,7 +178,8 @@ public struct WaitingTransactions {
         questions[token].flatMap { waiting[$0.transaction] == nil ? nil : $0 }
     }
 
-    /// Records that the former owner's record, with a value of `bytes`, is queued for the log entry `entry`.
+    /// Settles the request `token`, whose fetched record is now queued for the log entry `entry`. `bytes` is the size
+    /// of the record's value.
     public mutating func didLog(_ token: UInt64, bytes: Int, in entry: LogIndex) {
         if unapplied.last?.entry != entry { unapplied.append((entry, 0)) }
         unapplied[unapplied.count - 1].bytes += bytes
@@ -186,7 +190,7 @@ public struct WaitingTransactions {
     /// Whether another fetched record may be logged. It is false when responses were far larger than expected.
     public var canLogMore: Bool { unappliedBytes < 2 * Self.windowBytes }
 
-    /// Returns the key to the queue, to be requested again when the window allows it.
+    /// Cancels the request `token` and queues its key again, to be requested when `windowBytes` allows it.
     public mutating func putBack(_ token: UInt64) {
         guard let question = questions.removeValue(forKey: token),
             waiting[question.transaction] != nil
@@ -225,7 +229,8 @@ public struct WaitingTransactions {
         unapplied.removeFirst(applied.count)
     }
 
-    /// Fails the transactions that are past their deadline, and returns the requests to repeat after `silence`.
+    /// Fails the transactions that are past their deadline, and makes those held by `keepReady` ready again. Returns
+    /// the requests that have been unanswered for `silence`, with their tokens, to be sent again.
     public mutating func tick(at now: Instant, silence: Nanoseconds) -> [(UInt64, Question)] {
         let late = DatabaseError(
             .unavailable, "the transaction waited too long for a shard that is being copied")

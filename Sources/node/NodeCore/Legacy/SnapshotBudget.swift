@@ -1,10 +1,12 @@
-/// Divides the chunks of a pushed snapshot between the scan and changed keys. As many bytes as the group logs are exempt from
-/// the rate limit, or a group that is written faster than that would never be copied.
+/// Divides the bytes of a pushed snapshot's chunks between the scan and the records that have changed meanwhile. For
+/// each byte that the group logs, one byte sent is exempt from the rate limit. Otherwise a group that is written faster
+/// than the limit would never be copied.
 ///
-/// Changes may be far larger than their entries, as when a byte is appended to a long string. Beyond what was logged they get
-/// as much as the scan.
+/// Changed records may be far larger than their log entries, as when a byte is appended to a long string. Beyond the
+/// bytes logged, changes therefore get as many bytes as the scan.
 ///
-/// Changes are sent in bursts, so that the receiver's table files in between overlap no others and need no compaction.
+/// Changes are sent in bursts, so that the table files that the receiver writes between bursts overlap no others and
+/// need no compaction.
 public struct SnapshotBudget: Sendable {
     /// The most bytes exempt from the rate limit that can accumulate, so that a long-stalled receiver is not flooded.
     private static let unpacedBytesMax = 256 << 20
@@ -30,7 +32,8 @@ public struct SnapshotBudget: Sendable {
         gatheredBytes += bytes
     }
 
-    /// How much of a chunk of that size changes may take.
+    /// Returns how many bytes of a chunk of `chunkBytes` changed records may take, which is 0 unless a burst of changes
+    /// is due.
     public func forChanges(of chunkBytes: Int) -> Int {
         areChangesDue ? min(chunkBytes, changeBytes) : 0
     }
@@ -60,8 +63,8 @@ public struct SnapshotTail: Sendable {
 
     public init() {}
 
-    /// Records that a chunk took the waiting changes from `before` to `after`. Returns false when none are left, or a round has
-    /// not reduced them by a quarter.
+    /// Records that a chunk reduced the amount of waiting changes from `before` to `after`, and returns whether to keep
+    /// sending. Returns false when no changes are left, or when a whole round has not reduced them by a quarter.
     public mutating func shouldContinue(from before: Int, to after: Int) -> Bool {
         let (size, left) = round ?? (before, before)
         let rest = left - (before - after)

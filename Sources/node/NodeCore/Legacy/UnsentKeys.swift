@@ -8,7 +8,7 @@ public struct UnsentKeys: Sendable {
     /// The keys, divided by hash into many small sets, because growing one large set would stall the event loop.
     private var parts = [Set<Bytes>](repeating: [], count: 256)
     private var nextPart = 0
-    /// The rest of the part whose turn it is.
+    /// The keys left from the set that was last taken out of `parts`. `pop` returns these first.
     private var due: [Bytes] = []
     public private(set) var memoryBytes = 0
 

@@ -30,7 +30,8 @@ public struct CPUCounters<Key: Hashable & Comparable & Sendable>: Sendable {
         counters[key, default: Counter()].add(time.count)
     }
 
-    /// Ends a period. Removes up to a quarter of the counters, those that grew least, if they grew less than `other`.
+    /// Ends a measurement period. To make room for busier keys, removes up to a quarter of `countMax` counters: those
+    /// that grew least in the period, provided that they grew less than `other`.
     public mutating func turn() {
         let cheapest = counters.sorted { ($0.value.recent, $0.key) < ($1.value.recent, $1.key) }
         for (key, counter) in cheapest.prefix(countMax / 4) where counter.recent < overflow.recent {

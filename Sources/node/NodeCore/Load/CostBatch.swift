@@ -25,7 +25,7 @@ public struct ReplicaTimes: Hashable, Sendable {
     }
 }
 
-/// Requests that a node handles together, and that share the time by their number and size.
+/// Requests that a node handles together. Their CPU time is divided among them by operation count and size.
 public struct CostBatch: Sendable {
     public struct Request: Sendable {
         public let waiter: Waiter
@@ -41,7 +41,8 @@ public struct CostBatch: Sendable {
         }
     }
 
-    /// The most requests that are charged. In a larger batch a random sample is charged for all, to bound the overhead.
+    /// The most requests of a batch that are charged CPU time. In a larger batch, a random sample is charged for the
+    /// whole batch, to bound the overhead.
     public static let chargesMax = 16
     /// Handling this many bytes costs about as much as one more small request.
     private static let bytesPerOperation = 1_024
@@ -53,7 +54,8 @@ public struct CostBatch: Sendable {
 
     public var isEmpty: Bool { entries.isEmpty }
 
-    /// Consecutive calls for the same request and shard add up.
+    /// Adds a request with a weight for its operations and bytes. Consecutive calls for the same request and shard are
+    /// combined.
     public mutating func add(_ request: Request, operations: Int = 1, bytes: Int) {
         let weight = UInt64(operations * Self.bytesPerOperation + bytes)
         guard weight > 0 else { return }
@@ -72,7 +74,8 @@ public struct CostBatch: Sendable {
         totalWeight = 0
     }
 
-    /// Calls `charge` at most `chargesMax` times. Each request's expected charge is its share of the weight.
+    /// Divides `time` among the requests by weight, and calls `charge` with each share. In a batch of more than
+    /// `chargesMax` requests only a random sample is charged, such that each request's expected charge is its share.
     public func divide(
         _ time: ReplicaTimes, using generator: inout SeededRandom,
         charge: (Request, ReplicaTimes) -> Void

@@ -3,7 +3,8 @@
 import KVBase
 import ShardCore
 
-/// Holds two reservoirs of keys for each of at most `LoadReport.shardsMax` shards.
+/// Samples the requested keys of at most `LoadReport.shardsMax` shards, with one reservoir per shard for the current
+/// window and one for the previous window.
 struct KeySampler: Sendable {
     /// On average one small request in this many is sampled. The distances are random, so periodic patterns cannot bias
     /// it.
@@ -21,7 +22,8 @@ struct KeySampler: Sendable {
 
     private var isFull: Bool { samples.count >= LoadReport.shardsMax }
 
-    /// Returns how often to sample a request that costs as much as `weight` small ones.
+    /// Advances the sampler by a request that costs as much as `weight` small requests, and returns how many times to
+    /// sample its key, which is usually 0.
     @inline(__always) mutating func samplesDue(after weight: UInt64) -> Int {
         var due = 0
         while untilSample <= weight {
@@ -46,7 +48,8 @@ struct KeySampler: Sendable {
             routedKey, number: sampleNumber, &generator)
     }
 
-    /// Moves the samples from `key` on to `right`. Returns their fraction `above / all`, or 1/2 if samples are too few.
+    /// Moves the shard's samples at or above `key` to the new shard `right`. Returns the fraction `above / all` of the
+    /// load that they represent, or 1/2 if there are too few samples.
     mutating func split(_ shard: ShardID, at key: Bytes, into right: ShardID) -> (
         above: UInt64, all: UInt64
     ) {
@@ -60,7 +63,7 @@ struct KeySampler: Sendable {
 
     mutating func forget(_ shard: ShardID) { samples[shard] = nil }
 
-    /// Starts a new window, and reserves reservoirs for these shards.
+    /// Starts a new window. Keeps or creates reservoirs for `shards`, and drops the samples of all other shards.
     mutating func turn(keeping shards: [ShardID]) {
         let previous = exchange(&samples, with: [:])
         for shard in shards {

@@ -28,7 +28,7 @@ struct KeyReservoir: Sendable {
     static let samplesMax = 128
 
     private(set) var samples: [Sample] = []
-    /// How many keys the samples stand for.
+    /// The number of keys that were offered to the reservoir, which the samples represent.
     private(set) var offered: UInt64 = 0
 
     mutating func offer(
@@ -45,8 +45,8 @@ struct KeyReservoir: Sendable {
         }
     }
 
-    /// Leaves the samples below the key here and returns those from it on. Each part stands for its
-    /// share of what was offered.
+    /// Removes the samples at or above `key`, and returns them as a new reservoir. `offered` is divided between the two
+    /// in proportion to their samples.
     mutating func split(at key: Bytes) -> KeyReservoir {
         var upper = KeyReservoir()
         upper.samples = samples.filter { compareBytes($0.key, key) >= 0 }
@@ -58,7 +58,7 @@ struct KeyReservoir: Sendable {
     }
 }
 
-/// The samples of one shard in the window that runs and in the one before it.
+/// The key samples of one shard in the current and the previous window.
 struct KeySamples: Sendable {
     /// With fewer samples, no median or hottest key is reported.
     static let samplesMin = 64
@@ -69,7 +69,8 @@ struct KeySamples: Sendable {
 
     var recent = KeyReservoir()
     var previous = KeyReservoir()
-    /// The last result, with the shard's epoch and the time at which it was computed.
+    /// The statistics that `figure` last computed. `epoch` and `figuredAt` are the shard's epoch and the time of that
+    /// call.
     private(set) var figures = KeyFigures()
     private(set) var epoch = Epoch.none
     private(set) var figuredAt = Instant.origin
@@ -198,8 +199,8 @@ struct KeySamples: Sendable {
         return abs(olderBelow * newer - newerBelow * older) * 2 > older * newer
     }
 
-    /// Returns all samples, weighted by the keys they represent, in 1,024ths. The previous window counts `part /
-    /// whole`.
+    /// Returns the samples of both windows, each weighted by the number of offered keys that it represents, in units of
+    /// 1/1,024. The previous window's weights are multiplied by `part / whole`.
     private func weighted(_ part: UInt64, _ whole: UInt64) -> [Weighted] {
         var all: [Weighted] = []
         all.reserveCapacity(recent.samples.count + previous.samples.count)

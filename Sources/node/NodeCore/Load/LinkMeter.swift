@@ -37,8 +37,8 @@ public struct LinkMeter: Sendable {
         public init() {}
     }
 
-    /// The shortest silence that counts as an interruption. One lost packet is resent sooner; a leader gives up about
-    /// then.
+    /// The shortest silence that counts as an interruption. A single lost packet is resent sooner, and a leader gives
+    /// up after about this long.
     private static let interruptionMin = Nanoseconds.seconds(1)
     private static let pingsKept = 5
 
@@ -66,7 +66,8 @@ public struct LinkMeter: Sendable {
         pings = pings.suffix(Self.pingsKept - 1) + [duration]
     }
 
-    /// Call once a second while the connection is open.
+    /// Adds a sample of the connection's TCP counters to the totals of sent packets, lost packets and interruptions.
+    /// Call it once a second while the connection is open.
     public mutating func observe(_ sample: Sample, now: Instant) {
         defer { previous = sample }
         totals.sent += UInt64(sample.sent &- previous.sent)

@@ -42,7 +42,7 @@ public struct LoadMeter: Sendable {
     }
 
     private var slots: [ShardCounters] = []
-    /// The load that shards had in the current window before they were handed over.
+    /// The current window's load of the shards that have since been handed over to another group.
     private var departed: [TimedHeat] = []
     /// Maps each shard to its index in `slots`. It is never iterated, so its order does not matter.
     private var indexes: [ShardID: Int] = [:]
@@ -84,7 +84,8 @@ public struct LoadMeter: Sendable {
         for _ in 0..<keys.samplesDue(after: weight) { sample(index, routedKey) }
     }
 
-    /// For sampling: the number of small requests that cost as much as this payload.
+    /// Returns the sampling weight of a payload: the number of small requests that cost as much, up to `weightMax`. It
+    /// is 0 below 2 KiB.
     @inline(__always) static func weight(ofBytes bytes: Int, isWrite: Bool) -> UInt64 {
         guard bytes >= 2_048 else { return 0 }
         let cost = LoadCost(
@@ -133,8 +134,8 @@ public struct LoadMeter: Sendable {
         for _ in 0..<keys.samplesDue(after: weight) { sample(index, routedKey) }
     }
 
-    /// Adds the size of a list page: in a RANGE table to its first shard, and in a HASH table evenly to all. `key` returns the
-    /// key of one of the page's records, as a sample.
+    /// Adds the bytes of one page of a scan to the shards in `parts`: to the first in a RANGE table, and evenly to all
+    /// in a HASH table. `key` returns the key of the page's record at an index, for sampling.
     public mutating func addList(
         _ parts: [OwnedShard], group: GroupID, records: Int, bytes: Int,
         key: (Int) -> Bytes? = { _ in nil }
@@ -172,7 +173,7 @@ public struct LoadMeter: Sendable {
         }
     }
 
-    /// Adds a share of the CPU time of a frame or log entry.
+    /// Adds to `shard` its share of the CPU time that was spent on a request frame or log entry.
     public mutating func add(_ time: ReplicaTimes, to shard: ShardID, group: GroupID) {
         guard let index = position(of: shard, group) else { return }
         slots[index].timed.add(time.leader.count)
@@ -182,7 +183,8 @@ public struct LoadMeter: Sendable {
         slots[index].followers = UInt8(clamping: time.followers)
     }
 
-    /// Samples the key of a timed command as often as that of small reads with the same cost.
+    /// Samples the key of a command that took `time` on the CPU, as often as if it had been requested by small reads of
+    /// the same total cost.
     public mutating func sample(
         _ routedKey: UnsafeRawBufferPointer, of owned: OwnedShard, group: GroupID, time: Nanoseconds
     ) {
@@ -229,8 +231,8 @@ public struct LoadMeter: Sendable {
 
     // MARK: Changes of shards
 
-    /// The shard was cut in two at `key`. Each half takes over the load and the samples that fell on
-    /// it; where there are too few samples to tell, half of the load.
+    /// Divides the load and the key samples of a shard that was split at `key` between it and the new shard `right`.
+    /// The load is divided in proportion to the samples, or evenly if there are too few.
     public mutating func split(_ shard: ShardID, at key: Bytes, into right: ShardID) {
         guard let index = indexes[shard], indexes[right] == nil,
             slots.count < Self.countedShardsMax
@@ -240,7 +242,7 @@ public struct LoadMeter: Sendable {
         _ = add(upper)
     }
 
-    /// Adds the load of the right neighbour that the shard has absorbed. Its samples start over.
+    /// Adds the load of `right` to the shard that has absorbed it, and discards the key samples of both.
     public mutating func merge(_ shard: ShardID, with right: ShardID) {
         guard let other = indexes[right] else { return }
         let taken = slots[other]
@@ -346,7 +348,8 @@ public struct LoadMeter: Sendable {
         reportsCosts ? slot.rates(in: window, now: now) : CostRates()
     }
 
-    /// The figure by which shards are ranked; 0 for a shard that is left out.
+    /// Returns the value by which shards are ranked for the report: the leader's CPU cost, or the request rate if costs
+    /// are not reported. It is 0 for a shard that is left out.
     private func rank(_ slot: ShardCounters, _ now: Instant) -> UInt64 {
         let reads = window.rate(slot.reads, since: slot.since, now)
         let writes = window.rate(slot.writes, since: slot.since, now)
@@ -355,7 +358,8 @@ public struct LoadMeter: Sendable {
         return reads + writes > 0 || cost >= Self.rareCostMin ? UInt64(max(1, cost)) : 0
     }
 
-    /// The rate to add to the window's rate for a shard that has only been counted from `since` on.
+    /// Returns the rate per second to add to a group's rate for a shard that was taken over at `since`, so that the
+    /// shard counts as if it had had its present rate for the whole window.
     private func missing(_ tally: WindowCounter, _ since: Instant?, _ now: Instant) -> UInt64 {
         let (whole, counted) = (window.rate(tally, since: since, now), window.rate(tally, now))
         return whole - min(counted, whole)
@@ -377,8 +381,7 @@ public struct LoadMeter: Sendable {
         }
     }
 
-    /// A new window begins: idle shards are forgotten, and keys are sampled of the
-    /// shards that were busiest.
+    /// Starts a new window: forgets idle shards, and selects the busiest shards for key sampling.
     private mutating func turn(_ now: Instant) {
         window.turn(at: now)
         departed = []

@@ -12,7 +12,8 @@ struct WindowCounter: Sendable {
     /// Starts from a cumulative count that belongs to neither window.
     init(total: UInt64 = 0) { (self.total, atTurn) = (total, total) }
 
-    /// The count in the current window. It is clamped at 0, since a departed shard's count may be ahead of its group's.
+    /// The count in the current window. It is clamped at 0, because a group's counter may lag behind the shard's
+    /// counter that was subtracted from it.
     var current: UInt64 { total - min(atTurn, total) }
     var isIdle: Bool { total == atTurn && previous == 0 }
 
@@ -35,7 +36,7 @@ struct WindowCounter: Sendable {
         previous += other.previous
     }
 
-    /// Removes and returns the fraction `part / whole`.
+    /// Removes the fraction `part / whole` of both windows' counts, and returns it as a new counter.
     mutating func split(_ part: UInt64, of whole: UInt64) -> WindowCounter {
         var removed = WindowCounter()
         removed.total = current.share(part, of: whole)
@@ -89,7 +90,8 @@ struct RateWindow: Sendable {
         return Self.perSecond(count, in: length)
     }
 
-    /// Bytes times nanoseconds can exceed 64 bits.
+    /// Returns `count` per second over `time`. It uses 128-bit arithmetic, because bytes times nanoseconds can exceed
+    /// 64 bits.
     private static func perSecond(_ count: UInt64, in time: Nanoseconds) -> UInt64 {
         time.count.dividingFullWidth(count.multipliedFullWidth(by: 1_000_000_000)).quotient
     }

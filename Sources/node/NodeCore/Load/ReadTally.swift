@@ -4,12 +4,12 @@ import KVBase
 import ShardCore
 
 public struct ReadTally: Sendable {
-    /// Reads of one shard that came one after the other.
+    /// Consecutive reads of the same shard.
     public struct Run: Sendable {
         let shard: ShardID
         public let table: TableID
         public fileprivate(set) var count = 0
-        /// The bytes of requests' keys and values, and of records.
+        /// The bytes of keys and values in the requests. `sentBytes` counts the records in the responses.
         public fileprivate(set) var receivedBytes = 0
         public fileprivate(set) var sentBytes = 0
     }

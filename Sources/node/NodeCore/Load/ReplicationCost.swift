@@ -3,8 +3,9 @@
 import KVBase
 import ShardCore
 
-/// Replication is spread over many turns and threads, so it cannot be timed entry by entry. Instead, the entries share
-/// the CPU time that remains after timed work. A leader assumes that an entry costs its followers what it costs here.
+/// Estimates the CPU time of log entries. Replication is spread over many turns and threads, so it cannot be timed
+/// entry by entry. Instead, the entries share the CPU time that remains after timed work. A leader assumes that an
+/// entry costs each follower what it costs on the leader's node.
 public struct ReplicationCost: Sendable {
     /// The nominal CPU nanoseconds per entry on one replica, for its messages, wake-ups and sync.
     private static let entryWeight: UInt64 = 200_000
@@ -12,14 +13,14 @@ public struct ReplicationCost: Sendable {
     private static let byteWeight: UInt64 = 5
     /// The leader's work grows by this percentage for each follower.
     private static let sendPercent: UInt64 = 15
-    /// The percent error of the CPU time measured for frames. It damps the price, so that few entries are not charged
-    /// for it.
+    /// The assumed error, in percent, of the CPU time measured for request frames. It pulls the price of entries toward
+    /// the nominal price, so that a few entries are not charged for the whole error.
     private static let frameErrorPercent: UInt64 = 10
     /// The time constant with which older measurements fade.
     private static let memory = Nanoseconds.seconds(5)
 
     private var sums: (untimed: UInt64, frames: UInt64, weight: UInt64) = (0, 0, 0)
-    /// The weight of the entries since the last update.
+    /// The nominal CPU time of the Raft entries since the last `update`, in nanoseconds.
     private var weight: UInt64 = 0
     private var quorumWeight: UInt64 = 0
     private var updatedAt = Instant.origin
@@ -27,7 +28,8 @@ public struct ReplicationCost: Sendable {
 
     public init() {}
 
-    /// Returns the cost of entries that this node proposes.
+    /// Returns the estimated CPU time of entries that this node proposes, on the leader and on each follower, and
+    /// records the work of sending them.
     public mutating func propose(entries: Int, writes: Int, bytes: Int, followers: Int)
         -> ReplicaTimes
     {

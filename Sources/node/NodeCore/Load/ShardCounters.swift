@@ -8,16 +8,16 @@ struct ShardCounters: Sendable {
     var group: GroupID
     var reads = WindowCounter()
     var writes = WindowCounter()
-    /// The sizes of keys and values.
+    /// The bytes of keys and values that were read. `bytesWritten` counts those written.
     var bytesRead = WindowCounter()
     var bytesWritten = WindowCounter()
-    /// The sizes of the pages of lists, whose cost is in `timed`.
+    /// The bytes of the pages that scans returned. Their CPU time is counted in `timed`.
     var bytesListed = WindowCounter()
-    /// The CPU time on the leader and on each follower, in nanoseconds.
+    /// The measured CPU time on the leader, in nanoseconds. `followerTime` is the time on each follower.
     var timed = WindowCounter()
     var followerTime = WindowCounter()
     var followers: UInt8 = 0
-    /// Whether the CPU times cover all requests, so that counts add nothing to the cost.
+    /// Whether the measured CPU times cover all requests, so that no estimate from request counts is added to the cost.
     var isMeasured = false
     /// When another group handed the shard over, or nil once that no longer affects its rates.
     var since: Instant?

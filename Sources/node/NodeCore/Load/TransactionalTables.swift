@@ -4,12 +4,13 @@ import KVBase
 import ShardCore
 
 public struct TransactionalTables: Sendable {
-    /// The recent tables. The controller remembers them for longer, but repeating them informs its successor.
+    /// The tables used in the last ten minutes. The controller remembers them for longer, but they are reported
+    /// repeatedly so that a new controller learns them too.
     private var tables = RecentTables(retention: .seconds(600))
 
     public init() {}
 
-    /// Notes the tables of a transaction that names several records, and therefore needs them in one group.
+    /// Records the tables of a transaction if it names more than one record, because such records must be in one group.
     public mutating func recordTables(
         of transaction: Transaction, now: Instant, tableOf: (ShardID) -> TableID?
     ) {

@@ -34,7 +34,7 @@ public struct TurnSampler: Sendable {
 
 /// The CPU time that a frame costs besides executing its requests: waking up, receiving and sending.
 public struct FrameOverhead: Sendable {
-    /// The average covers about this many turns.
+    /// The number of turns that the moving average in `time` roughly covers.
     private static let memory: UInt64 = 32
     /// A timer may have run in the same turn, so one turn counts as at most this multiple of the average.
     private static let outlierFactor: UInt64 = 3
@@ -43,7 +43,8 @@ public struct FrameOverhead: Sendable {
 
     public init() {}
 
-    /// Records a turn without replication, in which `remainder` was spent outside the timed work.
+    /// Updates the average overhead per frame from a turn without replication. `remainder` is the turn's CPU time
+    /// outside the timed work, and `frames` the number of frames that it handled.
     public mutating func observe(_ remainder: Nanoseconds, frames: UInt64) {
         guard frames > 0, remainder > .zero else { return }
         let sample = min(remainder.count / frames, Self.outlierFactor * max(time.count, 1_000))

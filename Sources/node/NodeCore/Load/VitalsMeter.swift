@@ -13,7 +13,7 @@ public struct VitalsMeter: Sendable {
     private var cpuTimeAtStart: Nanoseconds
     private var processTimeAtStart = Nanoseconds.zero
     private var stalled = Nanoseconds.zero
-    /// Time after this counts as stalled, until the next wake-up.
+    /// When the measuring thread should have woken up. The time from then until it wakes counts as a stall.
     private var overdueAt = Instant.distantFuture
 
     public init(cpuTime: Nanoseconds, now: Instant) {
@@ -21,13 +21,16 @@ public struct VitalsMeter: Sendable {
         cpuTimeAtStart = cpuTime
     }
 
-    /// The thread runs, and is about to sleep for `sleepTime`.
+    /// Records that the measuring thread has woken up and is about to sleep for `sleepTime`. Any time that it overslept
+    /// counts as a stall.
     public mutating func recordWakeUp(at now: Instant) {
         stalled = stalled + (now - overdueAt)
         overdueAt = now + Self.sleepTime + Self.tolerance
     }
 
-    /// Ends the window. `cpuTime`, of the event loop, and `processTime` are cumulative. `quota` is in thousandths of a core.
+    /// Returns the CPU use and stall time since the last call, and starts a new window. `cpuTime` and `processTime` are
+    /// the cumulative CPU times of the event loop and of the process. `quota` is the CPU quota in thousandths of a
+    /// core.
     public mutating func sample(
         cpuTime: Nanoseconds, processTime: Nanoseconds = .zero, quota: UInt64? = nil, now: Instant
     ) -> NodeVitals {

@@ -4,7 +4,8 @@ import KVBase
 import ShardCore
 
 public struct PageSearch: Sendable {
-    /// The shard has no page below this routed key.
+    /// The progress of the last search: in this epoch and term, `shard` has no collection page below the routed key
+    /// `below`.
     private var searched: (shard: ShardID, epoch: Epoch, term: Term, below: Bytes)?
 
     public init() {}

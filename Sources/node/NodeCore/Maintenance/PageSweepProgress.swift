@@ -2,7 +2,8 @@
 
 import KVBase
 
-/// A round visits the shards in the order of their IDs, and each in the order of its routed keys.
+/// The position of the sweep that deletes unused collection pages, and the budget of its current step. A round visits
+/// the shards in the order of their IDs, and each shard in the order of its routed keys.
 public struct PageSweepProgress: Sendable {
     /// The most seeks in one step.
     static let seeksMax = 256
@@ -10,7 +11,7 @@ public struct PageSweepProgress: Sendable {
     static let timeMax = Nanoseconds.milliseconds(3)
     private static let busyInterval = Nanoseconds.milliseconds(50)
 
-    /// Where the sweep continues.
+    /// The shard in which the sweep continues, at the routed key `from`.
     private var shard = ShardID.none
     private var from = Bytes()
     private var seeks = 0
@@ -23,7 +24,8 @@ public struct PageSweepProgress: Sendable {
         (seeks, deletions, end) = (0, 0, now + Self.timeMax)
     }
 
-    /// The routed key at which to continue in the shard; nil if this round has passed it.
+    /// Moves the sweep to the shard `next`, and returns the routed key at which to continue in it. Returns nil if this
+    /// round has already passed the shard.
     public mutating func enter(_ next: ShardID) -> Bytes? {
         guard next >= shard else { return nil }
         if next > shard { (shard, from) = (next, []) }
@@ -46,6 +48,7 @@ public struct PageSweepProgress: Sendable {
 
     public mutating func endRound() { (shard, from) = (.none, []) }
 
-    /// The delay before the next step, or nil if this one deleted nothing, so that the periodic step is soon enough.
+    /// The delay before the next step, or nil if the current step deleted nothing, in which case the next periodic step
+    /// is soon enough.
     public var delayOfNextStep: Nanoseconds? { deletions > 0 ? Self.busyInterval : nil }
 }

@@ -65,8 +65,9 @@ public struct RecordDigest: Equatable, Sendable {
 }
 
 extension OwnedShard {
-    /// Whether a comparison of replicas includes this record. It includes all live records, and the tombstones that a running
-    /// copy depends on. Each replica drops the others in its own time.
+    /// Returns whether a comparison of replicas includes the record with this version. It includes all records but
+    /// tombstones, and the tombstones that a running import depends on. Each replica drops other tombstones at a
+    /// different time.
     public func isCompared(_ version: RecordVersion) -> Bool {
         guard version.isTombstone else { return true }
         if case .importing(_, let floor, _) = phase { return version.sequencer > floor }

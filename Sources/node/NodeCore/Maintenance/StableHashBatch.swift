@@ -1,7 +1,7 @@
 import KVBase
 
-/// Computes `stableHash` of several inputs at once. Each word of a hash waits for the multiplications of the word before it,
-/// and the CPU overlaps the waits of different inputs.
+/// Computes `stableHash` of up to four inputs at once. This is faster, because each step of one hash depends on the
+/// previous step, while the CPU can overlap the steps of different hashes.
 struct StableHashBatch: Sendable {
     private static let basis: UInt64 = 0xCBF2_9CE4_8422_2325
     private static let prime: UInt64 = 0x100_0000_01B3
@@ -18,7 +18,7 @@ struct StableHashBatch: Sendable {
 
     var isFull: Bool { count == starts.scalarCount }
 
-    /// Precondition: it is not full.
+    /// Copies an input into the batch. Precondition: the batch is not full.
     mutating func append(_ input: UnsafeRawBufferPointer) {
         starts[count] = bytes.count
         lengths[count] = input.count

@@ -6,8 +6,8 @@ import KVBase
 public struct DiskFormatVersions: Hashable, Sendable {
     /// The last finalized version known to the node.
     public var finalized = FormatVersion.first
-    /// The highest format version the directories may contain: finalized or about to be. Nil if
-    /// they differ.
+    /// The highest format version that the directories may contain, which is finalized or about to be. Nil if the
+    /// directories may disagree.
     public var mark: FormatVersion? = .first
 
     public init() {}
@@ -16,7 +16,8 @@ public struct DiskFormatVersions: Hashable, Sendable {
 public struct NodeFormatUpgrade: Sendable {
     /// The versions that are durable on all disks.
     public private(set) var onDisk: DiskFormatVersions
-    /// The latest announcement of a controller.
+    /// The latest announcement of a controller: its term, the finalized format version, and `closing`, which is nonzero
+    /// while the next version is being finalized.
     private var heard: (term: Term, inForce: FormatVersion, closing: UInt64)?
     private var isWriting = false
 
@@ -47,12 +48,13 @@ public struct NodeFormatUpgrade: Sendable {
         return wanted
     }
 
-    /// Ends a write. Nil means that it failed, so the disks may differ.
+    /// Records the result of the write that `write` started: the versions that are now on all disks, or nil if it
+    /// failed, so that the disks may differ.
     public mutating func written(_ formatVersions: DiskFormatVersions?) {
         isWriting = false
         if let formatVersions { onDisk = formatVersions } else { onDisk.mark = nil }
     }
 
-    /// The `closing` number of the upgrade for which all disks are marked, or 0 for none.
+    /// The number of the finalization in progress (`closing`) once all disks have its version marker, and otherwise 0.
     public var marked: UInt64 { !isWriting && onDisk == wanted ? heard?.closing ?? 0 : 0 }
 }

@@ -17,8 +17,8 @@ public struct Reminders: Sendable {
     /// The last log index that the controller has seen the replica hold.
     public func index(of replica: ReplicaID) -> LogIndex { held[replica]?.index ?? .none }
 
-    /// The event that gives a replica its remembered position. One that the controller does not know gets it too, to stop
-    /// waiting.
+    /// Returns the Raft event that tells a replica the log position that the controller remembers for it. If the
+    /// controller remembers none, the event has the initial position, so that the replica stops waiting.
     public func event(for replica: ReplicaID) -> Event {
         .reminded(of: held[replica] ?? LogPosition())
     }

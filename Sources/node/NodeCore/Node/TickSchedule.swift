@@ -9,7 +9,8 @@ public struct TickSchedule: Sendable {
     /// The shortest time between the starts of two ticks, and thus the rate of work that takes one step per tick.
     private let pauseMin: Nanoseconds
     private var began = Instant.origin
-    /// When the next tick is due. It is the origin before the first tick and during a tick, whose end considers all work.
+    /// When the next tick is due. It is `.origin` before the first tick, and during a tick, so that `hurry` has no
+    /// effect until `end` schedules the next one.
     private var next = Instant.origin
 
     public init(pauseMin: Nanoseconds) { self.pauseMin = pauseMin }
@@ -22,7 +23,8 @@ public struct TickSchedule: Sendable {
         return next
     }
 
-    /// Records that work is due at `work`. Returns the new time of the next tick if it has become earlier.
+    /// Moves the next tick forward for work that is due at `work`. Returns the tick's new time, or nil if it is
+    /// unchanged.
     public mutating func hurry(for work: Instant) -> Instant? {
         max(work, began + pauseMin) < next ? end(work: work) : nil
     }

@@ -41,7 +41,8 @@ public struct HeldRange: Hashable, Sendable {
 /// those before it.
 public struct RangeStep: Hashable, Sendable {
     public enum Action: Hashable, Sendable {
-        /// The logged form of `NodeCommand.Action.hold`.
+        /// Stores the shard's placement and policy, or deletes the shard if the placement no longer lists this replica.
+        /// This is the logged form of `NodeCommand.Action.hold`.
         case hold(Shard, Partitioning, QuorumPlacement, QuorumPolicy, isFirst: Bool)
         case request(QuorumRequest.Content)
     }

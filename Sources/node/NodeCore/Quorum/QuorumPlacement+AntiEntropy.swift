@@ -4,7 +4,8 @@ import KVBase
 import QuorumCore
 
 extension QuorumPlacement {
-    /// Whether `replica` is the first owner that is up. All nodes must use the same order, so it depends on the format version.
+    /// Returns whether `replica` should run the shard's anti-entropy worker, which it does if it is the first owner
+    /// that is up. All nodes must order the owners alike, so the order depends on the format version.
     public func runsAntiEntropy(
         _ replica: ReplicaID, at formatVersion: FormatVersion, isUp: (ReplicaID) -> Bool
     )
@@ -15,8 +16,8 @@ extension QuorumPlacement {
         return !order[..<position].contains(where: isUp)
     }
 
-    /// Whether `replica`, which has taken over a neglected shard, stops on hearing from the worker at `rival`. Of two owners
-    /// that took over at the same time, exactly one does.
+    /// Returns whether `replica`, which has taken over anti-entropy from a silent worker, must stop when it hears from
+    /// the worker on `rival`. Of two owners that took over at the same time, exactly one stops.
     public func worker(
         _ replica: ReplicaID, yieldsTo rival: ReplicaID, at formatVersion: FormatVersion
     )
@@ -25,12 +26,12 @@ extension QuorumPlacement {
         workerOrder(at: formatVersion).first { $0 == replica || $0 == rival } != replica
     }
 
-    /// How long `replica` waits without a request from a worker before it takes over. The first owner may have stopped
-    /// on a node that is up.
+    /// Returns how long `replica` waits without a request from an anti-entropy worker before it runs one itself. The
+    /// first owner may have stopped on a node that is up.
     ///
-    /// Owners hear nothing between two rounds, but a new owner takes part in its whole copy, so it can tell much sooner.
-    /// It must not wait long, because the group cannot be repaired until the copy ends. Before format version 6, it would repeat
-    /// copies that are already complete.
+    /// Owners hear nothing between two rounds, but a joining owner gets requests throughout its copy, so it can tell
+    /// much sooner. It must not wait long, because the group cannot be repaired until the copy ends. Before format
+    /// version 6 it gets no shorter delay, because it would repeat copies that are already complete.
     public func takeOverDelay(of replica: ReplicaID, at formatVersion: FormatVersion) -> Nanoseconds
     {
         formatVersion >= .bulkTransfers && replica == joiningOwner ? .seconds(30) : .seconds(300)

@@ -16,7 +16,7 @@ public struct QuorumRestore: Sendable {
     /// The time between two requests to an owner that has not stored the page.
     public static let patience = Nanoseconds.seconds(1)
 
-    /// All records below this key are stored. It is nil when all are.
+    /// The key below which all records are stored on enough owners, or nil once the restore is complete.
     public private(set) var cursor: Bytes?
     private var page: Page?
     /// The number of records that are stored.
@@ -30,7 +30,7 @@ public struct QuorumRestore: Sendable {
         cursor.map { QuorumRestoreProgress(cursor: $0, records: records, bytes: bytes) }
     }
 
-    /// Skips what an earlier sender has completed.
+    /// Continues from the progress of an earlier sender, if that is ahead of `cursor`.
     public mutating func resume(after progress: QuorumRestoreProgress) {
         guard let cursor, compareBytes(cursor, progress.cursor) < 0 else { return }
         (self.cursor, page) = (progress.cursor, nil)
@@ -60,7 +60,7 @@ public struct QuorumRestore: Sendable {
         return (page.entries, lacking(in: placement))
     }
 
-    /// Owners that have not stored the page at hand.
+    /// Returns the owners that have not stored the current page.
     public func lacking(in placement: QuorumPlacement) -> [ReplicaID] {
         guard let page else { return [] }
         return placement.owners.filter { !page.stored.contains($0) }
@@ -71,8 +71,8 @@ public struct QuorumRestore: Sendable {
         if cursor == start, page?.epoch == epoch { page?.stored.append(replica) }
     }
 
-    /// Moves past the current page if every read quorum has it and no replica in `awaited` lacks it. Anti-entropy does
-    /// the rest.
+    /// Moves the cursor past the current page once a write quorum has stored it, every read quorum includes a copy, and
+    /// no owner in `awaited` lacks it. Anti-entropy brings the page to the remaining owners.
     public mutating func advance(
         in placement: QuorumPlacement, _ policy: QuorumPolicy, awaited: [ReplicaID]
     ) {

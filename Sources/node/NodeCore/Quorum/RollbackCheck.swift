@@ -14,8 +14,9 @@ public struct RollbackCheck: Sendable {
         unverified[replica] = logEnd
     }
 
-    /// Whether the log at startup ended below `remembered`, the controller's last known index. Only the first call can
-    /// be true, because later the controller also knows what this process has logged.
+    /// Returns whether the replica's log at startup ended below `remembered`, the last index known to the controller.
+    /// Only the first call for a replica can return true, because later the controller also knows what this process has
+    /// logged.
     public mutating func isRolledBack(_ replica: ReplicaID, remembered: LogIndex) -> Bool {
         unverified.removeValue(forKey: replica).map { $0 < remembered } ?? false
     }

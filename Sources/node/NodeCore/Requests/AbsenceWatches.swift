@@ -18,7 +18,8 @@ public struct AbsenceWatches: Sendable {
     private struct Watch: Sendable {
         /// Nil until a read finds the key missing, and again once the key is created.
         var token: Sequencer?
-        /// The key's shard. It returns from another group, whose writes are not seen here, only with a higher epoch.
+        /// The key's shard, which `epoch` qualifies. A shard that moves away and back has a higher epoch, which
+        /// invalidates the token, because writes in the other group are not seen here.
         let shard: ShardID
         let epoch: Epoch
         /// The last log entry that may create the key.
@@ -38,14 +39,16 @@ public struct AbsenceWatches: Sendable {
     /// Whether the sequencer is a token for a missing key. Tokens have the maximum time, which no record has.
     public static func isToken(_ sequencer: Sequencer) -> Bool { sequencer.time == .max }
 
-    /// Call when the read of a WATCH is admitted, so that writes queued behind it are noticed.
+    /// Starts tracking the key with the hash `key`. Call it when the read of a WATCH is admitted, so that writes queued
+    /// behind the read are noticed.
     public mutating func track(_ key: UInt64, in owned: OwnedShard, for user: UserTag = .untagged) {
         let fresh = Watch(shard: owned.shard.id, epoch: owned.lowestEpoch)
         watches.update(key) { if !$0.covers(owned) { $0 = fresh } }
         watches.insert(fresh, for: key, as: user)
     }
 
-    /// Returns the token for a key that a WATCH has found missing. It is never valid unless the key is tracked.
+    /// Returns the token for a key that a WATCH has found missing, creating it from `nonce` if necessary. The token for
+    /// a key that is not tracked is never valid.
     public mutating func token(for key: UInt64, nonce: UInt64) -> Sequencer {
         if let token = watches[key]?.token { return token }
         let token = Sequencer(
@@ -55,7 +58,7 @@ public struct AbsenceWatches: Sendable {
         return token
     }
 
-    /// A write that may create the key was queued for the log entry `index`.
+    /// Records that a write that may create the key was queued for the log entry `index`.
     public mutating func didQueueWrite(_ key: UInt64, at index: LogIndex) {
         watches.update(key) { $0.lastWrite = index }
     }

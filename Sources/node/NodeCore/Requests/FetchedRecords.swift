@@ -3,10 +3,11 @@ import ReplicationCore
 import ShardCore
 
 extension Transaction {
-    /// The number of records that the transaction counts as in its entry, which is at least one.
+    /// The number of records that the transaction counts toward the limit of a log entry: its watched keys and
+    /// operations, and at least one.
     public var recordCount: Int { max(1, watched.count + encodedCount) }
 
-    /// Whether the transaction gets a log entry to itself.
+    /// Whether the transaction exceeds `RequestQueue.entryOperationsMax` records, and so gets a log entry to itself.
     public var isLarge: Bool { recordCount > RequestQueue.entryOperationsMax }
 }
 
@@ -43,8 +44,8 @@ public struct FetchedRecords {
     private var findings: [UInt64: Finding] = [:]
     private var bytesLeft: Int
 
-    /// `records` and `versions` are the storage keys whose record or only version is needed. Records stop after
-    /// `bytesMax`.
+    /// Prepares to look up the whole record for the storage keys in `records`, and only the version for those in
+    /// `versions`. Once the records exceed `bytesMax` bytes, only the keys in `versions` are still looked up.
     public init(records: [Bytes], versions: [Bytes], bytesMax: Int) {
         versionKeys = versions
         bytesLeft = bytesMax
@@ -72,7 +73,8 @@ public struct FetchedRecords {
         wanted = keys.filter { seen.insert(Self.hash($0)).inserted }[...]
     }
 
-    /// Returns what was found for a key. `hash` is its `stableHash`.
+    /// Returns the prefetched result for a storage key, or nil if the key was not looked up. `hash` is the key's
+    /// `stableHash`.
     public func finding(of key: UnsafeRawBufferPointer, hash: UInt64) -> Finding? {
         guard let finding = findings[hash],
             finding.key.withUnsafeBytes({ compareBytes($0, key) == 0 })

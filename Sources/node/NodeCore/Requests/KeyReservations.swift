@@ -17,13 +17,14 @@ public struct KeyReservations: Sendable {
     }
 
     private var reserved: Set<Int> = []
-    /// The slots that logged transactions with programs write, and the entry of the last. Ordinary writes may queue behind
-    /// such a transaction despite reservations, or a series of them would keep those out forever.
+    /// Maps each slot that a logged transaction with a program writes to the log index of the last such transaction.
+    /// Ordinary writes to these slots ignore reservations, because a series of such transactions would otherwise block
+    /// them forever.
     private var transactionSlots: [Int: LogIndex] = [:]
 
     public init() {}
 
-    /// Whether an ordinary write to the key must wait.
+    /// Returns whether an ordinary write to the key must wait, because a waiting program has reserved the key's slot.
     public func isReserved(_ keyHash: UInt64) -> Bool {
         guard !reserved.isEmpty else { return false }
         let slot = RequestQueue.slot(keyHash)

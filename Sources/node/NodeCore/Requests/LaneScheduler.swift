@@ -1,9 +1,9 @@
 import KVBase
 
-/// Decides from recent results whether to serve reads in parallel lanes, and on how many threads. Work is measured in
-/// request bytes: about 45 per get.
+/// Decides from recent results whether to serve reads in lanes, and on how many threads. A lane serves the plain reads
+/// of one router connection, in parallel with other lanes. Work is measured in request bytes: about 45 per get.
 public struct LaneScheduler: Sendable {
-    /// What a lane has done in a round.
+    /// The counts of the requests that a read lane answered, or left to the event loop, in one round.
     public struct Yield: Sendable {
         public var answered = 0
         /// The number of requests that the lane examined and left to the loop.
@@ -15,23 +15,29 @@ public struct LaneScheduler: Sendable {
         public init() {}
     }
 
-    /// With fewer request bytes in a turn, starting a lane costs more than it saves.
+    /// The fewest request bytes in a turn for which read lanes are used. With fewer, starting a lane costs more than it
+    /// saves.
     public static let turnBytesMin = 2 << 10
     /// The most request bytes that a lane handles in one round, which is about half a millisecond of work.
     public static let laneBytesMax = 32 << 10
-    /// The least work for which a thread is woken.
+    /// The fewest request bytes for which a helper thread is woken.
     static let shareBytesMin = 8 << 10
-    /// A request that a lane serves saves as much time as skipping this many requests costs.
+    /// The time saved when a lane serves a request, in units of the time lost when a lane examines a request and leaves
+    /// it to the loop.
     static let responseWorth = 3
-    /// Keeping this many bytes until the end of the turn costs as much as skipping one request.
+    /// The number of request bytes whose buffering until the end of the turn costs as much as one request that a lane
+    /// leaves to the loop.
     static let copiedBytes = 1 << 10
-    /// Reading a group's state costs as much as skipping this many requests.
+    /// The cost for a lane to read one group's state, in units of the time lost on a request that it leaves to the
+    /// loop.
     static let groupPrice = 24
-    /// The net loss, in skipped requests, that lanes may cause after starting before they are paused again.
+    /// The net loss that lanes may cause after starting before they are paused again, in units of the time lost on a
+    /// request that a lane leaves to the loop.
     static let firstCredit = 128
     static let creditMax = 4_096
     static let rest = Nanoseconds.milliseconds(250)
-    /// After waiting for a helper in vain, the loop works alone for this multiple of the wait, but at most for `rest`.
+    /// If the loop waits for helper threads longer than it worked, it uses no helpers for this multiple of the wait,
+    /// but at most for `rest`.
     static let aloneFactor: UInt64 = 20
 
     private let threadsMax: Int
@@ -73,8 +79,8 @@ public struct LaneScheduler: Sendable {
         if credit < 0 { (credit, restsUntil) = (Self.firstCredit, now + Self.rest) }
     }
 
-    /// Records how long the loop worked and then waited for helper threads. A longer wait suspends them: they lack a
-    /// CPU.
+    /// Records how long the loop worked on lanes and then waited for helper threads. If it waited longer than it
+    /// worked, the helpers are not used for a while, because they evidently lack a CPU.
     public mutating func didShare(worked: Nanoseconds, waited: Nanoseconds, at now: Instant) {
         if waited > worked { aloneUntil = now + min(Self.rest, waited * Self.aloneFactor) }
     }

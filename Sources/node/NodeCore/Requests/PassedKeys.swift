@@ -1,8 +1,8 @@
 import KVBase
 import ShardCore
 
-/// The keys of the requests that a lane has left to the loop, whose later reads it must leave too. It keeps only a few bits of
-/// each hash, so it may report a key that it has not seen.
+/// The keys of the requests that a read lane has left to the event loop. The lane must leave later reads of these keys
+/// too, to keep their order. The set keeps only a few bits of each hash, so it may report a key that was not added.
 public struct PassedKeys: Sendable {
     private static let wordCount = 128
 

@@ -2,9 +2,9 @@
 
 import KVBase
 
-/// The shard for an inline hash is created empty, and a later entry moves the fields into it. A
-/// stale read between the two would report fields as missing that are much older than the replica's
-/// state.
+/// Tracks which shards may still await the fields of an inline hash that is being converted to a table. Such a shard is
+/// created empty, and a later log entry moves the fields into it. A stale read between the two entries would report
+/// fields as missing that are much older than the replica's state.
 public struct PendingConversions: Sendable {
     /// The shards that were seen to have records.
     private var filled: Set<ShardID> = []

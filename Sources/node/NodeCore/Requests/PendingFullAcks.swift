@@ -23,19 +23,22 @@ public struct PendingFullAcks: Sendable {
     /// The held responses, in log order.
     private var waiting: [(index: LogIndex, since: Instant, answer: Outcome)] = []
 
-    /// Whether a write was refused or timed out since all voters were last present. Repair then skips its grace period.
+    /// Whether a write that needs every voter was refused or timed out since all voters were last present. Repair then
+    /// skips its grace period.
     public private(set) var isBlocked = false
 
     public init() {}
 
     public var isEmpty: Bool { waiting.isEmpty }
 
-    /// Holds the response to a write logged at or below the applied index `index`.
+    /// Holds the response to an applied write until every voter has the log up to `index`, which is at or after the
+    /// write's entry.
     public mutating func hold(_ response: Outcome, until index: LogIndex, at now: Instant) {
         waiting.append((index, now, response))
     }
 
-    /// Releases responses once every voter has the log up to `index`.
+    /// Removes and returns the responses that were held until `index` or earlier. Call it when every voter has the log
+    /// up to `index`.
     public mutating func release(through index: LogIndex) -> [Outcome] {
         takeFirst { $0.index <= index }
     }

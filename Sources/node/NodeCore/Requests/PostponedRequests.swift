@@ -1,8 +1,8 @@
 import KVBase
 import ShardCore
 
-/// The requests of one connection that wait until their responses fit, in order. A later request for one of their keys waits
-/// behind them, and all others pass.
+/// The requests of one connection that wait, in order, until there is room for their responses. A later request for the
+/// same key as a waiting request must wait behind it; requests for other keys proceed.
 public struct PostponedRequests: Sendable {
     private typealias Request = (operation: Bytes, waiter: Waiter, key: UInt64)
 
@@ -10,10 +10,11 @@ public struct PostponedRequests: Sendable {
     /// The requests before this index are done, and are removed in batches.
     private var head = 0
     private static let slackMax = 1_024
-    /// How many wait for each key, by its hash.
+    /// The number of waiting requests per key hash.
     private var keys: [UInt64: Int] = [:]
     private var operationBytes = 0
-    /// What a request takes in `requests`, in `keys` and from the allocator, beside its own bytes.
+    /// The estimated memory overhead of one request, in bytes: its entries in `requests` and `keys`, and the
+    /// allocator's overhead.
     private static let overheadBytes = 160
 
     public init() {}
@@ -24,7 +25,7 @@ public struct PostponedRequests: Sendable {
     public var isEmpty: Bool { head == requests.count }
     public var count: Int { requests.count - head }
 
-    /// Whether `operation` has to wait behind one that is here.
+    /// Returns whether `operation` must wait because a request for the same key hash is waiting.
     public func precede(_ operation: ClientOperation) -> Bool {
         !isEmpty && keys[stableHash(operation.key)] != nil
     }

@@ -2,7 +2,7 @@
 
 import ShardCore
 
-/// The state of a replica that decides about reads, at one instant.
+/// A snapshot of the replica state that determines how reads are served.
 public struct ReadAdmission: Sendable {
     public enum Role: Sendable {
         /// The replica has failed, belongs to a quorum table, or its node is stopping.
@@ -10,15 +10,16 @@ public struct ReadAdmission: Sendable {
         case follower
         /// Still the leader, but without a lease and unable to propose, as during a transfer.
         case suspendedLeader
-        /// The replica leads without a lease, but can ask a majority.
+        /// The replica leads without a lease, but can have a majority confirm its leadership for a read.
         case leader
         case leaseholder(canPropose: Bool)
     }
 
     public enum Decision {
-        /// The engine's record is the result. Read lanes serve only these.
+        /// The read is answered at once from the engine. Read lanes serve only reads with this decision.
         case now(OwnedShard)
-        /// May have to wait: for earlier requests, for the shard's former owner or, without a lease, for a majority.
+        /// The read goes through the ordered path, where it may wait for earlier requests, for the shard's former owner
+        /// or, without a lease, for a majority.
         case ordered(isLeased: Bool)
         /// The read is served from the applied state, if that is recent enough.
         case stale
@@ -26,8 +27,7 @@ public struct ReadAdmission: Sendable {
     }
 
     public let role: Role
-    /// Whether requests are waiting for records from a shard's former owner, which they may do after the import has
-    /// ended.
+    /// Whether requests are waiting for records from a shard's former owner. Such requests can outlast the import.
     public let hasFetches: Bool
 
     @inlinable
@@ -36,10 +36,11 @@ public struct ReadAdmission: Sendable {
         self.hasFetches = hasFetches
     }
 
-    /// - Parameters:
-    ///   - locate: Returns the operation's shard and sets `key`, or nil if the request is invalid here.
-    ///   - hasPendingWrite: Of `key`; evaluated after `locate`.
-    ///   - hasUnconfirmedRead: An earlier read of the key is waiting for a majority.
+    /// Decides how the replica serves the read `operation`.
+    ///
+    /// - Parameter locate: Sets `key` and returns the operation's shard, or returns nil if the request is invalid here.
+    /// - Parameter hasPendingWrite: Whether a write of `key` is pending. It is evaluated after `locate`.
+    /// - Parameter hasUnconfirmedRead: Whether an earlier read of the key is waiting for a majority.
     @inlinable @inline(__always)
     public func decide(
         _ operation: ClientOperation, key: StorageKey, locate: () -> OwnedShard?,

@@ -1,4 +1,5 @@
-/// Limits one round of read-ahead. It admits requests or entries whole, and one that exceeds a round gets a round to itself.
+/// Limits the keys of one round of read-ahead. Requests and log entries are admitted whole, and one that exceeds the
+/// limit gets a round to itself.
 public struct ReadAheadBudget {
     /// This many bytes count as one key in the budget, because they are copied and hashed.
     static let keyBytes = 4 << 10
@@ -10,7 +11,8 @@ public struct ReadAheadBudget {
 
     public var isSpent: Bool { left <= 0 }
 
-    /// Admits the next request or entry if its keys, bytes and steps fit. After one refusal the budget is spent.
+    /// Charges the next request or log entry with the largest of `keys`, `steps` and `bytes / keyBytes`, and returns
+    /// whether it is admitted. The first is always admitted, and after one refusal all others are refused.
     public mutating func admit(keys: Int, bytes: Int, steps: Int = 1) -> Bool {
         defer { isUntouched = false }
         left -= max(1, steps, keys, bytes / Self.keyBytes)

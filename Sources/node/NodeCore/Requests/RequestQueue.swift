@@ -17,7 +17,7 @@ public struct RequestQueue: Sendable {
     /// The most operations in one entry, except for a single larger transaction. Each may read from the disk while it is
     /// applied.
     public static let entryOperationsMax = 256
-    /// Most bytes of writes that wait for the end of a turn, which users share.
+    /// The limit for the bytes of writes that wait to be logged at the end of the turn. Users share it.
     public static let unloggedBytesMax = 64 << 20
     /// The approximate limit for the response bytes of the reads in one batch.
     public static let responseBytesMax = 4 << 20
@@ -42,7 +42,7 @@ public struct RequestQueue: Sendable {
         public var operation: Bytes
     }
 
-    /// The operations of one log entry, who waits for them, and the reads between them.
+    /// The operations of one log entry, their waiters, and the reads that are ordered between them.
     public struct Batch: Sendable {
         /// The encoded operations, which `takePayload` removes when the batch is proposed.
         fileprivate var payload = ByteWriter()
@@ -54,9 +54,10 @@ public struct RequestQueue: Sendable {
         public fileprivate(set) var marks: [Waiter] = []
         /// An upper bound for the response bytes of `reads`, and of updates that return the previous value.
         fileprivate var responseBytes = 0
-        /// The bytes of records that updates read and rewrite, beside what `payload` has.
+        /// The estimated bytes of stored records that the batch's updates read and rewrite, which `payload` does not
+        /// include.
         fileprivate var recordBytes = 0
-        /// Like `count`, but a transaction counts once for each record that it names.
+        /// The number of operations, where a transaction counts once for each record that it names.
         fileprivate var recordCount = 0
         /// The position of the batch's entry, once it is logged.
         public fileprivate(set) var position = LogPosition()
@@ -67,8 +68,8 @@ public struct RequestQueue: Sendable {
         fileprivate var aloneCount = 0
         /// Whether the batch has a command that may change shards.
         fileprivate var hasOwn = false
-        /// Whether its writes were admitted before a command that may change shards was applied, so that they may be
-        /// rejected.
+        /// Whether the batch's writes were admitted before an earlier command that may change shards was applied. They
+        /// may then be rejected when they are applied.
         fileprivate var isAdmissionOutdated = false
 
         public var count: Int { waiters.count }
@@ -118,7 +119,7 @@ public struct RequestQueue: Sendable {
         }
     }
 
-    /// What becomes of an update.
+    /// Whether an update was queued, and if not, why.
     public enum UpdateResult: Sendable {
         case taken
         /// The update must be retried, because too many response bytes are pending.
@@ -133,7 +134,7 @@ public struct RequestQueue: Sendable {
         public var applied: Batch?
         /// The batches whose entries were replaced, so that they will never be applied.
         public var replaced: [Batch] = []
-        /// A snapshot passed over their entries, so their outcome is unknown.
+        /// The batches whose entries were skipped by installing a snapshot, so that their outcome is unknown.
         public var unknown: [Batch] = []
     }
 
@@ -160,12 +161,13 @@ public struct RequestQueue: Sendable {
         }
     }
 
-    /// The writes under way to the keys of one slot.
+    /// The pending writes to the keys of one slot (hash bucket).
     private struct Writes {
         /// The number of the last batch that writes to the slot.
         var last: UInt32
         var reach = Reach()
-        /// The reach of the writes from batch `recentFrom` on, to which `reach` falls once the earlier ones are applied.
+        /// The size bound for the writes from batch number `recentFrom` on. It replaces `reach` once the earlier writes
+        /// are applied.
         var recent = Reach()
         var recentFrom: UInt32
 
@@ -179,8 +181,9 @@ public struct RequestQueue: Sendable {
     private var firstUnlogged = 0
     /// The number of `batches[0]`; numbers rise by one from batch to batch, and wrap around.
     private var firstNumber: UInt32 = 0
-    /// The pending writes per slot of key hashes. A read may wait for another key of its slot, but never misses a write of its
-    /// own. It is allocated with the first write, since most replicas are followers.
+    /// The pending writes per slot (bucket of key hashes). A read may wait needlessly for another key in its slot, but
+    /// never misses a write of its own key. The array is allocated with the first write, since most replicas are
+    /// followers.
     private var writes: [Writes] = []
     /// The number of the last batch that writes to any slot.
     private var lastWrite: UInt32?
@@ -198,7 +201,7 @@ public struct RequestQueue: Sendable {
     public var loggedCount: Int { firstUnlogged - head }
     /// Whether any queued write asked for the leader's acknowledgement alone and has not received it.
     public var hasAlone: Bool { aloneCount > 0 }
-    /// Whether a controller's command is under way.
+    /// Whether a controller's command is queued or logged, and not yet applied.
     public var hasCommands: Bool {
         batches[head...].contains { $0.waiters.contains { $0.slot == Waiter.commandSlot } }
     }
@@ -247,15 +250,16 @@ public struct RequestQueue: Sendable {
         return LogIndex(last.rawValue + UInt64(unlogged.count))
     }
 
-    /// Adds an operation to that entry, whatever its size. No read waits for it.
+    /// Adds an operation to the entry that `beginEntry` started, ignoring the size limits. Reads of its key do not wait
+    /// for it.
     public mutating func extendEntry(_ operation: UnsafeRawBufferPointer, _ waiter: Waiter) {
         batches[batches.count - 1].append(operation, waiter)
         batches[batches.count - 1].recordCount += 1
         unloggedShares.add(operation.count, to: waiter.user)
     }
 
-    /// Ensures that an entry is logged, an empty one if there are no writes: whatever is written later has a
-    /// higher sequencer.
+    /// Ensures that an entry will be logged, an empty one if no writes are queued, so that any later write has a higher
+    /// sequencer. `waiter`, if given, waits for that entry to be committed.
     public mutating func mark(_ waiter: Waiter? = nil) {
         if !hasUnlogged {
             batches.append(Batch())
@@ -301,7 +305,7 @@ public struct RequestQueue: Sendable {
 
     private var pendingResponseBytes: Int { batches[head...].reduce(0) { $0 + $1.responseBytes } }
 
-    /// Records that the newest batch writes to a key of the slot.
+    /// Records that the newest batch writes to a key of `slot`, and adds `reach` to the slot's bound on record sizes.
     private mutating func extendReach(_ reach: Reach, in slot: Int) {
         if writes.isEmpty {
             writes = Array(repeating: Writes(last: firstNumber &- 1), count: Self.slotCount)
@@ -346,15 +350,15 @@ public struct RequestQueue: Sendable {
         return .taken
     }
 
-    /// Whether the next entry has a write of the key with this hash, or of one in its slot.
+    /// Returns whether a batch that is not logged yet writes the key with this hash, or another key in its slot.
     public func willWrite(_ keyHash: UInt64) -> Bool {
         lastWriter(keyHash).map { $0 >= firstUnlogged } ?? false
     }
 
-    /// Whether a write of the key with this hash may be under way.
+    /// Returns whether a write of the key with this hash, or of another key in its slot, is pending.
     public func isWritten(_ keyHash: UInt64) -> Bool { lastWriter(keyHash) != nil }
 
-    /// Whether `isWritten` may be true for any key.
+    /// Whether a write of any key may be pending. If not, `isWritten` is false for all keys.
     public var hasKeyWrites: Bool { lastWrite.flatMap(position) != nil }
 
     public func isWritten(_ key: StorageKey) -> Bool {
@@ -366,13 +370,14 @@ public struct RequestQueue: Sendable {
         return position(of: writes[Self.slot(keyHash)].last)
     }
 
-    /// The index of the batch with this number, or nil if it is done. Numbers are reused, so a read may wait without need.
+    /// Returns the index in `batches` of the batch with this number, or nil if the batch is done. Numbers wrap around,
+    /// so an old number may match a new batch and make a read wait needlessly.
     private func position(of number: UInt32) -> Int? {
         let index = Int(number &- firstNumber)
         return index >= head && index < batches.count ? index : nil
     }
 
-    /// Writes are tracked by slot, not by key.
+    /// Returns the slot (hash bucket) of a key. Pending writes are tracked by slot, not by key.
     public static func slot(_ keyHash: UInt64) -> Int { Int(keyHash % UInt64(slotCount)) }
 
     // MARK: Logging
@@ -380,8 +385,8 @@ public struct RequestQueue: Sendable {
     /// The batches to be proposed.
     public var unlogged: ArraySlice<Batch> { batches[firstUnlogged...] }
 
-    /// The payload of the entry for one of `unlogged`, by its index there. Its first operation gets the
-    /// sequencer `base`. Once per batch.
+    /// Removes and returns the log payload of the batch at `index` in `unlogged`, giving its first operation the
+    /// sequencer `base`. Call it only once per batch.
     public mutating func takePayload(of index: Int, base: Sequencer) -> Bytes {
         precondition(index >= firstUnlogged)
         return batches[index].takePayload(base: base)
@@ -399,10 +404,12 @@ public struct RequestQueue: Sendable {
         unloggedShares.removeAll()
     }
 
-    /// Marks as acknowledged, and returns, the writes with leader-only acknowledgement that are on this disk up to
-    /// `stored`. These wait until they are applied instead: writes up to `committed`, which are applied now; all writes
-    /// while the oldest batch has been pending for over `lagMax`, since the leader may fail; writes admitted during a
-    /// shard command, which may take their key away; and writes after a queued read, which a retry would let see them.
+    /// Marks as acknowledged, and returns, the writes that asked only for the leader's acknowledgement and are on the
+    /// leader's disk, which holds the log up to `stored`. These writes wait until they are applied instead:
+    /// - writes up to `committed`, which are about to be applied;
+    /// - all writes while the oldest batch has been pending for over `lagMax`, since the leader may fail;
+    /// - writes admitted during a shard command, which may take their key away;
+    /// - writes after a queued read, because the read could see them if it were retried.
     ///
     /// Precondition: this replica leads in the term of `stored`, and no other can.
     public mutating func takeAlone(
@@ -480,8 +487,8 @@ public struct RequestQueue: Sendable {
         return removed
     }
 
-    /// A slot names only its last writer. If that batch was removed, any remaining batch may write to the slot, so
-    /// reads wait for all of them.
+    /// Points the slots whose last writer was among the `removed` batches at the newest remaining batch. A slot records
+    /// only its last writer, so any remaining batch may write to it, and reads must wait for all of them.
     private mutating func reindexWrites(removed: UInt32) {
         let firstRemoved = firstNumber &+ UInt32(batches.count)
         if lastWrite != nil { lastWrite = firstRemoved &- 1 }

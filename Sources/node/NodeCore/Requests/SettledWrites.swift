@@ -1,11 +1,12 @@
 import KVBase
 import ShardCore
 
-/// Remembers recent writes, so that a router can ask a new leader what became of those that it sent to the former one. Every
-/// replica keeps this in memory as it applies its log.
+/// Remembers recent writes, so that a router can ask a new leader for the outcome of the writes that it sent to the
+/// former leader. Every replica keeps this in memory as it applies its log.
 ///
-/// A write can be logged in only one term (`RequestNumber.leaderTerm`). Once a later leader has applied an entry of its own, a
-/// write that is not in its log will never take effect. If it may have forgotten the write, it reports the outcome as unknown.
+/// A write can be logged in only one term (`RequestNumber.leaderTerm`). Once a later leader has applied an entry of its
+/// own, a write that is not in its log will never take effect. If the leader may have forgotten the write, it reports
+/// the outcome as unknown.
 public struct SettledWrites: Sendable {
     /// The final outcome of a write that a former leader logged and this one applied.
     public struct Outcome: Sendable {
@@ -34,9 +35,10 @@ public struct SettledWrites: Sendable {
     public struct PreviousRecord: Sendable {
         /// The record's sequencer, or `.zero` if there was no record.
         public var sequencer: Sequencer
-        /// The value in the format of a response to `look`.
+        /// The body of the stored record, or for an inline hash the body of a `HashExcerpt` of all fields. It is empty
+        /// if there was no record.
         public var value: Bytes
-        /// The number of bytes of `value` that precede the response to `get`.
+        /// The number of bytes at the start of `value` that precede the value's content.
         public var headByteCount: Int
 
         public init(sequencer: Sequencer, value: Bytes, headByteCount: Int = 1) {
@@ -61,7 +63,7 @@ public struct SettledWrites: Sendable {
 
     /// The most writes in each of `older` and `recent`: about one second's worth under full load.
     private static let countMax = 32_768
-    /// This many writes are remembered however old they are.
+    /// The number of latest writes that are remembered however old they are.
     private static let countKept = 1_024
     /// The most routers that are tracked. Each start of a router counts as a new one.
     private static let routersMax = 4_096
@@ -73,18 +75,19 @@ public struct SettledWrites: Sendable {
     /// The older of two consecutive lists that together hold the latest writes in log order, without gaps.
     private var older: [Name] = []
     private var recent: [Name] = []
-    /// By router: the serial of its last write that was dropped from the lists. All its later writes are in them, so
-    /// a busy router does not cost a quiet one its history. For look-up only.
+    /// For each router, the serial of its last write that was dropped from `older` and `recent`. All its later writes
+    /// are still listed, so a busy router does not cost a quiet one its history. It is never iterated.
     private var lastForgotten: [UInt64: UInt32] = [:]
-    /// Whether the lists have every write of the routers that `lastForgotten` lacks.
+    /// Whether `older` and `recent` list every write of the routers that have no entry in `lastForgotten`.
     private var isWhole: Bool
     private var outcomes: [Name: Outcome] = [:]
     private var outcomeBytes = 0
     private var agedAt = Instant.origin
-    /// Whether the stored outcomes already existed at the last aging.
+    /// Whether `outcomes` was already non-empty when `age` last took effect, so that it is cleared next time.
     private var areOutcomesOld = false
 
-    /// `isWhole` must be true only if the replica has applied nothing yet.
+    /// Creates an empty history. `isWhole` declares that it lacks no earlier write, and must be true only if the
+    /// replica has applied nothing yet.
     public init(isWhole: Bool) { self.isWhole = isWhole }
 
     /// Records, in log order, a write that took effect or failed its condition. Retryable
@@ -141,8 +144,8 @@ public struct SettledWrites: Sendable {
 
     private mutating func forgetOutcomes() { (outcomes, outcomeBytes) = ([:], 0) }
 
-    /// What became of the writes, in their order. Precondition: the replica leads in the term of the inquiry,
-    /// and has applied an entry of it.
+    /// Returns the outcome of each write in the inquiry, in order. Precondition: the replica leads in the term of the
+    /// inquiry, and has applied an entry of that term.
     public func fates(of inquiry: WriteInquiry) -> [Fate] {
         let known = Set((older + recent).lazy.filter { $0.router == inquiry.router }.map(\.serial))
         let forgotten = lastForgotten[inquiry.router]

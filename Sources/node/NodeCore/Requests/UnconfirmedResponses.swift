@@ -44,11 +44,12 @@ public struct UnconfirmedResponses: Sendable {
         !reads.isEmpty && keys[stableHash(key)] != nil
     }
 
-    /// Starts tracking a read whose response must wait, numbers its waiter, and returns the Raft event that confirms
-    /// it. Returns nil if it need not wait.
+    /// Starts tracking a read whose response must wait for a confirmation of leadership, sets `waiter.confirmation`,
+    /// and returns the Raft event that requests the confirmation. Returns nil if the read need not wait.
     ///
-    /// A read without a lease waits instead of being refused, or later writes would overtake it. One with a lease waits
-    /// only for earlier reads of its key, which could see a newer value than it did if they had to be repeated.
+    /// A read without a lease waits instead of being refused, or later writes would overtake it. A read with a lease
+    /// waits only if earlier reads of its key are waiting: if they had to be repeated, they could see a newer value
+    /// than this read.
     public mutating func ask(
         _ group: GroupID, key: UnsafeRawBufferPointer, isLeased: Bool, _ waiter: inout Waiter
     ) -> Event? {

@@ -11,7 +11,7 @@ public struct UnreadFrames {
     static let framesMax = 500_000
 
     private var frames: [(rest: ArraySlice<UInt8>, label: Label)] = []
-    /// The frames before this index are read, and are removed when they are half of all.
+    /// The index of the first unread frame. Earlier frames are removed once they make up half of `frames`.
     private var head = 0
     public private(set) var byteCount = 0
 
@@ -51,7 +51,8 @@ public struct UnreadFrames {
     }
 
     /// Passes the requests that begin in the first `bytesMax` bytes to `body`, and removes those for which it returns
-    /// true. Returns how many of them remain. A malformed request ends the pass and is counted, as in `peek`.
+    /// true. Returns the number of passed requests that were not removed. A malformed request ends the pass and is
+    /// counted, as in `peek`.
     public mutating func sift(
         bytesMax: Int, _ body: (inout ByteReader, Label) throws(DatabaseError) -> Bool
     ) -> Int {
@@ -79,7 +80,8 @@ public struct UnreadFrames {
         return count
     }
 
-    /// Moves the requests that stay next to the unread rest of the frame, which may be too long to move in each round.
+    /// Removes the first `passed` bytes of the frame at `index`, except for the requests at `staying`. These are moved
+    /// up to the unread rest of the frame, because the rest may be too long to move in each round.
     private mutating func keep(_ staying: [Range<Int>], ofFirst passed: Int, in index: Int) {
         var frame = exchange(&frames[index].rest, with: [])
         var start = passed

@@ -15,7 +15,7 @@ public struct Waiter: Sendable {
     public var acks: WriteAcks
     /// Whether the router has the leader's own acknowledgement, and gets a second one when a majority has the write.
     public var isAcknowledged = false
-    /// Whose share of a queue the request takes.
+    /// The user whose fair share of a queue the request counts against.
     public var user: UserTag
 
     public init(
@@ -31,19 +31,19 @@ public struct Waiter: Sendable {
         self.user = user
     }
 
-    /// The number in `UnconfirmedResponses` of a read that a majority has to confirm, else 0.
-    /// Precondition: the request is a router's.
+    /// The number under which `UnconfirmedResponses` tracks this read while a majority must confirm the leadership, or
+    /// 0 if it is not tracked. Precondition: the request is from a router.
     public var confirmation: UInt32 {
         get { UInt32(truncatingIfNeeded: token >> 32) }
         set { token = UInt64(newValue) << 32 | UInt64(UInt32(truncatingIfNeeded: token)) }
     }
 
-    /// The waiter is a controller command: `token` is its id, unique within the controller's term,
-    /// whose low half is `generation`.
+    /// The `slot` of a waiter for a controller command. Its `token` is the command's id, which is unique within the
+    /// controller's term, and its `generation` is the low half of that term.
     public static let commandSlot: Int32 = -1
-    /// The slot of requests to quorum tables, whose `token` the node assigns.
+    /// The `slot` of a waiter for a request to a quorum table. The node assigns its `token`.
     public static let rangeSlot: Int32 = -3
-    /// Stands for an entry that the node logs on its own, and that needs no response.
+    /// The waiter for an entry that the node logs on its own, and that needs no response.
     public static let noOne = Waiter(slot: -2, generation: 0, token: 0)
 }
 

@@ -42,8 +42,9 @@ extension ValueUpdate {
 }
 
 extension WriteDecision {
-    /// The bytes that `operation` writes beyond its own, if it appends to a string or overwrites part of one. As
-    /// in `ProgramCharges`, rewriting as much as a write to an inline hash does is ordinary, and counts as 0.
+    /// Returns how many more bytes `operation` stores than it carries, if it appends to a string or overwrites part of
+    /// one. Returns 0 for other operations, and for an excess of up to `Limits.smallHashBytes`, which an ordinary write
+    /// to an inline hash rewrites too (see `ProgramCharges`).
     public func rewrittenBytes(by operation: ClientOperation) -> Int {
         guard case .putNew(let value) = effect, value.kind == .string,
             value.content.count > operation.value.count + Limits.smallHashBytes
@@ -71,7 +72,8 @@ extension ClientOperation {
         }
     }
 
-    /// The fields that it wants to read of an inline hash, nil for none.
+    /// Returns the fields of an inline hash that a `readRecord` operation asks for, or nil if it asks for none or is
+    /// another operation.
     public func fieldNames() throws(DatabaseError) -> FieldNames? {
         guard code == .readRecord, !value.isEmpty || !flags.contains(.withoutValue) else {
             return nil
@@ -88,7 +90,8 @@ extension ClientOperation {
             || transaction.effects.contains(where: \.needsSpace)
     }
 
-    /// Returns the demand of an operation on a single record. Reads an update to its end: what no replica could read must not be logged.
+    /// Returns the space and response requirements of an operation on a single record. Decodes an update in full and
+    /// throws if it is malformed, so that the leader does not log what no replica could decode.
     public func demand() throws(DatabaseError) -> WriteDemand {
         var demand = WriteDemand()
         switch code {

@@ -18,7 +18,7 @@ struct GrowthRate: Sendable {
         samples.append(sample)
     }
 
-    /// Nil while there are too few samples.
+    /// The sample with the median change in bytes, or nil while there are too few samples.
     var median: Sample? {
         guard samples.count >= Self.samplesMin else { return nil }
         return samples.sorted { $0.bytes < $1.bytes }[samples.count / 2]

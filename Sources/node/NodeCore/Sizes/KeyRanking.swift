@@ -8,11 +8,11 @@ public struct KeyRanking: Sendable {
     public struct Line: Equatable, Sendable {
         /// The value, with its key and kind filled in.
         public var value: LargeValue
-        /// In bytes per second; nil until the key was measured twice.
+        /// The growth in bytes per second, or nil until the key has been measured twice.
         public var growth: Int?
     }
 
-    /// The key that refers to some pages.
+    /// The result of looking up the key that owns a collection's pages.
     public enum Lookup: Sendable {
         case found(key: Bytes, kind: ValueKind, recordBytes: Int)
         /// The collection was deleted or replaced, and its pages await the sweep.
@@ -34,12 +34,13 @@ public struct KeyRanking: Sendable {
     static let linesMax = 50
 
     private var history = SizeHistory<ID>()
-    /// The lookups of the collections in the last result. For look-up only.
+    /// The keys that were found for the collections in the last result of `update`. It is never iterated.
     private var lookups: [ID: Lookup] = [:]
 
     public init() {}
 
-    /// Returns the keys of both rankings, each once. `lookUp` is called for each collection among them.
+    /// Updates the growth rates from `values`, and returns the largest and the fastest-growing keys, each once.
+    /// `lookUp` finds the key of each collection among them; a collection whose key is not found is omitted.
     public mutating func update(
         _ values: LargeValues, now: Instant, lookUp: (LargeValue) -> Lookup
     ) -> [Line] {

@@ -4,7 +4,7 @@ import ValueCore
 
 /// A large record, or the pages of a collection.
 public struct LargeValue: Equatable, Sendable {
-    /// Collections compare in the order of their pages.
+    /// Identifies a large value. Collections compare in the key order of their pages.
     public enum Source: Hashable, Comparable, Sendable {
         /// The pages of a collection. `owner` is the collection's ID, which stays the same when it is renamed.
         case pages(slot: UInt16, owner: UInt64)
@@ -20,7 +20,7 @@ public struct LargeValue: Equatable, Sendable {
     /// The value's shard. It is `.none` while stored in a size segment, because segments outlive splits and merges.
     public var shard = ShardID.none
 
-    /// The largest come first.
+    /// Orders values by descending size, and equal sizes by `source`.
     static func precedes(_ left: LargeValue, _ right: LargeValue) -> Bool {
         (right.bytes, left.source) < (left.bytes, right.source)
     }
@@ -35,7 +35,7 @@ public struct LargeValues: Sendable {
     private var last: LargeValue?
     /// The candidates that lie wholly inside the range, unsorted, and fewer than twice `countMax`.
     private var complete: [LargeValue] = []
-    /// A smaller value cannot be among the largest.
+    /// The size in bytes below which a value cannot be among the largest.
     private var threshold = LargeKeyLimits.valueBytesMin
 
     /// Keeps the `countMax` largest values. The default suits one segment of a shard.
@@ -50,7 +50,8 @@ public struct LargeValues: Sendable {
 
     private var all: [LargeValue] { complete + [first, last].compactMap { $0 } }
 
-    /// Records must come in the order of their routed keys. `key` is without the virtual range.
+    /// Adds a scanned record: a page counts toward its collection, and another record is kept if it is large enough.
+    /// Records must come in the order of their routed keys. `key` excludes the virtual range prefix.
     @inline(__always)
     mutating func add(_ record: StoredRecord, at key: UnsafeRawBufferPointer) {
         if record.value.kind == .page {
@@ -67,7 +68,8 @@ public struct LargeValues: Sendable {
         }
     }
 
-    /// Adds the range that follows this one, or that starts another shard.
+    /// Merges in the values of `next`, the key range that follows this one or starts another shard, and labels them
+    /// with `shard`.
     mutating func append(_ next: LargeValues, of shard: ShardID = .none) {
         func inShard(_ value: LargeValue) -> LargeValue {
             var value = value
@@ -79,8 +81,9 @@ public struct LargeValues: Sendable {
         for value in next.complete where value.bytes >= threshold { keep(inShard(value)) }
     }
 
-    /// What is presumably left for the rest of a segment, after a new scan of its beginning has found `scanned`. Without
-    /// it, a collection would seem to shrink and grow again with each scan that stops early.
+    /// Returns the values that presumably lie in the unscanned rest of a segment, after a new scan of its beginning has
+    /// found `scanned`. Without this estimate, a collection would seem to shrink and grow again with each scan that
+    /// stops early.
     func remainder(after scanned: LargeValues) -> LargeValues {
         var rest = LargeValues(countMax: countMax)
         let found = scanned.all.map(\.source)

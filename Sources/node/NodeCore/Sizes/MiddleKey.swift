@@ -8,7 +8,7 @@ import ShardCore
 /// or, in a HASH table, one virtual range.
 public struct MiddleKey: Sendable {
     private static let marksMax = 512
-    /// The limit for all marks together, so long keys leave fewer marks.
+    /// The limit for the total bytes of the candidate split keys in `marks`, so long keys allow fewer candidates.
     private static let markBytesMax = 4 << 20
     /// The longest cut key, so that reports stay small. Keys with a longer common prefix are not separated.
     static let keyBytesMax = 64 << 10
@@ -23,10 +23,10 @@ public struct MiddleKey: Sendable {
     private var markBytes = 0
     private var stride: UInt64
     private var nextMark: UInt64 = 1
-    /// The beginning of the previous record's key, kept while a cut is wanted.
+    /// A prefix of the previous record's key while the next candidate split key is due, and otherwise nil.
     private var left: Bytes?
     private var total: UInt64 = 0
-    /// The key of the newest record, and its bytes.
+    /// The routed key of the last record added, truncated to `keyBytesMax`. `lastBytes` is that record's size.
     private(set) var last: Bytes = []
     private(set) var lastBytes: UInt64 = 0
 
@@ -52,7 +52,7 @@ public struct MiddleKey: Sendable {
         }
     }
 
-    /// The cut that is nearest to the half; nil when there is none.
+    /// The candidate split key that comes closest to halving the bytes, or nil if there is no candidate.
     public var key: Bytes? { Self.middle(of: marks, total: total)?.cut }
 
     static func middle(of marks: [Mark], total: UInt64) -> Mark? {
@@ -85,7 +85,7 @@ public struct MiddleKey: Sendable {
         nextMark = total + stride
     }
 
-    /// Keeps one mark in each stride.
+    /// Drops candidate split keys, so that the remaining ones are at least `stride` bytes apart.
     private mutating func thin() {
         var kept: [Mark] = []
         for mark in marks where kept.last.map({ mark.below - $0.below >= stride }) ?? true {

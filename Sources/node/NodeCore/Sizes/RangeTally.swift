@@ -4,14 +4,14 @@ import KVBase
 import ShardCore
 
 struct RangeTally: Sendable {
-    /// Cuts are kept at the boundaries of about this many equal shares of the bytes.
+    /// The number of equal parts of the range's bytes for which `thinCuts` keeps one candidate split key each.
     private static let shares: UInt64 = 16
 
     /// The total size of keys, values and record overhead, including tombstones.
     var bytes: UInt64 = 0
     /// The number of records, excluding tombstones and pages. Expired records count until they are removed.
     var records: UInt64 = 0
-    /// The earliest deadline of any record or field.
+    /// The earliest expiry time of any record or field.
     var deadline = Timestamp.never
     var hasDamagedRecord = false
     /// The lowest routed key (`last` is the highest), truncated to `MiddleKey.keyBytesMax`. Undefined if `bytes` is 0.
@@ -25,7 +25,8 @@ struct RangeTally: Sendable {
     /// The memory that this tally's own keys and cuts use, in bytes.
     var keyBytes: Int { cuts.reduce(first.count + last.count) { $0 + $1.cut.count } }
 
-    /// Adds the range that follows this one.
+    /// Adds the tally of the key range that follows this one. Its candidate split keys are added only if `withCuts` is
+    /// true.
     mutating func append(_ next: RangeTally, _ partitioning: Partitioning, withCuts: Bool = true) {
         guard next.bytes > 0 else { return }
         if bytes == 0 {
@@ -46,7 +47,8 @@ struct RangeTally: Sendable {
         (last, lastBytes) = (next.last, next.lastBytes)
     }
 
-    /// Drops cuts to save memory, keeping the first in each sixteenth of the bytes and the one nearest to the middle.
+    /// Drops candidate split keys to save memory, keeping the first in each sixteenth of the bytes and the one nearest
+    /// to the middle.
     mutating func thinCuts() {
         guard cuts.count > Self.shares else { return }
         let middle = MiddleKey.middle(of: cuts, total: bytes)?.below

@@ -2,8 +2,9 @@ import KVBase
 import ShardCore
 import ValueCore
 
-/// A scan of one segment of a shard. `StoreSizes` issues it, any thread feeds it from an engine view taken before the next
-/// batch, and it is then handed back. If it stops early, the rest becomes a segment of its own.
+/// A scan that measures one segment, a key range of a shard. `StoreSizes` creates it, any thread adds the records from
+/// an engine view taken before the next batch is applied, and it is then handed back. If it stops early, the unread
+/// rest becomes a segment of its own.
 public struct SegmentScan: Sendable {
     struct Piece: Sendable {
         var start: Bytes
@@ -13,13 +14,13 @@ public struct SegmentScan: Sendable {
 
     /// The range of storage keys to scan.
     public let range: KeyRange
-    /// The storage key from which nothing was read; nil if the scan reached the end of `range`.
+    /// The first storage key that the scan did not read, or nil if it reached the end of `range`.
     public private(set) var stop: Bytes?
     public private(set) var bytesRead = 0
     /// Whether the scan has ended. It is false while the scan is running, and after a read error.
     public private(set) var isFinished = false
 
-    /// The store's version when the scan was issued.
+    /// The value of `StoreSizes.version` when the scan was created.
     let version: UInt64
     private(set) var pieces: [Piece] = []
     private let partitioning: Partitioning

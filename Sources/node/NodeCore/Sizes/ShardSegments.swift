@@ -4,17 +4,18 @@ import KVBase
 import ShardCore
 
 struct Segment: Sendable {
-    /// A storage key. The segment ends where the next one starts.
+    /// The first storage key of the segment, which ends where the next segment starts.
     var start: Bytes
-    /// The store's version at the last write to it, or later.
+    /// The value of `StoreSizes.version` at the last write to the segment, or a later value.
     var changedAt: UInt64
     /// Whether the segment may have changed since its last scan. If not, `tally` is what a scan would find now.
     var isStale = true
-    /// False until its first scan.
+    /// Whether the segment has been scanned at least once.
     var isCounted = false
     var tally = RangeTally()
     var large = LargeValues()
-    /// The earlier size minus what a partial scan has found: an estimate for the unread rest, which may be negative.
+    /// The estimated bytes and records of the part that a partial scan left unread: the earlier size minus what the
+    /// scan found. It may be negative.
     var leftover = (bytes: 0, records: 0)
     /// The number of writes since the segment's last scan.
     var writes = 0
@@ -27,8 +28,8 @@ struct Segment: Sendable {
 
 /// The segments of one shard, which cover `range` without gaps, in key order.
 struct ShardSegments: Sendable {
-    /// A segment's estimated size is at most this multiple of its known size, since more writes likely hit a few hot
-    /// keys.
+    /// The most that a segment's estimated size can be, as a multiple of its known size. Writes that suggest more
+    /// growth likely hit a few hot keys.
     private static let growthMax = 4
 
     /// The shard's range of storage keys.
@@ -36,7 +37,8 @@ struct ShardSegments: Sendable {
     private let partitioning: Partitioning
     private(set) var all: [Segment] = []
 
-    /// Takes over the segments of `former`, in key order, that lie wholly within the range.
+    /// Creates the segments for `range`, reusing those of the `former` shards, given in key order, that lie wholly
+    /// within it. Gaps become unscanned segments.
     init(_ range: KeyRange, _ partitioning: Partitioning, former: [ShardSegments], version: UInt64)
     {
         self.range = range
@@ -62,7 +64,7 @@ struct ShardSegments: Sendable {
 
     func keys(of index: Int) -> KeyRange { KeyRange(start: all[index].start, end: end(of: index)) }
 
-    /// The segment that holds the key, or the nearest one.
+    /// Returns the index of the segment that holds `key`, or of the nearest segment if the key is outside the shard.
     func index(of key: UnsafeRawBufferPointer) -> Int {
         var (low, high) = (0, all.count)
         while high - low > 1 {
@@ -73,7 +75,7 @@ struct ShardSegments: Sendable {
         return low
     }
 
-    /// The segments from the one that holds the key.
+    /// Returns the indices of the segment that holds `key` and of all later segments.
     func indices(from key: Bytes) -> Range<Int> {
         key.withUnsafeBytes { index(of: $0) }..<all.count
     }
@@ -97,8 +99,8 @@ struct ShardSegments: Sendable {
         }
     }
 
-    /// Replaces a segment by what the scan found, and returns how the writes to it have changed its size. Ignores a
-    /// scan whose range is no longer one segment.
+    /// Replaces a segment by what the scan found. Returns the change in size per write since the last scan, or nil if
+    /// that cannot be derived. Ignores a scan that is unfinished, or whose range is no longer one segment.
     mutating func record(_ scan: SegmentScan, segmentBytes: Int, bytesPerKeyByte: Int) -> GrowthRate
         .Sample?
     {
@@ -136,13 +138,14 @@ struct ShardSegments: Sendable {
             records: -rest.leftover.records * GrowthRate.unit / rest.writes)
     }
 
-    /// Whether a scan that is not recorded yet read a counted segment to its end, and found about the known size.
+    /// Returns whether `scan` read a previously counted segment to its end, and found a size within `bytes` of the
+    /// known size. Call it before recording the scan.
     func confirmsSize(_ scan: SegmentScan, within bytes: Int) -> Bool {
         let segment = all[indices(from: scan.range.start).lowerBound]
         return scan.stop == nil && segment.isCounted && abs(segment.bytes - scan.bytesRead) <= bytes
     }
 
-    /// Joins a segment to the one before it.
+    /// Merges the segment at `index` into the previous segment, if they are small together and in the same scan state.
     private mutating func joinIfSmall(_ index: Int, segmentBytes: Int, bytesPerKeyByte: Int) {
         var left = all[index - 1]
         let right = all[index]
@@ -177,8 +180,8 @@ struct ShardSegments: Sendable {
         return report
     }
 
-    /// The tally of the whole shard. A RANGE table keeps only the cuts near the quartiles, and a HASH table all of its
-    /// few.
+    /// The tally of the whole shard. For a RANGE table it includes only the candidate split keys near the quartiles;
+    /// for a HASH table, which has few, it includes all.
     private var sum: RangeTally {
         let total = all.reduce(0) { $0 + $1.tally.bytes }
         var sum = RangeTally()

@@ -14,7 +14,8 @@ public struct SizeHistory<ID: Hashable & Sendable>: Sendable {
 
     public init() {}
 
-    /// Returns the growth of each in bytes per second; nil for one that the last call did not have.
+    /// Records the current sizes, and returns each item's growth in bytes per second, in the same order. The growth is
+    /// nil for an item that the previous call did not include.
     public mutating func update(_ sizes: [(id: ID, bytes: Int)], now: Instant) -> [Int?] {
         let former = exchange(&samples, with: [:])
         return sizes.map { id, bytes in

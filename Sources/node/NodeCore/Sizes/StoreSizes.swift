@@ -8,11 +8,11 @@ public struct StoreSizes: Sendable {
     /// A result of the size scan that is to be reported to the controller.
     public struct Finding: Sendable {
         public var report: ShardReport
-        /// The shard holds expired records or fields.
+        /// Whether the shard holds expired records or fields.
         public var needsSweep: Bool
     }
 
-    /// A part of an exact count.
+    /// One step of an exact record count: a segment's known count, or a scan that must be run to count it.
     public enum CountStep: Sendable {
         case known(records: UInt64)
         case scan(SegmentScan, expectedBytes: Int)
@@ -34,18 +34,20 @@ public struct StoreSizes: Sendable {
         var segments: ShardSegments
         var needsPass = true
         var pass: Pass?
-        /// The earliest deadline that the last pass found.
+        /// The earliest expiry time that the last pass found.
         var deadline = Timestamp.never
-        /// The last pass found a deadline, or one was written since.
+        /// Whether the last pass found an expiry time in the shard, or a record with one was written since.
         var hasDeadlines = false
         /// Whether the shard was split off a tracked one and has not been reported since. It is scanned even if it is
         /// fenced by then, because the controller has only an estimate of what it moves.
         var isNewPart = false
-        /// Cut from a shard that was counted, so that it lacks only the segment with the cut.
+        /// Whether the shard was split from a fully counted shard, so that only the segment with the split key is
+        /// uncounted.
         var hasInheritedCount = false
         /// Whether the shard was written since the last tick.
         var wasWritten = false
-        /// The figures predate this replica's leadership, until a pass has ended or none is needed.
+        /// Whether the shard's sizes predate this replica's leadership. It is cleared once a pass has ended or none is
+        /// needed.
         var isOutdated = false
 
         /// Whether a pass can continue now. Under steady overwrites, segments go stale as fast as they are read, so the
@@ -59,7 +61,7 @@ public struct StoreSizes: Sendable {
         var isScanned: Bool { owned.phase == .owned || isNewPart && !owned.isImporting }
     }
 
-    /// Bounds the work of one step on the event loop.
+    /// The most shards that one call of `nextScans` handles, which bounds its work on the event loop.
     private static let shardsPerStep = 256
     /// A pass that takes this many ticks or more reports an estimated size at this interval.
     private static let estimateTicks = 3
@@ -79,13 +81,14 @@ public struct StoreSizes: Sendable {
     private var time = Timestamp(milliseconds: 0)
     private var followerTicks = 0
     private var knownBytes = 0
-    /// The entry that was served last.
+    /// The index in `entries` of the shard that was scanned last, after which `nextScans` continues.
     private var turn = 0
     private var growth: [TableID: GrowthRate] = [:]
     private var findings: [Finding] = []
     private var expiringWrites = SweepWork()
 
-    /// `bytesPerKeyByte`: segments are joined until they have so many bytes for each byte of keys in memory.
+    /// Creates an empty tracker. `segmentBytesMin` is the smallest target size of a segment. To bound memory, segments
+    /// are merged until they cover `bytesPerKeyByte` bytes of data for each byte of keys that they keep in memory.
     public init(segmentBytesMin: Int = 1 << 20, bytesPerKeyByte: Int = 64) {
         self.segmentBytesMin = segmentBytesMin
         self.bytesPerKeyByte = bytesPerKeyByte
@@ -119,7 +122,7 @@ public struct StoreSizes: Sendable {
         entries[index].segments.recordWrite(to: key, bytes: bytes, version: version)
     }
 
-    /// The records with a deadline that were written since the last call.
+    /// Returns and resets the size and number of the records with an expiry time that were written since the last call.
     public mutating func takeExpiringWrites() -> SweepWork {
         exchange(&expiringWrites, with: SweepWork())
     }
@@ -136,8 +139,9 @@ public struct StoreSizes: Sendable {
     /// Records that the group's shards have changed, so that the next `track` reads them again.
     public mutating func recordChangedShards() { tracksCurrentShards = false }
 
-    /// Adopts the store's shards, and keeps what is known of their keys. To be called before anything is asked.
-    /// A shard is left out until it is copied completely: its records arrive outside of batches.
+    /// Updates the tracked shards from `state` if they have changed, and keeps the known sizes of their segments. Call
+    /// it before any query. An importing shard is left out until it is copied completely, because its records arrive
+    /// outside of batches.
     public mutating func track(_ state: GroupState, in store: StoreID) {
         guard !tracksCurrentShards else { return }
         tracksCurrentShards = true
@@ -177,8 +181,9 @@ public struct StoreSizes: Sendable {
         if scan.stop != nil { entries[index].needsPass = true }
     }
 
-    /// Returns a scan with which an import's verification also counts the shard, or nil unless `keys` is exactly the
-    /// uncounted rest. The verification reads `keys` from a view taken at `version`.
+    /// Returns a scan with which the verification of an import also measures the shard. Returns nil unless `keys` is
+    /// exactly the importing shard's last segment, and that is uncounted. The verification reads `keys` from a view
+    /// taken at `version`.
     public func firstScan(of keys: KeyRange, asOf version: UInt64) -> SegmentScan? {
         guard let index = keys.start.withUnsafeBytes({ self.index(of: $0) }) else { return nil }
         let (owned, segments) = (entries[index].owned, entries[index].segments)
@@ -193,8 +198,9 @@ public struct StoreSizes: Sendable {
     /// Whether `nextScans` has work to do before the next tick.
     public var isScanning: Bool { entries.contains { $0.hasRunnablePass } }
 
-    /// The bytes to charge to the I/O scheduler for reading `bytes`. Its limit is meant for endless rescans, so a first
-    /// count is charged a quarter: until it ends, the shard has no size and no expiry sweep.
+    /// Returns the bytes to charge to the I/O scheduler for scanning `bytes`. The scheduler's limit is meant for
+    /// endless rescans, so only a quarter is charged while any shard's first count runs: until it ends, that shard has
+    /// no size and no expiry sweep.
     public func charge(forReading bytes: Int) -> Int {
         let isFirst = entries.contains {
             $0.pass != nil && !$0.segments.all.allSatisfy(\.isCounted)
@@ -227,7 +233,8 @@ public struct StoreSizes: Sendable {
         knownBytes = entries.reduce(0) { $1.segments.all.reduce($0) { $0 + max(0, $1.bytes) } }
     }
 
-    /// Called once a second instead of `tick` while the replica does not lead. It stops tracking after ten minutes.
+    /// Marks the sizes as outdated, and discards them after ten minutes. Call it once a second instead of `tick` while
+    /// the replica does not lead.
     public mutating func tickAsFollower() {
         guard !isEmpty else { return }
         followerTicks += 1
@@ -239,8 +246,8 @@ public struct StoreSizes: Sendable {
         (entries, findings, tracksCurrentShards, followerTicks) = ([], [], false, 0)
     }
 
-    /// The scans of one step, a segment of each shard in turn, so that no shard waits for a larger one. Ends the passes
-    /// that have no segment left.
+    /// Returns the next scans to run, of about `bytesMax` in total. It takes one segment of each shard in turn, so that
+    /// no shard waits for a larger one. Also ends the passes that have no stale segment left.
     public mutating func nextScans(bytesMax: Int) -> [SegmentScan] {
         var scans: [SegmentScan] = []
         var (room, served) = (bytesMax, 0)
@@ -261,7 +268,8 @@ public struct StoreSizes: Sendable {
         return scans
     }
 
-    /// Takes back a scan of `nextScans` that was attempted. A read error ends the pass without a report.
+    /// Records the result of a scan from `nextScans`, and advances the shard's pass. A read error ends the pass without
+    /// a report.
     public mutating func didScan(_ scan: SegmentScan) {
         guard let index = scan.range.start.withUnsafeBytes({ self.index(of: $0) }) else { return }
         if entries[index].segments.confirmsSize(scan, within: segmentBytes / Self.steadyParts) {
@@ -280,8 +288,8 @@ public struct StoreSizes: Sendable {
         }
     }
 
-    /// Reports the size of a newly split shard from its inherited segments, without reading. It needs eight or more, so
-    /// that the uncounted one at the split key hardly matters.
+    /// Reports the size of a newly split shard from its inherited segments, without reading. Does nothing with fewer
+    /// than eight segments, because the uncounted segment at the split key would matter too much.
     public mutating func reportInheritedSize(of id: ShardID) {
         guard let entry = entries.first(where: { $0.owned.shard.id == id }), entry.isNewPart,
             entry.hasInheritedCount, entry.segments.all.count >= 8
@@ -295,8 +303,9 @@ public struct StoreSizes: Sendable {
 
     public mutating func takeFindings() -> [Finding] { exchange(&findings, with: []) }
 
-    /// Returns the next stale segment. In a long pass, every other scan instead jumps to the most written segment if
-    /// that may have doubled, since estimates miss growth in one place.
+    /// Returns the index of the next stale segment, or nil if the pass is done. In a long pass, every other scan
+    /// instead jumps (`isJump`) to the most written segment if that may have doubled, since estimates miss growth in
+    /// one place.
     private func nextSegment(of segments: ShardSegments, _ pass: Pass) -> (Int, isJump: Bool)? {
         let all = segments.all
         guard let cursor = pass.cursor,
@@ -375,8 +384,8 @@ public struct StoreSizes: Sendable {
 
     // MARK: Large values
 
-    /// The owned shards that can hold a large value, and whose figures are complete and current. Others would seem
-    /// to grow as their count proceeds.
+    /// The owned shards that are big enough to hold a large value, and whose sizes are complete and current. The values
+    /// of other shards would seem to grow as their count proceeds.
     public var largeShards: [OwnedShard] {
         entries.compactMap { entry in
             let segments = entry.segments.all
@@ -387,7 +396,7 @@ public struct StoreSizes: Sendable {
         }
     }
 
-    /// Adds what the last scans of one of the `largeShards` have found.
+    /// Adds to `values` the large values that the last scans found in `shard`, which is one of `largeShards`.
     public func addLargeValues(of shard: Shard, in store: StoreID, to values: inout LargeValues) {
         let range = StorageLayout.range(store, shard.table, shard.range)
         for entry in entries[indices(overlapping: range)] where entry.segments.range == range {

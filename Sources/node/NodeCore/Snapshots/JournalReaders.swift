@@ -6,7 +6,8 @@ import ReplicationCore
 public struct JournalReaders: Sendable {
     /// How long the journal is kept for a silent target that has stored no progress, or is not a member.
     private static let briefPatience = Nanoseconds.seconds(30)
-    /// For other targets it is kept long enough for a reboot, or as long as the transfer has taken if that is longer.
+    /// The least time for which the journal is kept for a silent member that has stored progress, long enough for a
+    /// reboot. It is kept for as long as the transfer has taken if that is longer.
     private static let patienceMin = Nanoseconds.seconds(15 * 60)
 
     private struct Reader {
@@ -17,7 +18,8 @@ public struct JournalReaders: Sendable {
     }
 
     private var readers: [Reader] = []
-    /// After a restart it is not known who reads the journal, until a reader announces itself.
+    /// The time until which a journal recovered at startup is kept for transfers that are not known yet. It is nil once
+    /// a transfer has announced its position or released the journal.
     private var unknownUntil: Instant?
 
     public init() {}

@@ -22,10 +22,10 @@ public struct JournalHeader: Sendable {
         self.written = written
     }
 
-    /// Whether a position that some replica has applied is certain to be in this batch, or right before it.
+    /// Returns whether `position`, which some replica has applied, is certainly in this batch or immediately before it.
     ///
     /// Applied logs fork only in an unsafe quorum recovery, at a membership entry of a new term. In a batch that may
-    /// hold one, it is not known where the old term ends.
+    /// hold such an entry, it is not known where the old term ends.
     public func contains(_ position: LogPosition) -> Bool {
         if position == before || position == after { return true }
         guard before.index < position.index, position.index < after.index else { return false }

@@ -3,10 +3,10 @@
 import KVBase
 
 public struct KeyRangeSet: Hashable, Sendable {
-    /// Strictly ascending; starts and ends alternate.
+    /// The bounds of the ranges in strictly ascending order, with starts and ends alternating.
     private var bounds: [Bytes] = []
 
-    /// The ranges may overlap and come in any order. Precondition: all have an end.
+    /// Creates the union of `ranges`, which may overlap and come in any order. Precondition: every range has an end.
     public init(_ ranges: [KeyRange] = []) {
         for range in ranges.sorted(by: { compareBytes($0.start, $1.start) < 0 })
         where !range.isEmpty {

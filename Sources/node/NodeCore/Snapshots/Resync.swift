@@ -8,8 +8,9 @@ import ReplicationCore
 import ShardCore
 
 extension LogCommand {
-    /// Whether `replica` may differ from its peers after the command was applied with `effect`, or nil if that is
-    /// unchanged.
+    /// Returns true if applying the command with `effect` means that the records of `replica` may differ from those of
+    /// its peers, and false if it makes `replica` the reference for the others. Returns nil if the command changes
+    /// neither.
     public func makesSuspect(_ replica: ReplicaID, effect: CommandEffect) -> Bool? {
         switch self {
         case .resync(let reference): replica != reference
@@ -20,9 +21,11 @@ extension LogCommand {
     }
 }
 
-/// Lets one voter at a time replace its records by a snapshot, because it accepts no entries meanwhile.
+/// Lets only one voter at a time replace its records by a snapshot (a resync), because a voter accepts no entries
+/// meanwhile.
 public struct ResyncTurns: Sendable {
-    /// How long a turn lasts without renewal: longer than a follower can hold a lease that the leader has given up.
+    /// How long a voter's permission to resync lasts without renewal. It is longer than a follower can hold a
+    /// `SnapshotLease` that the leader has given up.
     private static let duration = SnapshotLease.duration + .seconds(2)
 
     private var holder = ReplicaID.none
@@ -30,8 +33,9 @@ public struct ResyncTurns: Sendable {
 
     public init() {}
 
-    /// Grants or renews the follower's turn, if possible. That needs a majority without it, unless there are only two
-    /// voters.
+    /// Grants or renews the follower's permission to resync, and returns whether it may proceed. A non-voter always
+    /// may. A voter may if no other holds the permission, and the group has a majority without it (`hasMajority`) or at
+    /// most two voters.
     public mutating func admit(
         _ follower: ReplicaID, in membership: Membership, hasMajority: Bool, now: Instant
     ) -> Bool {
@@ -42,7 +46,8 @@ public struct ResyncTurns: Sendable {
         return true
     }
 
-    /// Ends the follower's turn if the group now needs it to commit. True if its snapshot transfer must stop.
+    /// Revokes the follower's permission to resync if the group now needs the follower to commit. Returns true if its
+    /// snapshot transfer must stop.
     public mutating func revoke(
         from follower: ReplicaID, in membership: Membership, hasMajority: Bool
     ) -> Bool {

@@ -18,7 +18,7 @@ public struct SnapshotCapacity: Sendable {
     public var fileBytes: UInt64 = 0
     /// The disk space of the records that the copy replaces.
     public var oldBytes: UInt64 = 0
-    /// Deleting records makes their space reusable, but does not return it to the file system.
+    /// Whether the engine keeps the space of deleted records for reuse, instead of returning it to the file system.
     public var engineKeepsSpace = false
 
     public init() {}
@@ -33,21 +33,24 @@ public struct SnapshotCapacity: Sendable {
     }
 }
 
-/// Decides, lease by lease, whether a snapshot transfer copies, waits, or first drops the replica's old records.
+/// Decides from the free disk space, at each `SnapshotLease`, whether a snapshot transfer copies, waits, or first drops
+/// the replica's old records.
 public struct SnapshotAdmission: Sendable {
     /// The least space that a copy asks for, even when it has outgrown the estimate of the group's size.
     private static let neededBytesMin: UInt64 = 1 << 20
-    /// How long space must be short before the old records are dropped, so that a compaction does not cause that.
+    /// How long space must be short before the old records are dropped, so that a brief shortage during a compaction
+    /// does not drop them.
     private static let dropAfter = Nanoseconds.seconds(3)
-    /// The least and most time between attempts to free space. It doubles during a shortage, as each costs checkpoints.
+    /// The shortest and longest interval between attempts to free space. The interval doubles during a shortage,
+    /// because each attempt costs checkpoints.
     private static let releaseIntervals = Nanoseconds.seconds(5)...Nanoseconds.seconds(300)
 
     /// The disk space reserved for this transfer, which others must leave free. It is 0 while the copy does not fit.
     public private(set) var claimedBytes: UInt64 = 0
     public private(set) var shortage: SpaceShortage?
     public private(set) var shouldDropRecords = false
-    /// The disk should free the space that its log and engines no longer need. They do so by themselves only when
-    /// they are written to, which a replica that waits for its copy is not.
+    /// Whether the disk should now free the space that its log and engines no longer need. They free it by themselves
+    /// only when they are written to, and a replica that waits for its snapshot writes nothing.
     public private(set) var shouldReleaseSpace = false
     private var nextRelease = Instant.origin
     private var releaseInterval = releaseIntervals.lowerBound
@@ -75,8 +78,9 @@ public struct SnapshotAdmission: Sendable {
         return min(room.reusableBytes, deficit, reviewed.unusableBytes + growth)
     }
 
-    /// Decides whether the rest of the copy fits, ignoring `room.neededBytes`. `otherClaims` is reserved by other
-    /// transfers.
+    /// Decides whether the rest of the snapshot fits on the disk, and updates `claimedBytes`, `shortage`,
+    /// `shouldReleaseSpace` and `shouldDropRecords`. The needed space comes from `lease` and `copiedBytes`, not from
+    /// `room.neededBytes`. `otherClaims` is the bytes reserved by other transfers.
     public mutating func review(
         _ lease: SnapshotLease, room: SnapshotCapacity, copiedBytes: UInt64, otherClaims: UInt64,
         now: Instant

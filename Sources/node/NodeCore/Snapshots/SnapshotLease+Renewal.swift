@@ -18,8 +18,8 @@ extension SnapshotLease {
 
     private static let silenceMax = Nanoseconds.seconds(1)
 
-    /// Updates the lease's floor and up-to-date followers. The log begins after `logStart`, and in memory after
-    /// `memoryStart`.
+    /// Updates the lease's `floor`, `followers` and `hasMajority` from the state of the followers in `replicating`. The
+    /// leader's log begins after `logStart`, and its entries in memory after `memoryStart`.
     public mutating func renew(
         _ replicating: [Follower], in membership: Membership, logStart: LogIndex,
         memoryStart: LogIndex

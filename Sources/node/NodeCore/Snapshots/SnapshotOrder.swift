@@ -8,15 +8,17 @@ public struct SnapshotOrder: Sendable {
 
     /// The earliest time at which a replica whose records may differ from its peers' asks for a snapshot again.
     public private(set) var resyncDue = Instant.origin
-    /// The current lease. Without one the copy is paused, and the replica goes on with its old records.
+    /// The current lease, with the leader that sent it and the time of its arrival. Without one the snapshot transfer
+    /// is paused, and the replica goes on with its old records.
     public private(set) var current: (lease: SnapshotLease, leader: NodeID, heard: Instant)?
     /// The last fulfilled lease, kept because repetitions of it may still arrive.
     private var finished: (lease: UInt64, position: LogPosition)?
 
     public init() {}
 
-    /// Records a lease, and returns the position to report if no copy is needed any more. `usable` is the replica's
-    /// applied position, or nil if its records may be wrong or are being replaced.
+    /// Records a lease from the leader. Returns the position to report if the replica needs no snapshot any more, or
+    /// nil if it must copy one. `usable` is the replica's applied position, or nil if its records may be wrong or are
+    /// being replaced.
     public mutating func receive(
         _ lease: SnapshotLease, from leader: NodeID, usable: LogPosition?, now: Instant
     ) -> LogPosition? {
@@ -31,8 +33,9 @@ public struct SnapshotOrder: Sendable {
         if let order = current.take() { finished = (order.lease.id, position) }
     }
 
-    /// Postpones a resync whose copy does not fit, and returns true, if the group has no majority without this replica.
-    /// The replica then follows the log for a while, so that the deletes that would make room can commit.
+    /// Postpones a resync whose snapshot does not fit on the disk, and returns true, if the group has no majority
+    /// without this replica and the replica has applied the lease's floor. The replica then follows the log for a
+    /// while, so that the deletes that would make room can commit.
     public mutating func postponeResync(applied: LogIndex, now: Instant) -> Bool {
         guard let lease = current?.lease, !lease.hasMajority, applied >= lease.floor else {
             return false
@@ -50,8 +53,8 @@ public struct SnapshotOrder: Sendable {
         if isReached || isLeader || now - heard > SnapshotLease.duration { drop() }
     }
 
-    /// Whether to keep a partial snapshot copy: one is still ordered, or `view`, its newest position, is ahead of
-    /// `applied`.
+    /// Returns whether to keep a partly copied snapshot. It is kept while there is a lease, or if `view`, the
+    /// snapshot's newest log position, is ahead of `applied`.
     public func needsCopy(at view: LogPosition, applied: LogPosition) -> Bool {
         current != nil || applied.index < view.index && applied.term <= view.term
     }

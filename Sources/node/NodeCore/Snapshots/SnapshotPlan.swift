@@ -1,7 +1,7 @@
 import KVBase
 
-/// Decides the steps that write a pulled snapshot. One pull at a time runs beside one step at a time. After a crash between any
-/// two steps, a new plan continues from the progress that was stored last.
+/// Decides the steps that write a pulled snapshot to disk. At most one pull and one step run at a time, concurrently.
+/// After a crash between any two steps, a new plan continues from the progress that was stored last.
 public struct SnapshotPlan<Block> {
     public enum Step {
         case store(SnapshotPullProgress)
@@ -10,7 +10,7 @@ public struct SnapshotPlan<Block> {
         case install(GroupState, sweeps: KeyRangeSet)
     }
 
-    /// Consecutive answers whose keys ascend.
+    /// The combined summary of consecutive pull responses whose keys ascend, which form one slice.
     private struct Responses: PullSummary {
         var kind: SnapshotResponse.Kind
         var before: SnapshotPullProgress
@@ -33,7 +33,8 @@ public struct SnapshotPlan<Block> {
     public private(set) var steps: [Step] = []
     private var slices = SlicePipeline<Responses, Block>()
     private var isComplete = false
-    /// The bytes to scan before the next round of changes: an eighth of the changes' bytes, so that the scan ends.
+    /// The bytes that must be scanned before the next round of changes. It grows by an eighth of the bytes of changes
+    /// pulled, so that the scan ends even under heavy writes.
     private var scanBytesOwed = 0
     private let began: Instant
     private var lastRound: Instant
@@ -135,6 +136,7 @@ public struct SnapshotPlan<Block> {
         planSteps()
     }
 
-    /// Goes on pulling instead of installing. Precondition: that is the next step.
+    /// Replaces the pending `.install` step by storing the progress, so that pulling continues. Precondition:
+    /// `.install` is the next step.
     public mutating func reopen() { (steps, isComplete) = ([.store(pulled)], false) }
 }

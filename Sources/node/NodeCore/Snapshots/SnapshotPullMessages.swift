@@ -45,7 +45,8 @@ public struct SnapshotResponse: Sendable {
     }
 
     public var kind: Kind
-    /// The progress once the records are ingested. Ranges that have become missing must be cleared first.
+    /// The transfer's progress once this response's records are ingested. The target must first delete the key ranges
+    /// that this adds to `missing`.
     public var progress: SnapshotPullProgress
     /// The group's state, which only the last response has.
     public var state: GroupState?
@@ -89,7 +90,7 @@ public struct SnapshotLease: Hashable, Sendable {
     public var floor = LogIndex.none
     /// Followers that respond and are up to date.
     public var followers: [NodeID] = []
-    /// Estimated disk space of a replica.
+    /// The estimated disk space of one replica of the group, in bytes.
     public var groupBytes: UInt64 = 0
     /// Whether `groupBytes` covers all shards. Otherwise the leader has yet to count some.
     public var isSizeComplete = false
@@ -103,15 +104,16 @@ public struct SnapshotLease: Hashable, Sendable {
 public enum SnapshotNotice: Hashable, Sendable {
     /// Follower to leader: asks for a snapshot, because the follower cannot continue from the log.
     case request
-    /// Follower to leader: its records may differ from the others'. Repeated until its snapshot is installed.
+    /// Follower to leader: asks for a snapshot, because the follower's records may differ from those of its peers. It
+    /// is repeated until the snapshot is installed.
     case resync
     case lease(SnapshotLease)
     /// The target's progress under a lease. The snapshot will end at the log index `view` or later.
     case progress(lease: UInt64, view: LogIndex, bytes: UInt64)
     /// The target's response to a lease once it needs only the entries after `position`.
     case done(lease: UInt64, position: LogPosition)
-    /// Target to all other members: keep the change journal after this index, which is `.none` if it has no position
-    /// yet.
+    /// Snapshot target to all other members: keep the change journal after this log index, which is `.none` if the
+    /// target has no position yet.
     case keepJournal(after: LogIndex)
     case releaseJournal
 

@@ -11,27 +11,29 @@ import ReplicationCore
 /// after `position` have changed, and in records that have no effect: tombstones of owned shards, and records ingested
 /// ahead of an import's cursor.
 public struct SnapshotPullProgress: Hashable, Sendable {
-    /// The changes of the entries after `position` up to `through` were sent for the keys below `nextKey`.
+    /// A partly sent round of changes. The records that the log entries after `position`, up to `through`, have changed
+    /// were sent for the keys below `nextKey`.
     public struct Round: Hashable, Sendable {
         var through: LogIndex
         var nextKey: Bytes
     }
 
-    /// The records of all tables.
+    /// The key range that covers the records of all tables, without the store id.
     public static let allKeys = KeyRangeSet([StorageLayout.records(StoreID(0)).withoutStore])
 
-    /// The log index from which changes are still to be sent; `.none` before the first response.
+    /// The log index after which changes are still to be sent; `.none` before the first response.
     public internal(set) var position = LogIndex.none
     public internal(set) var round: Round?
     public internal(set) var newestView = LogPosition()
     /// The key ranges that are still to be scanned.
     public internal(set) var missing = Self.allKeys
-    /// Key ranges that cover all tombstones sent, for the target to sweep. The source may have swept its own by the
-    /// end.
+    /// Key ranges that cover all tombstones sent, for the target to sweep. The source may have swept its own tombstones
+    /// by the time the transfer ends.
     public internal(set) var tombstones = KeyRangeSet()
-    /// The first scan has ended. The source keeps one view from now on, so the snapshot transfer ends at any rate of writes.
+    /// Whether the first scan has ended. From then on the source keeps one view, so that the snapshot transfer ends at
+    /// any rate of writes.
     public internal(set) var isSettling = false
-    /// The bytes of the scan, and of changes after it.
+    /// The bytes transferred by the scan, plus the bytes of the changes that were sent after the first scan ended.
     public internal(set) var bytes: UInt64 = 0
 
     public init() {}
@@ -71,14 +73,14 @@ public struct SnapshotPullProgress: Hashable, Sendable {
 }
 
 extension KeyRange {
-    /// Precondition: both bounds lie in one store.
+    /// The range with the store id removed from both bounds. Precondition: both bounds lie in one store.
     public var withoutStore: KeyRange {
         let count = StorageLayout.storeByteCount
         return KeyRange(
             start: Bytes(start.dropFirst(count)), end: end.map { Bytes($0.dropFirst(count)) })
     }
 
-    /// The inverse of `withoutStore`.
+    /// Returns the range with the id of `store` prefixed to both bounds. It is the inverse of `withoutStore`.
     public func inStore(_ store: StoreID) -> KeyRange {
         let prefix = StorageLayout.range(store).start
         return KeyRange(start: prefix + start, end: end.map { prefix + $0 })

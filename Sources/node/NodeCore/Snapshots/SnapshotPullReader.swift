@@ -9,13 +9,15 @@ public protocol SnapshotView {
     var store: StoreID { get }
     var state: GroupState { get }
     func get(_ key: Bytes, _ body: (UnsafeRawBufferPointer?) -> Void) throws(DatabaseError)
-    /// Scans in key order while `body` returns true. Returns the last key passed if it stops among deleted records.
+    /// Passes the keys and values in `range` to `body`, in key order, while it returns true. If the scan stops early
+    /// among deleted records, returns the last key that it skipped, after which the caller resumes; otherwise returns
+    /// nil.
     func scan(
         _ range: KeyRange, _ body: (UnsafeRawBufferPointer, UnsafeRawBufferPointer) -> Bool
     ) throws(DatabaseError) -> Bytes?
 }
 
-/// Takes the records of one answer, in order of keys.
+/// Receives the records of one response to a snapshot pull, in key order.
 public protocol SnapshotSink: AnyObject {
     var isFull: Bool { get }
     func append(key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer?)
@@ -25,8 +27,8 @@ public protocol SnapshotSink: AnyObject {
 
 public struct SnapshotPullReader {
     public struct Bounds: Sendable {
-        /// The bytes that must be written before changes are due, so that a record that changes often is sent only
-        /// once.
+        /// The bytes that the group must write before a round of changes is due, so that a record that changes often is
+        /// sent only once.
         public var burstBytes: UInt64 = 16 << 20
         /// The memory limit for the keys of one round of changes. Each pull of the round collects and sorts them again.
         public var roundBytes = 4 << 20
@@ -40,7 +42,7 @@ public struct SnapshotPullReader {
     private let sink: any SnapshotSink
     private let bounds: Bounds
     private let applied: LogPosition
-    /// The key ranges of the shards, and of the parts of their large commits.
+    /// The key ranges to send: those of the group's shards, and those that store the parts of their large commits.
     private let shards: KeyRangeSet
     /// The key ranges of the shards that are fenced or importing, whose tombstones must be sent.
     private let moving: KeyRangeSet
@@ -106,7 +108,8 @@ public struct SnapshotPullReader {
         var tombstones = KeyRange(start: [], end: [])
     }
 
-    /// Sends the record and returns true, unless it is a tombstone outside the moving shards.
+    /// Appends the record to the sink and returns true. Returns false, and sends nothing, for a tombstone outside the
+    /// moving shards.
     private func send(
         _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, _ sent: inout Sent
     ) -> Bool {
@@ -178,7 +181,8 @@ public struct SnapshotPullReader {
 
     // MARK: The journal
 
-    /// What is left of the open round, or a new round. The keys are sorted.
+    /// Returns the changed keys, sorted, and the changed ranges that the journal lists for the rest of the current
+    /// round of changes, or for a new round. `through` is the last log index that the round covers.
     private func collectRound(
         _ progress: SnapshotPullProgress
     ) throws(DatabaseError) -> (keys: [Bytes], ranges: [KeyRange], through: LogIndex) {

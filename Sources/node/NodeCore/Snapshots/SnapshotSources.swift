@@ -3,20 +3,22 @@
 import KVBase
 
 public struct SnapshotSources: Sendable {
-    /// How long followers may fail before the leader is used. One that is only a little behind recovers sooner.
+    /// How long pulls from followers may fail before the leader is used. A follower that is only a little behind
+    /// recovers sooner.
     private static let patience = Nanoseconds.seconds(3)
 
     private var failures: [NodeID: (until: Instant, delay: Nanoseconds)] = [:]
     private var last = NodeID.none
     private var failingSince: Instant?
-    /// When the leader first said that it cannot continue, unless a pull has succeeded since.
+    /// When the leader first responded that it cannot continue the transfer, or nil if it has not since the last
+    /// successful pull.
     private var stuckSince: Instant?
 
     public init() {}
 
-    /// The nodes to pull from: near followers, other followers, then the leader. If `trusted` is set, only followers
-    /// that the controller has named count, since another may be slow, or is being replaced because its records are
-    /// wrong.
+    /// Returns the nodes to pull from, in order of preference: near followers, other followers, then the leader. If the
+    /// controller has named `trusted` followers, all others are left out, since they may be slow, or are being replaced
+    /// because their records are wrong.
     public static func candidates(
         leader: NodeID, followers: [NodeID], trusted: [NodeID]?, isNear: (NodeID) -> Bool
     ) -> [NodeID] {
@@ -52,7 +54,8 @@ public struct SnapshotSources: Sendable {
         (last, failingSince, stuckSince) = (source, nil, nil)
     }
 
-    /// A source that took long to fail is avoided for longer.
+    /// Records a failed pull, and backs off from `source` exponentially, up to 60 s. A source that took long to fail
+    /// (`waited`) is avoided for longer.
     public mutating func didFail(_ source: NodeID, after waited: Nanoseconds, now: Instant) {
         let doubled = (failures[source]?.delay ?? .milliseconds(50)) * 2
         let delay = min(max(doubled, waited * 8), .seconds(60))
@@ -60,8 +63,8 @@ public struct SnapshotSources: Sendable {
         failingSince = failingSince ?? now
     }
 
-    /// Returns whether to restart a transfer that the leader cannot continue. A larger copy waits longer for another
-    /// source.
+    /// Records that the leader cannot continue the transfer, and returns whether to restart it from the beginning. The
+    /// more bytes were copied, the longer it first waits for another source.
     public mutating func leaderCannotContinue(copiedBytes: UInt64, now: Instant) -> Bool {
         let since = stuckSince ?? now
         stuckSince = since

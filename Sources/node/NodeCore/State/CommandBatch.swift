@@ -6,14 +6,15 @@ import ShardCore
 
 /// One operation of a log entry, decoded in place.
 public enum LoggedStep {
-    /// A put or delete of a client.
+    /// A client's write, such as a put, delete, update or transaction.
     case write(ClientOperation)
     case importRecord(ImportedRecord)
     case command(LogCommand)
     case range(RangeStep)
     case commit(CommitStep)
 
-    /// Throws when the bytes are not what a leader may log: their effect is undefined.
+    /// Decodes one operation of a log entry. Throws if it is not an operation that a leader may log, because its effect
+    /// would be undefined.
     init(_ encoding: OperationEncoding) throws(DatabaseError) {
         if encoding.code == ImportedRecord.code {
             self = .importRecord(try ImportedRecord(encoding))
@@ -41,7 +42,7 @@ public struct CommandBatch {
     public let count: UInt32
     private var reader: ByteReader
 
-    /// `payload` must outlive this value.
+    /// Decodes the header of a command entry's payload. `payload` must outlive this value.
     public init(_ payload: UnsafeRawBufferPointer) throws(DatabaseError) {
         reader = ByteReader(payload)
         base = try reader.readSequencer()
@@ -53,7 +54,7 @@ public struct CommandBatch {
         }
     }
 
-    /// The next step; call `count` times.
+    /// Decodes and returns the next step. Call it at most `count` times.
     public mutating func next() throws(DatabaseError) -> LoggedStep {
         try LoggedStep(try OperationEncoding(from: &reader))
     }
@@ -63,7 +64,8 @@ public struct CommandBatch {
 }
 
 extension LogEntry {
-    /// Whether the entry puts or imports a record. All other entries use almost no space, or free some.
+    /// Whether the entry has a write or an imported record that may increase the stored bytes. All other entries use
+    /// almost no space, or free some.
     public var addsRecords: Bool {
         guard kind == .command else { return false }
         return payload.withUnsafeBytes { payload in

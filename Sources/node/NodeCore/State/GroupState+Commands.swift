@@ -5,14 +5,14 @@ import ShardCore
 
 /// What a command does besides changing the group's state.
 public struct CommandEffect: Hashable, Sendable {
-    /// The shard whose records are garbage from here on.
+    /// The shard that the group has given up, whose records can now be deleted.
     public var garbage: OwnedShard?
     /// The shards, or parts of them, that must start empty. Records left from an earlier ownership are deleted with
     /// this command.
     public var cleared: [OwnedShard] = []
     /// The shard whose records a flush deletes.
     public var flushed: OwnedShard?
-    /// After a fence: the floor for the new owner.
+    /// For a fence command, the sequencer floor above which the shard's new owner must issue sequencers.
     public var floor: Sequencer = .zero
     /// The shard that its neighbour has absorbed, whose size figures are now obsolete.
     public var absorbed: ShardID?
@@ -65,7 +65,8 @@ extension GroupState {
         return CommandEffect()
     }
 
-    /// Returns the shard if it may be flushed. During a move, the copy or a reversal would bring records back.
+    /// Returns the shard if all its records may be deleted by a flush, and otherwise throws. A moving shard is refused,
+    /// because the copy or a reversal of the move would bring records back.
     public func flushable(_ id: ShardID, _ epoch: Epoch) throws(DatabaseError) -> OwnedShard {
         let held = try owned(id, epoch)
         guard held.phase == .owned else {
@@ -74,8 +75,8 @@ extension GroupState {
         return held
     }
 
-    /// Raises the epoch of the table's owned shards. Fenced ones keep theirs: they serve no client, and their release
-    /// names it.
+    /// Raises the epoch of the table's owned shards to `epoch`, and throws if a shard with a lower epoch is importing.
+    /// Fenced shards keep their epoch: they serve no client, and the command that releases them depends on it.
     private mutating func raiseEpoch(of table: TableID, to epoch: Epoch) throws(DatabaseError) {
         let older = shards.elements.filter { $0.shard.table == table && $0.shard.epoch < epoch }
         if let moving = older.first(where: \.isImporting) {
@@ -185,8 +186,8 @@ extension GroupState {
         return effect
     }
 
-    /// Takes over a shard in a handover. It gets the same epochs as after a copy, so later commands need not tell them
-    /// apart.
+    /// Takes over a shard in a handover, which copies no records. The shard gets the same epochs as after a copy, so
+    /// later commands need not distinguish the two kinds of move.
     private mutating func takeOver(
         _ shard: Shard, _ partitioning: Partitioning, from source: GroupID, floor given: Sequencer
     ) throws(DatabaseError) -> CommandEffect {
@@ -283,7 +284,8 @@ extension GroupState {
         )
     }
 
-    /// Adds a shard that is to start without a record.
+    /// Adds a shard that must start empty, and returns it. Throws if it overlaps another shard of its table, or if the
+    /// group is full.
     private mutating func take(_ new: OwnedShard) throws(DatabaseError) -> OwnedShard {
         for other in shards.elements
         where other.shard.table == new.shard.table && other.shard.range.overlaps(new.shard.range) {

@@ -5,8 +5,8 @@ import ShardCore
 import ValueCore
 
 extension GroupState {
-    /// Returns the shard that takes the fields of `hash` when `claim` converts it to a table, or throws the claim's
-    /// error response. It changes nothing, and is deterministic across replicas.
+    /// Returns the shard that receives the fields of the inline hash when the update `claim` converts it to a table, or
+    /// throws the error with which to answer that update. It changes nothing, and is deterministic across replicas.
     public func successor(
         of hash: InlineHash, by claim: RecordUpdate
     ) throws(DatabaseError) -> OwnedShard {

@@ -29,7 +29,8 @@ public struct GroupState: Sendable {
         floor = .zero
     }
 
-    /// The shard that `id` and `epoch` name, or why it may not be touched.
+    /// Returns the shard `id` if it serves requests at `epoch`. Throws if it is absent, at another epoch, fenced, being
+    /// restored, or locked by a large commit.
     public func owned(_ id: ShardID, _ epoch: Epoch) throws(DatabaseError) -> OwnedShard {
         try shards.owned(id, epoch)
     }
@@ -58,8 +59,8 @@ public struct GroupState: Sendable {
         }
     }
 
-    /// Applies a command that was logged with `sequencer`. Repeating it changes nothing; one that
-    /// comes too late, or from a controller that errs, is refused and changes nothing either.
+    /// Applies a command that was logged with `sequencer`, and returns its other effects. A repeated command leaves the
+    /// shards unchanged. So does a late or invalid command, for which this throws.
     public mutating func apply(
         _ command: LogCommand, sequencer: Sequencer
     ) throws(DatabaseError) -> CommandEffect {
@@ -153,8 +154,9 @@ public struct GroupState: Sendable {
         )
     }
 
-    /// Returns why a leader must not log a command that would add a shard to a full group, or nil. Applying refuses only long
-    /// bounds, which would let short ones grow the state beyond a frame. `held` is the last `byteCount`.
+    /// Returns the error with which a leader must refuse a command that would add a shard beyond the size limit of the
+    /// group's state, or nil if it may be logged. Applying checks the limit only for long boundary keys, so without
+    /// this check shards with short keys could grow the state beyond a frame. `held` is the last `byteCount`.
     public func objection(to command: LogCommand, held: Int) -> DatabaseError? {
         let added: Int? =
             switch command {
@@ -254,8 +256,8 @@ public struct GroupState: Sendable {
 }
 
 extension SortedRecords where ID == ShardID, Record == OwnedShard {
-    /// Returns the shard if it serves requests at `epoch`, and otherwise throws. Unlike `GroupState.owned`, it copies
-    /// no other state.
+    /// Returns the shard if it serves requests at `epoch`, and otherwise throws. Calling this on the shards, instead of
+    /// `GroupState.owned`, avoids copying the rest of the group's state.
     @inlinable
     public func owned(_ id: ShardID, _ epoch: Epoch) throws(DatabaseError) -> OwnedShard {
         let owned = try ownedOrLocked(id, epoch)
@@ -263,7 +265,8 @@ extension SortedRecords where ID == ShardID, Record == OwnedShard {
         return owned
     }
 
-    /// Like `owned`, for callers that use no record and so need not wait for a large commit.
+    /// Returns the shard if it serves requests at `epoch`, even while a large commit locks it, and otherwise throws. It
+    /// is for callers that access no record.
     @inlinable @inline(__always)
     public func ownedOrLocked(_ id: ShardID, _ epoch: Epoch) throws(DatabaseError) -> OwnedShard {
         guard let owned = self[id] else {
@@ -285,7 +288,7 @@ extension SortedRecords where ID == ShardID, Record == OwnedShard {
         return owned
     }
 
-    /// The shard, if records are copied to it with this epoch.
+    /// Returns the shard if it is importing at exactly `epoch`, and otherwise nil.
     public func importing(_ id: ShardID, _ epoch: Epoch) -> OwnedShard? {
         self[id].flatMap { $0.isImporting && $0.shard.epoch == epoch ? $0 : nil }
     }

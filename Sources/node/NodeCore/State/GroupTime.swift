@@ -5,19 +5,20 @@ import KVBase
 import ValueCore
 
 extension GroupState {
-    /// The time by which an operation logged with `sequencer` judges expiry. It is at least that of the group's floor,
-    /// which a shard that was taken over may have raised since.
+    /// Returns the time against which an operation logged with `sequencer` checks expiry: the later of the times of
+    /// `sequencer` and of the group's floor. Taking over a shard may have raised the floor since the sequencer was
+    /// issued.
     public func time(of sequencer: Sequencer) -> Timestamp { Timestamp(max(floor, sequencer)) }
 }
 
-/// The times by which a leader judges deadlines when it reads between two entries of its log.
+/// The two times against which a leader checks expiry in a read that is not logged: the group time, and its own clock.
 public struct ReadTime: Sendable {
     public enum Expiry: Sendable {
         case there
-        /// It has expired for good: every later leader knows that too.
+        /// The value has expired by the group time, so every later leader agrees.
         case over
-        /// It has expired by this leader's clock alone. The next leader's may be behind, so no client may see the expiry until
-        /// a log entry has passed the deadline.
+        /// The value has expired only by this leader's clock. The next leader's clock may be behind, so no client may
+        /// see the expiry until a log entry has passed the deadline.
         case ending
     }
 
@@ -38,7 +39,8 @@ public struct ReadTime: Sendable {
         value.isExpired(at: group) ? .over : value.isExpired(at: present) ? .ending : .there
     }
 
-    /// Whether a value has expired, and which of the requested fields of an inline hash exist. A single field may be expiring.
+    /// Returns whether the value has expired and, for an inline hash that has not, an excerpt with the fields in
+    /// `names`. Returns `.ending` without an excerpt if a field of the excerpt has expired only by this leader's clock.
     public func expiry(
         of value: StoredValue, _ names: FieldNames?
     ) throws(DatabaseError) -> (Expiry, HashExcerpt?) {

@@ -75,7 +75,8 @@ public struct JoinedUpdates {
         return writer.take()
     }
 
-    /// Splits the response of the joined update into one per part. Each reports whether the hash existed before the first.
+    /// Splits the response of the joined update into one response per part. Each reports whether the hash existed
+    /// before the first part.
     public func answers(from response: Bytes) throws(DatabaseError) -> [Bytes] {
         try ByteReader.decode(response) { (reader) throws(DatabaseError) in
             let hash = try ValueResponse(from: &reader)

@@ -11,7 +11,7 @@ public enum LogCommand: Hashable, Sendable {
     case dropShard(Shard)
     case shard(ShardCommand)
     case ingested(IngestedRange)
-    /// All other replicas replace their records by those of this one.
+    /// Makes all other replicas replace their records by a snapshot, so that they match the replica `reference`.
     case resync(reference: ReplicaID)
     /// The source group of this import had an unsafe quorum recovery, so the replicas may differ when the copy ends.
     case sourceRevived(ShardID, Epoch)
@@ -90,8 +90,8 @@ public enum LogCommand: Hashable, Sendable {
         return writer.take()
     }
 
-    /// Decodes the first step of an entry's payload if it has this code. That is asked of every entry, so one byte
-    /// decides.
+    /// Decodes the first step of a log entry's payload if it is a command with `code`, and otherwise returns nil. This
+    /// runs for every entry, so it checks the code byte before decoding anything.
     init?(first code: Code, in payload: Bytes) {
         let codeOffset = Sequencer.byteCount + 4 + 12
         guard payload.count > codeOffset, payload[codeOffset] == code.rawValue else { return nil }

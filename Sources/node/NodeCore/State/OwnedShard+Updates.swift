@@ -30,7 +30,8 @@ extension OwnedShard {
         return decision
     }
 
-    /// Returns why one key's `version` aborts a transaction that was logged with `sequencer`, or nil if it does not.
+    /// Returns the error that aborts a transaction logged with `sequencer`, given the stored `version` of one of its
+    /// keys, or nil if that key does not abort it.
     public func objection(
         to transaction: ClientOperation, sequencer: Sequencer, version: RecordVersion?,
         routedKey: UnsafeRawBufferPointer
@@ -40,7 +41,8 @@ extension OwnedShard {
 }
 
 extension WriteDecision {
-    /// Adopts the effect of an update on a value.
+    /// Sets this decision's effect and response from the `outcome` of an update. In an importing shard, a removal
+    /// leaves a tombstone.
     public mutating func adopt(
         _ outcome: ValueOutcome, of operation: ClientOperation, in owned: OwnedShard
     ) {
@@ -54,7 +56,8 @@ extension WriteDecision {
 }
 
 extension Transaction.Watched {
-    /// Returns why the condition fails, or nil. `found` is the record's sequencer, or `.zero` if there is no record.
+    /// Returns the error that aborts the transaction if the watched record has changed, or nil if it has not. `found`
+    /// is the record's current sequencer, or `.zero` if there is no record.
     public func objection(to found: Sequencer) -> DatabaseError? {
         guard found != sequencer else { return nil }
         return DatabaseError(

@@ -17,23 +17,24 @@ public enum ShardPhase: Hashable, Sendable {
     /// The shard is frozen, and the group `to` takes over with the next epoch. No record changes, and no sequencer is
     /// above `floor`. `isWhole` is false if it was still being copied from `to`, so that both groups have some records.
     case fenced(to: GroupID, floor: Sequencer, isWhole: Bool)
-    /// Records are still being copied. All below the routed key `cursor` are here, or all if it is nil. New sequencers
-    /// are above `floor`. Requests are served unless the source is a backup. The case is indirect to keep the struct
-    /// small, since each request copies it.
+    /// The shard's records are still being copied to this group. All records below the routed key `cursor` have
+    /// arrived; if it is nil, all have. New sequencers are above `floor`. Requests are served unless the source is a
+    /// backup. The case is indirect to keep `OwnedShard` small, since each request copies it.
     indirect case importing(from: ShardSource, floor: Sequencer, cursor: Bytes?)
 }
 
-/// A shard, how its keys are routed, and its phase.
+/// A shard as its group holds it: its key range and epoch, its partitioning, and the phase of the group's ownership.
 public struct OwnedShard: Hashable, Sendable {
     public var shard: Shard
     public var partitioning: Partitioning
     public var phase: ShardPhase
-    /// The lowest epoch of requests that are served. Finishing a move raises the shard's epoch, but must not fail
-    /// requests in flight.
+    /// The lowest epoch that a request may name and still be served. It can be below the shard's epoch, because
+    /// finishing a move raises that epoch but must not fail requests in flight.
     public var lowestEpoch: Epoch
     @usableFromInline var lock = Lock.none
 
-    /// The case is indirect for the same reason as in `ShardPhase`.
+    /// Whether a large commit has locked the shard. The case is indirect to keep `OwnedShard` small, since each request
+    /// copies it.
     @usableFromInline enum Lock: Hashable, Sendable {
         case none
         indirect case commit(LargeCommit)
@@ -88,7 +89,8 @@ public struct OwnedShard: Hashable, Sendable {
         }
     }
 
-    /// Whether this group's record of the key is authoritative, so that no other group need be asked.
+    /// Returns whether this group's record of the key is authoritative, because the shard is owned or its import has
+    /// passed the key. No other group need then be asked.
     public func isFinal(_ routedKey: UnsafeRawBufferPointer) -> Bool {
         switch phase {
         case .owned: true
@@ -187,12 +189,13 @@ public struct WriteDecision: Sendable {
     }
 
     public var effect = Effect.none
-    /// The sequencer of the record that is put, or stays as it is.
+    /// The sequencer that the record has after the operation: the new one if it is written, or the previous one if an
+    /// update leaves it unchanged.
     public var sequencer: Sequencer
-    /// The sequencer of the record before, `.zero` for none. Known when the operation depends on it or `asksPrevious` was
-    /// given.
+    /// The sequencer that the record had before the operation, or `.zero` if there was no record. It is filled in only
+    /// if the operation depends on it, or `decide` was called with `asksPrevious`.
     public var previous = Sequencer.zero
-    /// Why the operation took no effect.
+    /// The error that made the operation take no effect, or nil if it succeeded.
     public var error: DatabaseError?
     /// The response of an update.
     public var response: Bytes = []
@@ -212,7 +215,8 @@ extension OwnedShard {
         return isFinal(routedKey)
     }
 
-    /// Returns why the shard refuses an operation that was logged with `sequencer`, or nil if it does not.
+    /// Returns a retryable error if the shard is importing and `sequencer` is not above the import's floor, because the
+    /// operation was then logged before this group took the shard. Otherwise returns nil.
     func objection(to sequencer: Sequencer) -> DatabaseError? {
         guard case .importing(_, let floor, _) = phase, sequencer <= floor else { return nil }
         return DatabaseError(
@@ -221,7 +225,8 @@ extension OwnedShard {
                 + "\(shard.id); retry")
     }
 
-    /// Returns why an operation cannot rely on this group's version of the key, or nil if it can.
+    /// Returns a retryable error if the former owner may have a newer record than this group's `version` of the key.
+    /// Returns nil if it cannot, or if `flags` say that the former owner's record was logged before the operation.
     func objection(
         to version: RecordVersion?, _ routedKey: UnsafeRawBufferPointer, _ flags: OperationFlags
     ) -> DatabaseError? {
@@ -284,7 +289,8 @@ extension OwnedShard {
 }
 
 extension ClientOperation {
-    /// Returns why the operation's condition fails, or nil. `previous` is as in `WriteDecision`.
+    /// Returns the error for a conditional operation whose expected sequencer differs from `previous`, and otherwise
+    /// nil. `previous` is the record's current sequencer, or `.zero` if there is no record.
     func objection(to previous: Sequencer) -> DatabaseError? {
         guard flags.contains(.conditional), previous != expected else { return nil }
         return DatabaseError(

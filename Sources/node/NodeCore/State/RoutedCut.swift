@@ -1,13 +1,14 @@
 import KVBase
 import ShardCore
 
-/// Chooses split keys between two neighbouring routed keys of a shard. A cut is above the left key, so it is never the
-/// shard's start, and not above the right one.
+/// Chooses split keys (cuts) between two neighbouring routed keys of a shard. A cut is above the left key, so it is
+/// never the shard's start, and at or below the right key.
 public enum RoutedCut {
-    /// Bytes of a routed key in front of the user's key in HASH tables.
+    /// The length in bytes of the virtual range prefix, which precedes the user's key in a routed key of a HASH table.
     private static let virtualRangeByteCount = 2
 
-    /// Whether a cut may part the keys. Precondition: `left` is not above `right`.
+    /// Returns whether a shard can be split between the two keys: they must differ or, in a HASH table, lie in
+    /// different virtual ranges. Precondition: `left` is not above `right`.
     public static func isPossible(
         _ left: Bytes, _ right: Bytes, _ partitioning: Partitioning
     ) -> Bool {
@@ -28,8 +29,8 @@ public enum RoutedCut {
         }
     }
 
-    /// In RANGE tables the shortest key that parts the two, in HASH tables the boundary at which the
-    /// right one's virtual range begins. Precondition: a cut is possible.
+    /// Returns the split key between `left` and `right`: in a RANGE table the shortest key that separates them, and in
+    /// a HASH table the start of the virtual range of `right`. Precondition: `isPossible` is true.
     public static func key(
         between left: Bytes, _ right: Bytes, _ partitioning: Partitioning
     ) -> Bytes {

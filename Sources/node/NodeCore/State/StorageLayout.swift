@@ -44,7 +44,7 @@ public enum StorageLayout {
         bigEndian(store.rawValue) + bigEndian(table.rawValue) + routedKey
     }
 
-    /// All records of a routed range.
+    /// Returns the range of storage keys that holds the table's records with routed keys in `range`.
     public static func range(_ store: StoreID, _ table: TableID, _ range: KeyRange) -> KeyRange {
         KeyRange(
             start: key(store, table, range.start),
@@ -65,23 +65,23 @@ public enum StorageLayout {
         key(store, .none, bigEndian(shard.rawValue) + bigEndian(part))
     }
 
-    /// The parts of one shard's large commit.
+    /// Returns the range of storage keys that holds the parts of the shard's large commit.
     public static func commitParts(_ store: StoreID, of shard: ShardID) -> KeyRange {
         KeyRange(
             start: partKey(store, shard, ofCommit: 0), end: partKey(store, shard, ofCommit: .max))
     }
 
-    /// The records of all tables in a store.
+    /// Returns the range of storage keys that holds the records of all tables in the store.
     public static func records(_ store: StoreID) -> KeyRange {
         KeyRange(start: key(store, TableID(0), []), end: key(store, TableID(UInt32.max), []))
     }
 
-    /// Everything in a store, state included.
+    /// Returns the range of all storage keys of the store, including its state records.
     public static func range(_ store: StoreID) -> KeyRange {
         KeyRange(start: bigEndian(store.rawValue), end: bigEndian(store.rawValue + 1))
     }
 
-    /// The store that a key lies in; nil for a key that is none of this layout.
+    /// Returns the store ID at the start of a storage key, or nil if the key is too short to have one.
     public static func store(of key: UnsafeRawBufferPointer) -> StoreID? {
         guard key.count >= 4 else { return nil }
         return StoreID(UInt32(bigEndian: key.loadUnaligned(as: UInt32.self)))
@@ -102,12 +102,14 @@ public enum StorageLayout {
     /// The key of the store's encoded `ImportHints`, which is absent if there are none.
     public static func importHintsKey(_ store: StoreID) -> Bytes { stateKey(store, "i") }
 
-    /// Marks a fenced shard whose records can be handed over: this store applied the fence itself, and still has them.
+    /// Returns the key that marks a fenced shard whose records can be handed over: this store applied the fence itself,
+    /// and still has the records.
     public static func frozenKey(_ store: StoreID, _ shard: ShardID) -> Bytes {
         stateKey(store, "h") + bigEndian(shard.rawValue)
     }
 
-    /// Marks a fenced shard whose records another store has taken, so that its range is empty in this one.
+    /// Returns the key that marks a fenced shard whose records another store has taken in a handover, so that the
+    /// shard's range is empty in this store.
     public static func givenKey(_ store: StoreID, _ shard: ShardID) -> Bytes {
         stateKey(store, "e") + bigEndian(shard.rawValue)
     }
@@ -116,25 +118,29 @@ public enum StorageLayout {
     /// began empty. Stores created by release 0.1 get it when a later release opens them.
     public static func snapshotKey(_ store: StoreID) -> Bytes { stateKey(store, "p") }
 
-    /// The key range of the change journal. Its first key marks a store that keeps one.
+    /// Returns the key range of the store's change journal, which lists changed keys for snapshot transfers. A record
+    /// at the range's first key marks a store that keeps a journal.
     public static func journal(_ store: StoreID) -> KeyRange {
         KeyRange(start: stateKey(store, "j"), end: stateKey(store, "k"))
     }
-    /// The journal key of the batch that ends at `index`.
+    /// Returns the key of the change journal record for the batch that ends at the log index `index`.
     public static func journalKey(_ store: StoreID, _ index: LogIndex) -> Bytes {
         stateKey(store, "j") + bigEndian(index.rawValue)
     }
 
-    /// The prefix of a quorum replica's shard metadata. The key itself marks a store as that of a quorum replica.
+    /// Returns the key prefix of a quorum replica's shard metadata. A record at exactly this key marks the store as
+    /// belonging to a quorum replica.
     public static func rangesKey(_ store: StoreID) -> Bytes { stateKey(store, "q") }
     public static func rangeKey(_ store: StoreID, _ shard: ShardID) -> Bytes {
         rangesKey(store) + bigEndian(shard.rawValue)
     }
-    /// The key of the sums of the part of a quorum shard that begins at `start`.
+    /// Returns the key that stores the checksum and count of the leaf (`KeySums`) of a quorum shard that begins at the
+    /// routed key `start`.
     public static func partKey(_ store: StoreID, _ shard: ShardID, _ start: Bytes) -> Bytes {
         rangeKey(store, shard) + [1] + start
     }
-    /// The key under which the delete of `key` is kept. Two deletes of one batch may have the same sequencer.
+    /// Returns the key that indexes a quorum shard's delete of `key` by its sequencer. It ends with a hash of `key`,
+    /// because two deletes of one batch may have the same sequencer.
     public static func deleteKey(
         _ store: StoreID, _ shard: ShardID, _ sequencer: Sequencer, of key: Bytes
     ) -> Bytes {
@@ -150,7 +156,7 @@ public enum StorageLayout {
             + bigEndian(sequencer.node.rawValue)
     }
 
-    /// Returns the sequencer in a `deleteKey`, or nil for any other key.
+    /// Returns the sequencer in a `deleteKey`, or nil if `key` does not have the length of one.
     public static func deleteSequencer(_ key: UnsafeRawBufferPointer) -> Sequencer? {
         let offset = rangesKey(StoreID(0)).count + 5
         guard key.count == offset + Sequencer.byteCount + 8 else { return nil }
@@ -183,11 +189,12 @@ public enum StorageLayout {
     public static let tombstoneRange = KeyRange(
         start: tombstonePrefix, end: [0, 0, 0, 0, UInt8(ascii: "x") + 1])
 
-    /// The records of a `StoreMap`.
+    /// The range of the keys under which an engine stores the spans of its `StoreMap`.
     public static let spanRange = KeyRange(
         start: [0, 0, 0, 0, UInt8(ascii: "m")], end: [0, 0, 0, 0, UInt8(ascii: "m") + 1])
 
-    /// Group and replica of a catalog or tombstone key; nil when it is none.
+    /// Returns the group and replica in a `catalogKey` or `tombstoneKey`, or nil if `key` does not have the length of
+    /// one.
     public static func parseCatalogKey(_ key: UnsafeRawBufferPointer) -> (GroupID, ReplicaID)? {
         guard key.count == catalogPrefix.count + 8 else { return nil }
         func integer(_ offset: Int) -> UInt32 {
@@ -246,7 +253,7 @@ public struct StoredRecord {
     /// The flags byte and everything after it, which is what is copied with a record to another group.
     public var body: UnsafeRawBufferPointer
     public var isTombstone: Bool
-    /// It is empty for a tombstone.
+    /// The record's value, which is empty for a tombstone.
     public var value: StoredValue
 
     public var version: RecordVersion {
@@ -267,7 +274,8 @@ public struct StoredRecord {
             sequencer, body: UnsafeRawBufferPointer(rebasing: bytes[Sequencer.byteCount...]))
     }
 
-    /// Returns nil if `body` is not a valid record body.
+    /// Decodes a record from its sequencer and `body`, the flags byte and everything after it. Returns nil if `body` is
+    /// invalid.
     @inlinable
     public init?(_ sequencer: Sequencer, body: UnsafeRawBufferPointer) {
         guard let flags = body.first else { return nil }
@@ -283,14 +291,14 @@ public struct StoredRecord {
         }
     }
 
-    /// Whether lists and counts skip the record.
+    /// Whether key listings and record counts skip the record, because it is a tombstone or a page of a collection.
     public var isUnlisted: Bool { isTombstone || value.kind == .page }
 
-    /// Whether operations find it at that time.
+    /// Returns whether the record is visible at `time`: it is neither a tombstone nor expired.
     public func isThere(at time: Timestamp) -> Bool { !isTombstone && !value.isExpired(at: time) }
 
-    /// The payload of the response to a read, unless it asks for fields of an inline hash
-    /// (`ClientOperation.fieldNames`).
+    /// Returns the payload of the response to the read `operation`. It does not apply to a read of the fields of an
+    /// inline hash (`ClientOperation.fieldNames`).
     public func response(to operation: ClientOperation) -> UnsafeRawBufferPointer {
         let namesFields = operation.code == .readRecord && !operation.value.isEmpty
         // TTL asks for no fields, and needs the `PagedHashExpiry` in the content.
@@ -300,7 +308,8 @@ public struct StoredRecord {
         )
     }
 
-    /// The response bytes for a read with this code.
+    /// Returns the response payload for a read with `code`: the record's body for `readRecord`, and otherwise the
+    /// value's content. `withoutValue` omits the content, except in a `readRecord` of a table's record.
     public func response(to code: OperationCode, withoutValue: Bool) -> UnsafeRawBufferPointer {
         guard code == .readRecord else {
             return withoutValue ? UnsafeRawBufferPointer(start: nil, count: 0) : value.content
@@ -329,7 +338,7 @@ public final class StorageKey {
     @inlinable
     public var bytes: UnsafeRawBufferPointer { content }
 
-    /// The routed key within it; valid until the next `set`.
+    /// The routed key, which is the storage key without its store and table IDs. It is valid until the next `set`.
     public var routedKey: UnsafeRawBufferPointer {
         UnsafeRawBufferPointer(rebasing: content[StorageLayout.keyPrefixByteCount...])
     }

@@ -1,10 +1,11 @@
 import KVBase
 
-/// The last effect of an engine batch on each key, so that an operation sees earlier ones. Whole keys are compared.
+/// Records the last effect of an engine batch on each key, so that an operation sees the earlier operations of its
+/// batch. Lookups compare whole keys, not only hashes.
 public struct TouchedKeys: Sendable {
-    /// What the batch leaves of a key.
+    /// The last change that the batch makes to a key.
     public enum Effect: Hashable, Sendable {
-        /// The batch writes a record or a tombstone, at this position.
+        /// The batch writes a record or a tombstone, in the operation at this byte offset of the batch.
         case put(at: Int)
         case deleted
     }
@@ -20,8 +21,8 @@ public struct TouchedKeys: Sendable {
 
     private var keys: Bytes = []
     private var slots: [Slot] = []
-    /// An open-addressing table of slot numbers, with linear probing. At least half are free (-1). A dictionary would hash the
-    /// hash.
+    /// An open-addressing table of indices into `slots`, with linear probing. At least half of its entries are free
+    /// (-1). A dictionary would needlessly hash the keys' hashes again.
     private var indexes = [Int32](repeating: -1, count: 64)
     /// The first slot added since `mark`. `rollBack` removes these slots, and restores the effects of earlier ones.
     private var firstNew = 0
@@ -75,7 +76,7 @@ public struct TouchedKeys: Sendable {
         if 2 * slots.count > indexes.count { grow() }
     }
 
-    /// The batch deletes the range: what it did before to keys in it counts no more.
+    /// Records that the batch deletes `range`, by marking the keys in it that the batch has touched so far as deleted.
     public mutating func recordDeletion(of range: KeyRange) {
         keys.withUnsafeBytes { keys in
             for index in slots.indices where slots[index].effect != .deleted {
@@ -87,7 +88,7 @@ public struct TouchedKeys: Sendable {
         }
     }
 
-    /// Nil when the batch does not touch the key.
+    /// Returns the batch's last effect on the key, or nil if none was recorded.
     public func effect(on key: UnsafeRawBufferPointer, hash: UInt64) -> Effect? {
         find(key, hash).slot.map { slots[$0].effect }
     }

@@ -3,7 +3,7 @@
 /// The most slices beyond the durable progress. This bounds memory, and what a restart repeats.
 let sliceWindow = 2
 
-/// Describes one pull, or consecutive ones.
+/// The summary of one pull of a bulk transfer, which `append` extends to cover consecutive pulls.
 protocol PullSummary: Sendable {
     mutating func append(_ next: Self)
 }

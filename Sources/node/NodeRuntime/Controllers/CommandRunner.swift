@@ -21,7 +21,8 @@ final class CommandRunner {
         (self.services, self.lifecycle, self.quorum) = (services, lifecycle, quorum)
     }
 
-    /// Carries out the commands, unless a controller with a higher term has sent any.
+    /// Carries out a controller's commands. If a controller with a higher term has sent commands before, answers each
+    /// with a `.fenced` error instead.
     func receive(_ message: NodeCommands) {
         let term = message.controllerTerm
         guard controllers.accept(term) else {
@@ -206,7 +207,8 @@ final class CommandRunner {
         replica.programs.log.commits.keepTurns(where: command.needsUnlocked)
     }
 
-    /// Responds as soon as `target` can take the shard's records from `source`, or cannot by `deadline`.
+    /// Answers `waiter` with success as soon as this node's replica of `target` can take the shard's records from
+    /// `source`. Answers with the error if that is impossible, or still not possible at `deadline`.
     private func pollHandover(
         of shard: ShardID, at epoch: Epoch, from source: GroupID, to target: GroupID,
         until deadline: Instant, _ waiter: Waiter

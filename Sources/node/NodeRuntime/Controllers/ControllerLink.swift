@@ -16,15 +16,16 @@ protocol ControllerLinkDelegate: AnyObject {
         -> NodeHeartbeat
 
     func didRegister(_ admission: NodeAdmission) throws(DatabaseError)
-    /// `refusal` is nil if the controller has accepted the registration.
+    /// Reports the controller's response to the node's registration. `refusal` is the reason for a rejection, or nil if
+    /// it was accepted.
     func didRespond(refusal: String?)
     func receive(_ role: ControllerRole)
     func receive(_ commands: NodeCommands)
     func follow(_ update: MapUpdate) -> Bool
 }
 
-/// The connection to one controller. A node has one for each configured controller, registers with the active one, and sends
-/// its heartbeats there.
+/// The connection to one controller. A node has a connection to each configured controller, but is registered with the
+/// active controller only, and sends its heartbeats there.
 final class ControllerLink {
     private unowned let delegate: any ControllerLinkDelegate
     private let context: NodeContext
@@ -61,7 +62,8 @@ final class ControllerLink {
 
     var isConnected: Bool { client?.connection != nil }
 
-    /// Whether a heartbeat would be sent now.
+    /// Whether a heartbeat can be sent now: the node is registered with this controller, and the connection is not
+    /// congested.
     var canReport: Bool { isRegistered && client?.connection?.isCongested == false }
 
     var status: NodeStatus.ControllerStatus {

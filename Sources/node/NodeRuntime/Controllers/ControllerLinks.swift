@@ -39,7 +39,8 @@ final class ControllerLinks {
 
     // MARK: Sending
 
-    /// Reports the end of a controller's command. Other waiters are ignored.
+    /// Reports the outcome of a controller's command, and requests a heartbeat. Does nothing if `waiter` is not for
+    /// such a command.
     func finish(
         _ waiter: Waiter, error: DatabaseError?, floor: Sequencer = .zero,
         shards: [ShardInventory]? = nil

@@ -14,7 +14,8 @@ struct AppliedChanges: Sendable {
         var start: Int
         /// The indices of this part's changes in `AppliedChanges.noted`.
         var noted: Range<Int>
-        /// The changed floors of quorum shards. Only parts from quorum replicas have any.
+        /// The changes to the agreed floors of quorum shards: the sequencers up to which backed-up pages lack
+        /// tombstones. Only parts from quorum replicas have any.
         var floors: [RecordChange] = []
     }
 

@@ -19,9 +19,10 @@ final class BackupAgent {
     private let disks: [Disk]
     private let changes: EngineChanges
     private let memoryBytes: UInt64
-    /// Nil without a backup destination, and until the format version allows data backups.
+    /// The collector of applied changes for the backup. It is nil without a backup destination, and until the format
+    /// version allows data backups.
     private(set) var capture: ChangeCapture?
-    /// The base backup's page copier, created by the first `copyPages` that finds a capture.
+    /// The copier of the base backup's pages. The first call of `copyPages` after `capture` exists creates it.
     private(set) var pages: PageCopies?
     private var watermarks: [GroupID: WatermarkSchedule] = [:]
 
@@ -33,7 +34,8 @@ final class BackupAgent {
         (self.changes, self.memoryBytes) = (changes, memoryBytes)
     }
 
-    /// Starts to capture changes, if there is a destination and the format version allows it.
+    /// Starts to capture changes, if there is a backup destination and the format version allows it. Without a
+    /// destination, deletes the spool that an earlier process left.
     func open() {
         guard capture == nil, context.formatVersion >= .dataBackup, let disk = disks.first else {
             return
@@ -100,7 +102,8 @@ final class BackupAgent {
         capture?.forget(replica.backedUpGroup)
     }
 
-    /// Call after the loop has ended. It also aborts requests to the destination, so that no thread waits for one.
+    /// Shuts the backup down: spools the changes that are not uploaded yet, and aborts requests to the destination, so
+    /// that no thread waits for one. Call it after the loop has ended.
     func close() {
         capture?.tick()
         capture?.uploader.close()
@@ -109,7 +112,8 @@ final class BackupAgent {
         pages?.close()
     }
 
-    /// Logs marks in idle groups, because a backup is complete only up to each group's newest mark.
+    /// Logs a watermark, an empty entry, in each idle group led here that is due for one, because a backup is complete
+    /// only up to each group's newest entry.
     private func markLogs(_ capture: ChangeCapture) {
         let isFullMinute = capture.isFullMinute(context.versionTime)
         for replica in replicas.all where replica.core.canPropose && !replica.isFailed {
@@ -120,7 +124,8 @@ final class BackupAgent {
         }
     }
 
-    /// Reports the stored positions to the other replicas, which can then release those changes.
+    /// Tells the other replicas of each group up to which log position its changes are uploaded, so that they can
+    /// release those changes.
     private func sendProgress(_ progress: [BackupProgress]) {
         var byNode: [NodeID: [BackupProgress]] = [:]
         for one in progress {
@@ -138,7 +143,7 @@ final class BackupAgent {
 }
 
 extension ReplicaLookup {
-    /// The replica here whose log the backup knows as that of `group`.
+    /// Returns this node's replica whose `backedUpGroup` is `group`, or nil if there is none.
     func replica(backedUpAs group: GroupID) -> (any HostedReplica)? {
         group.isStream ? all.first { $0.backedUpGroup == group } : replica(of: group)
     }
@@ -152,7 +157,8 @@ extension HostedReplica {
 extension ReplicaStore {
     var backedUpGroup: GroupID { ranges == nil ? group : GroupID(streamOf: replica) }
 
-    /// The shards as the backup names them. A quorum replica's have the table ID and key ranges of its backup stream.
+    /// The store's shards as the backup identifies them. For a quorum replica, the table ID and key ranges are
+    /// translated to those of its backup stream.
     var backedUpShards: SortedRecords<ShardID, OwnedShard> {
         guard ranges != nil else { return state.shards }
         var shards = SortedRecords<ShardID, OwnedShard>()

@@ -8,7 +8,7 @@ import StorageAPI
 /// Collects the changes that replicas apply, and delivers them to the uploader. It exists when the node has a backup
 /// destination, from format version 4 on. Owned by the node's event loop.
 final class ChangeCapture {
-    /// Once this many bytes have collected, they are delivered without waiting for the next tick.
+    /// The bytes of collected changes at which they are delivered to the uploader without waiting for the next tick.
     private static let deliveryBytes = 256 << 10
     static let tickInterval = Nanoseconds.milliseconds(100)
 
@@ -36,7 +36,8 @@ final class ChangeCapture {
         self.loop = loop
     }
 
-    /// Records the batch that applied `entries`, which `changes` must still hold. `before` is the previous applied position.
+    /// Collects the changes of the engine batch that has just applied `entries`. `changes` must still hold that batch.
+    /// `before` is the replica's previous applied position.
     func record(
         _ entries: ArraySlice<LogEntry>, of replica: GroupReplica, behind before: LogPosition
     ) {
@@ -75,8 +76,8 @@ final class ChangeCapture {
         }
     }
 
-    /// The backup's status for a heartbeat. It lists a group as lacking from the moment of its snapshot, because the
-    /// controller removes the old replica of a replacement if the new one seems to have all changes.
+    /// The backup's status for a heartbeat. A group that has installed a snapshot is listed at once as lacking changes,
+    /// because the controller removes the old replica of a replacement if the new one seems to have all changes.
     var report: BackupReport {
         var report = uploader.current.report
         for group in unreported where !report.lacking.contains(group) {
@@ -100,13 +101,14 @@ final class ChangeCapture {
         (noted, parts) = ([], [])
     }
 
-    /// Called every `tickInterval`, and before the uploader ends.
+    /// Delivers the collected changes, and lets the uploader start the work that is due. Call it every `tickInterval`,
+    /// and before the uploader closes.
     func tick() {
         deliver()
         uploader.tick(at: loop.now)
     }
 
-    /// Whether the wall clock has come to another minute since the last call.
+    /// Returns whether a new minute has begun since the last call. `wallClock` is in nanoseconds.
     func isFullMinute(_ wallClock: UInt64) -> Bool {
         let now = wallClock / 60_000_000_000
         defer { minute = now }

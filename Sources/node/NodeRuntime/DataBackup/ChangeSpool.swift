@@ -6,8 +6,8 @@ import ReplicatedLog
 import Synchronization
 import WireProtocol
 
-/// Keeps backup objects on the local disk until they are uploaded. Each has its final name, and names sort by age. The
-/// uploader's thread owns it, and the sender's thread also reads it.
+/// Keeps backup objects on the local disk until they are uploaded. Each object has the name under which it will be
+/// uploaded, and names sort by age. The uploader's thread owns the spool, and the sender's thread also reads it.
 final class ChangeSpool: Sendable {
     private static let progressBytesMax = 16 << 20
 

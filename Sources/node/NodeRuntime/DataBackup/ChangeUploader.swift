@@ -44,20 +44,22 @@ final class ChangeUploader: Sendable {
         var settledAt = Instant.origin
         /// The bytes of changes received since `settledAt`.
         var unsettledBytes = 0
-        /// Why the newest object could not be stored; empty when it was.
+        /// The error of the latest upload, or an empty string if it succeeded.
         var problem = ""
-        /// Ranges of each group that lack a page.
+        /// The number of shards of each group that need a new page in the base backup.
         var pagesDue: [GroupID: UInt32] = [:]
     }
 
-    /// The lowest limit for queued bytes (`deliveriesMax`): enough for a burst of writes, yet small enough for a small
+    /// The lowest value of `deliveriesMax`, in bytes: enough for a burst of writes, yet small enough for a small
     /// machine.
     private static let deliveriesMin = 64 << 20
-    /// How long the logs are retained for an uploader whose disk does not respond.
+    /// How long Raft logs are retained for the backup after the uploader last published its state, as when its disk
+    /// hangs.
     private static let silenceMax = Nanoseconds.seconds(120)
     private static let maintenanceInterval = Nanoseconds.seconds(1)
     private static let settleInterval = Nanoseconds.seconds(10)
-    /// After this many bytes the progress is saved early, because a restart reads all of the log that was not released.
+    /// The bytes of changes after which the upload progress is saved ahead of `settleInterval`, because a restart reads
+    /// all of the log that was not released.
     private static let settleBytes = 64 << 20
 
     let archive: DataArchive
@@ -77,7 +79,8 @@ final class ChangeUploader: Sendable {
     private let deliveriesMax: Int
     private let isTicking = Atomic<Bool>(false)
 
-    /// `memoryBytes` is the memory that the process may use.
+    /// Creates the uploader and its two threads. `memoryBytes` is the memory that the whole process may use, from which
+    /// the buffer limits are derived.
     init(
         _ archive: DataArchive, spool: ChangeSpool, memoryBytes: UInt64, metrics: NodeMetrics,
         log: ComponentLog, now: Instant, ledger: PageLedger = PageLedger()
@@ -99,7 +102,8 @@ final class ChangeUploader: Sendable {
 
     var current: Published { outlook.withLock { $0 } }
 
-    /// The position up to which each group's log may be released; nil if the backup no longer restricts that.
+    /// Returns the position up to which each group's log may be released. Returns nil if the uploader has been silent
+    /// for `silenceMax`, so that the backup no longer restricts the release.
     func neededLog(at now: Instant) -> [GroupID: LogPosition]? {
         let known = current
         return now - known.time < Self.silenceMax ? known.neededLog : nil
@@ -154,7 +158,8 @@ final class ChangeUploader: Sendable {
         edit { $0.tap.beginFirstCapture(group, at: position) }
     }
 
-    /// Continues a group after a snapshot at `position`, and calls back once `current` shows what it now lacks.
+    /// Resumes capturing a group whose replica has installed a snapshot at `position`. Calls `completion` once
+    /// `current` reports the changes that the replica now lacks.
     func begin(
         _ group: GroupID, at position: LogPosition, via completions: Completions,
         then completion: @escaping () -> Void
@@ -197,7 +202,8 @@ final class ChangeUploader: Sendable {
         }
     }
 
-    /// Uploads a shipment on the sender's thread. Returns the reason of a failure, or nil.
+    /// Uploads one object of changes to the backup, on the sender's thread. Returns the error message if that fails,
+    /// and otherwise nil.
     private func store(_ shipment: ChangeTap.Upload) -> String? {
         do throws(DatabaseError) {
             let (name, bytes) = try object(shipment)
@@ -233,7 +239,8 @@ final class ChangeUploader: Sendable {
 
     // MARK: Disk
 
-    /// Ensures that a restart needs no log entry up to `ends`, as far as the spool has room.
+    /// Spools each group's changes up to its index in `ends`, as far as the spool has room, and saves the upload
+    /// progress, so that a restart needs none of those log entries. Then calls `completion` on the loop.
     func makeDurable(
         through ends: [GroupID: LogIndex], via completions: Completions,
         then completion: @escaping () -> Void
@@ -271,8 +278,8 @@ final class ChangeUploader: Sendable {
         }
     }
 
-    /// Releases the spooled objects and log entries that are uploaded. It saves the progress first, which a restart needs to
-    /// continue.
+    /// Saves the upload progress, which a restart needs to continue, and then releases the spooled objects and log
+    /// entries that are uploaded.
     private func settle(_ state: inout State) {
         (state.settledAt, state.unsettledBytes) = (state.now, 0)
         do throws(DatabaseError) {
@@ -310,11 +317,12 @@ final class ChangeUploader: Sendable {
 
     private let holdsViews = Atomic(false)
 
-    /// Whether `recover` still reads its engine views. Discarding files now would fail them, and leave a gap in the
-    /// backup.
+    /// Whether `recover` is still reading its engine views. Discarding engine files now would make those reads fail,
+    /// and leave a gap in the backup.
     var isRecovering: Bool { holdsViews.load(ordering: .acquiring) }
 
-    /// Takes over what the last process left on disk and in the logs, before anything new is applied.
+    /// Recovers the changes that the previous process did not upload, from the spool and from the replicas' logs and
+    /// engines. Call it before anything new is applied.
     func recover(_ replicas: [Recovered]) {
         holdsViews.store(true, ordering: .releasing)
         edit { [self] state in

@@ -3,14 +3,18 @@
 import EventLoop
 import KVBase
 
+/// Delays engine checkpoints until the data backup no longer needs the log entries that they cover. Owned by the event
+/// loop.
+///
 /// After a crash, the changes of entries that an engine has made durable are rebuilt from its records (`SpanSource`).
 /// That is impossible across a command that adds, removes or flushes a shard, and within a large commit. A checkpoint
-/// therefore passes such an entry only once the changes up to it are uploaded or spooled. Owned by the event loop.
+/// therefore passes such an entry only once the changes up to it are uploaded or spooled.
 final class CheckpointGate {
     /// Makes the changes of each group durable up to an index, and then calls back on the loop. Calls finish in order.
     typealias Spool = (_ ends: [GroupID: LogIndex], _ completion: @escaping () -> Void) -> Void
 
-    /// If the spool's disk hangs, a possible gap is better than stopping the engines of the other disks.
+    /// The longest time for which a checkpoint waits for the spool. If the spool's disk hangs, a possible gap in the
+    /// backup is better than stopping the engines of the other disks.
     static let timeout = Nanoseconds.seconds(5)
 
     private let loop: EventLoop
@@ -40,7 +44,7 @@ final class CheckpointGate {
         loop.schedule(after: Self.timeout) { [weak self] in self?.open(through: number) }
     }
 
-    /// Releases what waiting checkpoints refer to.
+    /// Drops the waiting checkpoints without starting them, which releases what their closures hold.
     func close() { waiting.removeAll() }
 
     private func open(through number: UInt64) {

@@ -8,8 +8,8 @@ import ShardCore
 import SystemdSupport
 import Threads
 
-/// Makes the pages of the base backup: it finds what is due, reads it on the scanner's thread, and uploads it on a thread of
-/// its own. Owned by the loop.
+/// Creates the pages of the base backup, each a copy of the records in one key range. It finds the ranges that are due,
+/// reads them on the disk's scanner thread, and uploads them on its own thread. Owned by the loop.
 final class PageCopies {
     /// The pause after a check that found nothing due. A new table needs no page if its creation is uploaded by then.
     private static let restTime = Nanoseconds.seconds(5)
@@ -22,11 +22,12 @@ final class PageCopies {
     private let uploader: ChangeUploader
     private let thread: WorkerThread
     private var isBusy = false
-    /// The page being read. This is the only reference, since no view may outlive its engine.
+    /// The page being read, and its replica. This is the only lasting reference to the reader, since its view must not
+    /// outlive the engine.
     private var current: (reading: PageReading, replica: any HostedReplica)?
     private var notBefore = Instant.origin
     private var failures = 0
-    /// How many shards of each group have something to be copied.
+    /// The number of shards of each group that need a new backup page.
     private var due: [GroupID: UInt32] = [:]
     /// The groups for which `renew` was called since the last check for due pages began.
     private var renewed: Set<GroupID> = []
@@ -69,7 +70,8 @@ final class PageCopies {
         if !isBusy, failures == 0 { notBefore = .origin }
     }
 
-    /// Publishes the number of due pages. Controllers wait for it to reach zero, so it must never be too low.
+    /// Passes the number of shards per group that need a backup page to the uploader, for its report. Controllers wait
+    /// for it to reach zero, so it must never be too low.
     private func publishDue() {
         var counts = due
         for group in renewed { counts[group] = max(counts[group] ?? 0, 1) }
@@ -149,7 +151,8 @@ final class PageCopies {
         notBefore = context.now + time
     }
 
-    /// Runs a job that may block on the upload thread, and continues on the loop with its result.
+    /// Runs a blocking job on the upload thread, and passes its result to `body` on the loop. If the job fails, `body`
+    /// is not called, and the base backup backs off.
     private func run<Value: Sendable>(
         _ job: @escaping @Sendable () throws(DatabaseError) -> Value,
         then body: @escaping (Value) -> Void
@@ -172,7 +175,8 @@ final class PageCopies {
         failures += 1
     }
 
-    /// Call after the loop has ended and the requests to the destination were aborted.
+    /// Drops the page being read, and ends the upload thread. Call it after the loop has ended and the requests to the
+    /// destination were aborted.
     func close() {
         current = nil
         thread.close()

@@ -10,7 +10,8 @@ struct PageDemand: Sendable {
     var group: GroupID
     /// The group's shards. Pages are made only of the owned ones.
     var shards: SortedRecords<ShardID, OwnedShard>
-    /// Changes up to this index are lost (`UploadReport.gap`), so older pages cannot be rolled forward.
+    /// The log index up to which the backup has lost the group's changes (`UploadReport.gap`), so that older pages
+    /// cannot be rolled forward.
     var gap: LogIndex
 
     fileprivate var owned: some Sequence<OwnedShard> {
@@ -25,10 +26,10 @@ struct DuePage: Sendable {
     var range: KeyRange
 }
 
-/// Tracks which key ranges need a new backup page. The thread that uploads changes and the one that uploads pages both write
-/// it.
+/// Tracks which key ranges need a new page in the base backup. Both the thread that uploads changes and the thread that
+/// uploads pages update it.
 final class PageLedger: Sendable {
-    /// A shard with keys of which no page is known.
+    /// Identifies a shard that has key ranges for which no backup page is known.
     private struct UnknownShard: Hashable {
         var group: GroupID
         var shard: ShardID
@@ -41,11 +42,12 @@ final class PageLedger: Sendable {
 
     private struct State {
         var books: [GroupID: PageIndex] = [:]
-        /// The shards without known pages, and whether the backup was searched for them. That happens at the second
-        /// check, because a new table needs no page, which is known once its log is uploaded.
+        /// The shards without known backup pages, each with whether the backup has been searched for its pages. The
+        /// search is put off until the second check, because a new table needs no page, which is known once its log is
+        /// uploaded.
         var strangers: [UnknownShard: Bool] = [:]
         var gaps: [GroupID: LogIndex] = [:]
-        /// The shard that was chosen last, for taking turns.
+        /// The shard that was last chosen for a page, so that shards are chosen round-robin.
         var last: (GroupID, ShardID) = (.none, .none)
         let changedBytesMin: UInt64
     }
@@ -56,7 +58,8 @@ final class PageLedger: Sendable {
         state = Mutex(State(changedBytesMin: changedBytesMin))
     }
 
-    /// Records that the changes of a run were uploaded.
+    /// Updates the group's `PageIndex` with the shard events and the changed bytes of a run of log entries that was
+    /// uploaded.
     func record(_ run: GroupRun, _ changes: ChangeList) {
         state.withLock { state in
             // Out of the dictionary, so that it is changed in place.
@@ -84,7 +87,8 @@ final class PageLedger: Sendable {
         state.withLock { $0.books[page.header.group, default: PageIndex()].add(page) }
     }
 
-    /// Invalidates the existing pages of these keys, because objects that follow them are missing.
+    /// Marks the key range as needing new backup pages, because change objects that follow its existing pages are
+    /// missing.
     func renew(_ range: KeyRange, of table: TableID, in group: GroupID) {
         state.withLock { $0.books[group, default: PageIndex()].renew(range, of: table) }
     }

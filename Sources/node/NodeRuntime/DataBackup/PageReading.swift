@@ -6,11 +6,11 @@ import ShardCore
 import StorageAPI
 import Synchronization
 
-/// Reads a key range, as of one log entry, into a page of the base backup, one slice at a time. The engine view is
+/// Reads a key range, as of one log entry, into a page of the base backup, in steps of limited size. The engine view is
 /// released with the last reference, which may be on the scanner's thread.
 final class PageReading: Sendable {
     enum Progress: Sendable {
-        /// The page is incomplete, and the last slice had this many bytes.
+        /// The page is incomplete, and the last call of `readSlice` read this many bytes.
         case underWay(UInt64)
         case done(object: Bytes, StoredPage)
         /// The disk returned an error.
@@ -21,11 +21,11 @@ final class PageReading: Sendable {
 
     private struct State {
         var writer: PageWriter
-        /// The storage key to go on from.
+        /// The storage key at which reading continues.
         var next: Bytes
         /// The routed key of the last record that was read.
         var last: Bytes = []
-        /// The bytes of the records so far.
+        /// The bytes of the records added to the page so far.
         var bytes = 0
         var lastSliceBytes = 0
         var progress = Progress.underWay(0)
@@ -41,8 +41,9 @@ final class PageReading: Sendable {
     private let view: any EngineSnapshot
     private let state: Mutex<State>
 
-    /// `mark` is the highest sequencer that `store` has applied, and `time` is in milliseconds since 1970. After
-    /// `bytesMax` bytes of records, the rest of the range is left for another page.
+    /// Takes an engine view from which to read the range `due`. `mark` is the highest sequencer that `store` has
+    /// applied, and `time` is in milliseconds since 1970. After `bytesMax` bytes of records, the rest of the range is
+    /// left for another page.
     init(
         _ due: DuePage, from store: ReplicaStore, mark: Sequencer, into archive: DataArchive,
         at time: UInt64, bytesMax: Int = PageReading.bytesMax
@@ -74,7 +75,8 @@ final class PageReading: Sendable {
     /// The bytes that the last call of `readSlice` read, even if it failed.
     var lastSliceBytes: Int { state.withLock { $0.lastSliceBytes } }
 
-    /// On the scanner's thread: takes in the next records.
+    /// Reads about `sliceBytes` bytes of records into the page, and updates `progress`. Call it on the scanner's
+    /// thread.
     func readSlice(bytesMax sliceBytes: Int) {
         state.withLock { state in
             do throws(DatabaseError) {

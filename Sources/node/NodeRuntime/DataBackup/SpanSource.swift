@@ -21,14 +21,16 @@ struct SpanSource: Sendable {
     /// The applied entries that are still in the log.
     var entries: [LogEntry]
 
-    /// Whether the position matches the log that was applied here, or may lie after its end.
+    /// Returns whether `position` is consistent with this replica's log: the entry at its index has its term or, if
+    /// there is no such entry, its term is not below the applied term.
     private func hasPassed(_ position: LogPosition) -> Bool {
         let entry = entries.first { $0.index == position.index }
         return entry.map { $0.term == position.term } ?? (position.term >= applied.term)
     }
 
-    /// Rebuilds the changes after `known` from a view taken before anything new was applied. Returns nil if that is impossible,
-    /// because whole shards came or went.
+    /// Rebuilds the changes after the position `known` from a view taken before anything new was applied. Returns nil
+    /// if no applied entries remain to rebuild, or if rebuilding is impossible because whole shards were added or
+    /// removed.
     func read(
         behind known: LogPosition?, from view: any EngineReader
     ) throws(DatabaseError) -> (run: GroupRun, changes: ChangeList)? {
@@ -80,8 +82,8 @@ struct SpanSource: Sendable {
 }
 
 extension SpanSource {
-    /// Captures a replica's state at startup. A quorum replica's log lacks outcomes, so it is left out and the backup
-    /// starts over.
+    /// Captures a replica's state at startup. A quorum replica's log does not record the outcomes of its operations, so
+    /// its entries are left out and its backup starts over.
     init(_ log: RecoveredGroup, _ store: ReplicaStore) {
         group = store.backedUpGroup
         self.store = store.id

@@ -4,7 +4,7 @@ import Metrics
 import NodeCore
 
 struct BackgroundIOMetrics: Sendable {
-    /// The arrays are indexed by `IOClass`.
+    /// The background I/O metrics of one disk. The arrays are indexed by `IOClass`.
     struct OfDisk {
         let bytes: [Counter]
         let rates: [Gauge]

@@ -3,8 +3,9 @@ import KVBase
 import Synchronization
 import Threads
 
-/// Runs jobs on worker threads and their continuations on the loop, in the order in which the jobs end. Only a number crosses
-/// threads. The continuation of a failed job is dropped, and `onError` is called.
+/// Runs jobs on worker threads and their continuations on the loop, in the order in which the jobs end. Continuations
+/// stay on the loop; only a job's number and error cross threads. The continuation of a failed job is dropped, and
+/// `onError` is called.
 final class Completions {
     private(set) var mailbox: Mailbox<(UInt64, DatabaseError?)>
     private var waiting: [UInt64: () -> Void] = [:]

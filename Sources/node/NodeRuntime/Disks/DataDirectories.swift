@@ -4,15 +4,16 @@
 import KVBase
 import ReplicatedLog
 
-/// A data directory that could not be opened. Its replicas are recreated elsewhere, or here once it
-/// can be.
+/// A data directory that could not be opened. Its replicas are recreated elsewhere, or in this directory once it can be
+/// opened again.
 struct LostDisk {
     var index: Int
     var path: String
     var error: DatabaseError
 }
 
-/// The data directories of the settings, in their order.
+/// Reads and opens a node's data directories, in the order of the settings. A directory whose disk is faulty is
+/// recorded in `lost`, and does not keep the others from opening.
 struct DataDirectories {
     let paths: [String]
     /// The identity found in the directories; nil for a new node.
@@ -42,8 +43,9 @@ struct DataDirectories {
         if known == nil, let first = lost.first { throw first.error }
     }
 
-    /// Opens the directories, blocking, and throws if none works. `open` gets a directory's index and whether it is
-    /// known to have held data. An empty directory among others replaces a lost one, or is new.
+    /// Opens the directories, blocking, and throws if none works. `open` gets a directory's index and path, and whether
+    /// it is known to have held data. An empty directory among others is accepted as a new disk, or as the replacement
+    /// of a lost one.
     mutating func open(
         _ open: (_ index: Int, _ path: String, _ expectExisting: Bool) throws(DatabaseError) -> Disk
     ) throws(DatabaseError) -> [Disk] {
@@ -92,8 +94,9 @@ extension LostDisk {
 }
 
 extension DatabaseError {
-    /// Whether a node with other disks starts without the disk that returned this error. That holds only for faults of the disk
-    /// itself, not for a lack of descriptors or for data of a later release.
+    /// Whether this error makes the node start without the affected disk, if it has others, instead of failing to
+    /// start. It is true only for faults of the disk itself, not for a lack of descriptors or for data of a later
+    /// release.
     var costsADisk: Bool {
         switch fault {
         case .full, .damaged, .broken: true

@@ -56,17 +56,17 @@ final class Disk {
     private(set) var logTrims = LogTrims()
 
     private let metrics: NodeMetrics
-    /// For the hints and counters that only RocksDB has; nil for a simulated engine.
+    /// The RocksDB engine, for the hints and counters that only it has; nil if the engine is simulated.
     private let lsm: LSMEngine?
     private let engines: [(kind: EngineKind, engine: RemappedEngine)]
-    /// The persists that wait for the log's next submission.
+    /// The tickets of the Raft writes (`Persist`) that are staged for the log's next submission.
     private var staged: [(group: GroupID, replica: ReplicaID, ticket: PersistTicket)] = []
     private var stagedCreations: [() -> Void] = []
-    /// Submitted and not durable yet, oldest first.
+    /// The log submissions that are not durable yet, oldest first.
     private var inFlight: [Submission] = []
 
     private var checkpoints: Completions?
-    /// Makes the jobs that wait for disk space give up.
+    /// Set by `close`, so that jobs that are waiting for disk space give up.
     private let isClosing = ClosingFlag()
 
     private struct Submission {
@@ -132,7 +132,8 @@ final class Disk {
 
     var wantsReadAhead: Bool { engines.contains { $0.engine.wantsReadAhead } }
 
-    /// Adds the reads that the loop's own counts lack: record cache hits, and blocks that other threads read ahead.
+    /// Adds to `counts` the reads that the event loop's own counters miss: record cache hits, and blocks that other
+    /// threads read ahead.
     func addReads(to counts: inout LSMReadCounts) {
         let ahead = lsm?.countsOfReaders ?? LSMReadCounts()
         counts.hits += ahead.hits + engineFigures.cachedReads
@@ -187,7 +188,7 @@ final class Disk {
         stagedCreations.append(completion)
     }
 
-    /// Hands the turn's records to the writer thread.
+    /// Hands the log records staged in this turn to the log's writer thread. An error fails the disk.
     func submit() {
         guard failure == nil, log.hasStaged else { return }
         if space.isMeasurementDue { measure() }
@@ -227,8 +228,8 @@ final class Disk {
 
     // MARK: Checkpoints
 
-    /// Makes one engine durable off the loop, then calls back on it unless that failed. Pass `isAwaited: false`
-    /// if a delay of a second or two does no harm: the checkpoint is then paced like a regular one.
+    /// Makes one engine durable on the worker thread, then calls `completion` on the loop unless that failed. Pass
+    /// `isAwaited: false` if a delay of a second or two does no harm: the checkpoint is then paced like a regular one.
     func checkpoint(
         _ engine: any StorageEngine, isAwaited: Bool = true, completion: @escaping () -> Void
     ) {
@@ -264,8 +265,8 @@ final class Disk {
                 ? .now : lsm?.defersCompactions == true ? .eventually : .nothing)
     }
 
-    /// Makes the B+ tree write its buffered changes once they slow its reads, unless that is under way. That happens long
-    /// before the LSM engine has enough for a file.
+    /// Starts a checkpoint of the B+ tree alone if its buffered changes have begun to slow its reads, unless one is
+    /// under way. The tree needs that long before the LSM engine has enough changes for a file.
     func relieveTree() {
         let tree = engine(.btree)
         guard !isRelieving, tree.statistics.isCheckpointDue else { return }
@@ -334,7 +335,8 @@ final class Disk {
 
     // MARK: Space
 
-    /// Schedules the reclamation of a deleted range's space. `isAbandoned` means that nothing is written there again.
+    /// Schedules the reclamation of a deleted range's disk space. If `isAbandoned`, nothing is ever written to the
+    /// range again, so the engine also discards at once what it can.
     func reclaim(_ range: KeyRange, of kind: EngineKind, isAbandoned: Bool = false) {
         guard failure == nil, let end = range.end else { return }
         reclaims.add(range, of: kind)
@@ -351,7 +353,8 @@ final class Disk {
             }, completion: {})
     }
 
-    /// Deletes the log segments and engine files that nothing needs any more.
+    /// Requests the deletion of the log segments, and of the files of the engine `kind`, that nothing needs any more.
+    /// The engine is left out while the disk is almost full (`isSpent`).
     func releaseUnusedSpace(of kind: EngineKind) {
         logTrims.request(isAwaited: true)
         // A round would give up the reserves of a spent disk.

@@ -20,7 +20,8 @@ extension Disk {
         return probes.isSlow ? .slow : .healthy
     }
 
-    /// Why restores are paused on this disk, or nil if they are not.
+    /// The reason why restores are paused on this disk, which is that its free space is reserved for client writes. It
+    /// is nil if there is enough space.
     var lackOfSpareSpace: String? {
         guard size.freeBytes < DiskSpace.spare(of: size.totalBytes) else { return nil }
         return
@@ -28,7 +29,7 @@ extension Disk {
             + " which is reserved for client writes"
     }
 
-    /// Why clients may write nothing but deletions here, or nil.
+    /// The error with which to refuse all client writes but deletions while the disk is full, or nil if it has space.
     var lackOfSpace: DatabaseError? {
         guard space.isFull || probes.obstacle?.fault == .full else { return nil }
         return DatabaseError(
@@ -37,7 +38,8 @@ extension Disk {
                 + " accepted until space is freed")
     }
 
-    /// Why a large commit cannot write so many more bytes here, or nil.
+    /// Returns the error with which to refuse a large commit if the disk has no room for `bytes` more bytes, and
+    /// otherwise nil.
     func lackOfSpace(for bytes: Int) -> DatabaseError? {
         guard lackOfSpace != nil || !space.hasRoom(for: bytes) else { return nil }
         return DatabaseError(

@@ -5,9 +5,11 @@ import ReplicatedLog
 import ReplicationCore
 import StorageAPI
 
-/// `ReplicatedLog` documents the contract. The simulator has an in-memory implementation.
+/// The write-ahead log of one disk, as the node uses it. `ReplicatedLog` implements it and documents the contract; the
+/// simulator has an in-memory implementation.
 protocol DiskLog: AnyObject {
-    /// Runs on the scrub's thread, with the result of `StorageEngine.scrub`.
+    /// A job that verifies the log's checksums on the scrub's thread. Like `StorageEngine.scrub`, it returns false if
+    /// the rate limiter stopped it, and throws if it finds damage.
     typealias ScrubJob = @Sendable (any ScrubRateLimiter) throws(DatabaseError) -> Bool
 
     var onDurable: @Sendable (Result<UInt64, DatabaseError>) -> Void { get set }

@@ -5,12 +5,12 @@ import NodeCore
 import ShardCore
 import StorageAPI
 
-/// One pacer for each of `WritePacing.Paces`.
+/// The rate limiters for a disk's background writes, one for each pace in `WritePacing.Paces`.
 struct DiskPacers {
     let tableFiles = WriteRateLimiter()
     let compactions = WriteRateLimiter()
     let tree = WriteRateLimiter()
-    /// Deletes obsolete segments, which would otherwise stall the log's writer.
+    /// Deletes obsolete log segments on its own thread, because deleting them would stall the log's writer.
     let logDeleter: RateLimitedDeleter
 
     init() throws(DatabaseError) {

@@ -13,15 +13,16 @@ import Threads
 final class DiskProbes {
     /// How often an idle disk is probed.
     static let interval = Nanoseconds.seconds(1)
-    /// A disk with a higher latency counts as slow. It is twice a leader's longest lease; a healthy sync takes about 10
-    /// ms.
+    /// The latency above which a disk counts as slow. It is twice a leader's longest lease; a healthy sync takes about
+    /// 10 ms.
     static let slowBound = Nanoseconds.milliseconds(500)
-    /// If a log write takes longer, this node transfers its leaderships itself, since no controller has.
+    /// How long a log write may stall before this node transfers its leaderships on that disk itself, without waiting
+    /// for a controller.
     static let handOverAfter = Nanoseconds.seconds(2)
-    /// If a log write takes longer than this, the node's leaders step down without a successor.
+    /// How long a log write may stall before the leaders on that disk step down without a successor.
     static let stepDownAfter = Nanoseconds.seconds(4)
-    /// Added to `handOverAfter` and `stepDownAfter` while a controller is active, since only it knows if other nodes
-    /// stall too.
+    /// The time added to `handOverAfter` and `stepDownAfter` while a controller is active, since only the controller
+    /// knows whether other nodes stall too.
     static let controllerGrace = Nanoseconds.seconds(8)
 
     /// The latency of the log, as of the last measurement.

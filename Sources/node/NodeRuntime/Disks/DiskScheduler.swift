@@ -3,7 +3,7 @@ import KVBase
 import Metrics
 import NodeCore
 
-/// A place in a scheduler's queue. Dropping the reference does not cancel it.
+/// A request for an I/O grant that waits in a `DiskScheduler`'s queue. Dropping the reference does not cancel it.
 final class IORequest {
     fileprivate var body: ((IOGrant) -> Void)?
 
@@ -29,7 +29,8 @@ final class DiskScheduler {
     /// When `dispatch` runs next.
     private var wakeAt = Instant.distantFuture
 
-    /// `scrubLimit` is the setting `scrub.rate`, in bytes per second.
+    /// Creates a scheduler. `scrubLimit` is the setting `scrub.rate`, in bytes per second, and `grantBytesMax` caps the
+    /// size of each grant.
     init(scrubLimit: UInt64, grantBytesMax: Int = .max, metrics: BackgroundIOMetrics.OfDisk) {
         self.grantBytesMax = grantBytesMax
         budget = IOBudget(scrubLimit: scrubLimit)
@@ -54,7 +55,8 @@ final class DiskScheduler {
 
     // MARK: Work
 
-    /// Calls `body` later on the loop, never within this call.
+    /// Queues a request for background I/O of class `kind`. `body` is called with the grant on the loop once the budget
+    /// allows it, never within this call.
     @discardableResult
     func request(_ kind: IOClass, _ body: @escaping (IOGrant) -> Void) -> IORequest {
         let request = IORequest(body)
@@ -63,8 +65,8 @@ final class DiskScheduler {
         return request
     }
 
-    /// Records the bytes that a step used; zero passes the grant on at once. `cost`, if given, is charged instead of
-    /// `bytes`. `peer` is the load at the other end of a copy.
+    /// Charges the class `kind` for the bytes that a granted step used. After a charge of zero, the next request can be
+    /// granted at once. `cost`, if given, is charged instead of `bytes`. `peer` is the load at the other end of a copy.
     func charge(
         _ kind: IOClass, bytes: Int, records: Int = 0, cost: Int? = nil, peer: PeerLoad? = nil
     ) {

@@ -23,7 +23,7 @@ final class DiskScrub: ScrubRateLimiter {
         case unreadable(DatabaseError)
     }
 
-    /// What the thread does at this moment.
+    /// What the scrub thread is currently doing.
     private enum Phase { case idle, resting, reading, checking }
 
     /// What the scrub thread reports to the scheduler.
@@ -39,7 +39,7 @@ final class DiskScrub: ScrubRateLimiter {
         var totalBytes: UInt64 = 0
         /// The bytes that all scrubs have read since the process started.
         var allBytes: UInt64 = 0
-        /// A counter that rises with every step.
+        /// The number of completed reads, which `progress` reports to the watchdog.
         var steps: UInt64 = 0
         /// The size of the last grant; 0 while the thread waits for the next.
         var grantedBytes = 0
@@ -58,7 +58,7 @@ final class DiskScrub: ScrubRateLimiter {
     private let directory: String
     private let worker: WorkerThread
     private let state: Mutex<State>
-    /// Signalled after a grant, and when the check should stop.
+    /// Signalled after a grant, and when the scrub should stop.
     private let wakeUp = Semaphore()
 
     /// Starts the thread, and reads or creates the record of earlier scrubs. It blocks.
@@ -70,7 +70,8 @@ final class DiskScrub: ScrubRateLimiter {
 
     // MARK: The loop's side
 
-    /// Call before the first `start`.
+    /// Connects the scrub to the disk's scheduler, which grants and is charged for its reads. Call it before the first
+    /// `start`.
     func attach(_ loop: EventLoop, _ scheduler: DiskScheduler) {
         let mailbox = loop.makeMailbox(capacity: 1 << 16) { [unowned self] (reports: [Usage]) in
             for usage in reports {
@@ -116,7 +117,7 @@ final class DiskScrub: ScrubRateLimiter {
         if isRunning { wake { $0.isCancelled = true } }
     }
 
-    /// Ends the check under way and the thread; waits for both. No check starts any more.
+    /// Stops the running scrub and waits for its thread to end. No scrub can start afterwards.
     func close() {
         wake { $0.isClosed = true }
         worker.finish()
@@ -132,7 +133,7 @@ final class DiskScrub: ScrubRateLimiter {
     var outcome: Outcome? { state.withLock { $0.outcome } }
     var record: ScrubRecord { state.withLock { $0.record } }
     var isRunning: Bool { state.withLock { $0.isRunning } }
-    /// Bytes read since the start of the process.
+    /// The bytes that all scrubs of this disk have read since the process started.
     var allBytes: UInt64 { state.withLock { $0.allBytes } }
 
     /// A counter that rises while the thread computes. It is nil while the thread rests or waits for the disk, which is no

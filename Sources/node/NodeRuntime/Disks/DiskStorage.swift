@@ -13,7 +13,7 @@ struct DiskStorage {
     struct Request {
         var index: Int
         var path: String
-        /// The directory has held data, so finding none is an error.
+        /// Whether the directory has held data before, so that finding none is an error.
         var expectExisting: Bool
         var readers: Helpers?
     }
@@ -25,7 +25,7 @@ struct DiskStorage {
     var lsm: any StorageEngine
     var btree: any StorageEngine
     var log: any DiskLog
-    /// What the log held when it was opened.
+    /// The state of each group that the log held when it was opened.
     var recovered: [RecoveredGroup]
     /// The pacers of the engines' writes; nil in a simulation, where no thread may sleep.
     var pacers: DiskPacers?

@@ -31,7 +31,8 @@ final class DiskSupervisor {
         (self.controllers, self.backup) = (controllers, backup)
     }
 
-    /// One report per data directory, in the order of the settings, by which replicas are placed.
+    /// One report per data directory, in the order of the settings, whose indices identify disks in replica placements.
+    /// A directory that could not be opened is reported as failed.
     var reports: [DiskReport] {
         var reports = context.settings.dataDirectories.map {
             DiskReport(path: $0, state: .failed, totalBytes: 0, freeBytes: 0, dataBytes: 0)
@@ -46,7 +47,8 @@ final class DiskSupervisor {
         return reports
     }
 
-    /// Call when this node's `copy.rate` or the cluster's may have changed.
+    /// Sets each disk's copy rate limit from this node's `copy.rate` and the cluster's. Call it when either may have
+    /// changed.
     func applyCopyLimit() {
         let limit = controllers.copyLimit.combined(
             withNodeLimit: context.settings.copyBytesPerSecond)
@@ -62,7 +64,8 @@ final class DiskSupervisor {
         for disk in disks { disk.paceWrites() }
     }
 
-    /// Measures the working disks and reclaims their space. Call every second.
+    /// Measures the working disks, reclaims their space, resumes their tombstone sweeps, and starts a checkpoint where
+    /// too much is unflushed. Call it every second.
     func maintain(resuming tombstones: TombstoneSweep) {
         for disk in disks where disk.failure == nil {
             disk.measure()

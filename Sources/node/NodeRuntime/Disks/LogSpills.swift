@@ -9,8 +9,8 @@ import StorageAPI
 import SystemdSupport
 import Threads
 
-/// Keeps log entries in files for followers that lag. The files are a cache: an error costs a snapshot, and never fails the
-/// disk. Owned by the event loop.
+/// Keeps Raft log entries in spill files for followers that lag. The files are only a cache: after an error the
+/// follower needs a snapshot, but the disk never fails. Owned by the event loop.
 final class LogSpills {
     private typealias Owner = SpillFiles.Owner
 
@@ -32,7 +32,8 @@ final class LogSpills {
         self.metrics = metrics
     }
 
-    /// Hands the files of the previous process to their replicas. Blocking; before the first checkpoint or message.
+    /// Hands the spill files of the previous process to their replicas, and deletes those of replicas that are not
+    /// running. It blocks. Call it before the first checkpoint or message.
     func start(on disk: Disk, of replicas: GroupReplicas, loop: EventLoop) {
         completions = Completions(loop) { _ in }
         guard disk.failure == nil else { return }
@@ -69,8 +70,8 @@ final class LogSpills {
         }
     }
 
-    /// The replica's engine is durable up to `checkpoint`. Compacts its log in memory, and releases the disk's log up
-    /// to `bound` once the entries that another member lacks are in files.
+    /// Compacts the replica's log in memory up to `checkpoint`, through which its engine is durable. Then releases the
+    /// disk's log up to `bound`, once the entries that another member lacks are in spill files.
     func compact(_ replica: GroupReplica, upTo checkpoint: LogIndex, releasing bound: LogPosition) {
         updateLimit(of: replica)
         replica.step(.compact(upTo: checkpoint))
@@ -154,7 +155,8 @@ final class LogSpills {
         replica.step(.spill(.failed))
     }
 
-    /// The fewest bytes that would let a waiting snapshot start; 0 if none waits.
+    /// Returns the fewest additional free bytes that would let one of the snapshot transfers that are waiting for space
+    /// on `disk` proceed, or 0 if none waits.
     private static func snapshotShortfall(on disk: Disk, of replicas: GroupReplicas) -> UInt64 {
         let missing = replicas.elements.compactMap { replica -> UInt64? in
             guard replica.disk === disk, let shortage = replica.snapshots.space.shortage else {

@@ -19,7 +19,8 @@ struct LogTrims {
 
     mutating func beginCheckpoint() { (running, waiting) = (waiting, Requests()) }
 
-    /// Returns whether the log must be trimmed now.
+    /// Ends the running checkpoint, and returns whether a trim was requested before it began, so that the log must be
+    /// trimmed now.
     mutating func endCheckpoint() -> Bool {
         defer { running = Requests() }
         return running.exist

@@ -32,7 +32,7 @@ struct ReclaimFile: Sendable {
         return loaded ?? Reclaims()
     }
 
-    /// Writes the file. It blocks for as long as the disk takes.
+    /// Saves the ranges that await reclamation, or deletes the file if there are none. It blocks, and ignores errors.
     func save(_ work: Reclaims.Work) {
         guard !work.isEmpty else {
             unlink(path)

@@ -4,7 +4,7 @@ import ReplicationCore
 import ShardCore
 import SystemdSupport
 
-/// What a handover needs of a replica whose next entry may have to wait.
+/// The interface through which `Handovers` makes a replica postpone applying its next log entry.
 protocol HandoverReplica: HostedReplica {
     var backlog: Backlog { get }
     func applyLater(after delay: Nanoseconds)
@@ -23,23 +23,25 @@ final class Handovers {
         case take(from: ReplicaStore)
         /// Releases a shard whose records the target's replica has already taken, so that there is nothing to delete.
         case releaseEmpty
-        /// An unsafe quorum recovery has lost the fence. The target takes what the source had before it.
+        /// Takes the records that the source's replica has, although an unsafe quorum recovery has lost the source's
+        /// fence.
         case salvage(from: ReplicaStore)
-        /// Refuses the command, which after an unsafe quorum recovery would hide or delete the best records.
+        /// Refuses the command, because after an unsafe quorum recovery it would hide or delete the best surviving
+        /// records.
         case refuse
     }
 
     private unowned let replica: any HandoverReplica
     private let context: NodeContext
     private let snapshots: SnapshotTransfers
-    /// Finds the handovers of this node's replica of a group.
+    /// Returns the `Handovers` of this node's replica of a group, or nil if there is none.
     private let find: (GroupID) -> Handovers?
     private var plan: Plan?
     private var wait: HandoverWait?
     private var firstRemovalRequest: Instant?
     /// How far the source must apply its log before its records are salvaged.
     private var sourceLogEnd: LogIndex?
-    /// This replica cannot apply a step that its group has committed, and so needs a snapshot.
+    /// Whether this replica cannot apply a handover step that its group has committed, and so needs a snapshot.
     private(set) var isStranded = false
 
     init(
@@ -57,7 +59,8 @@ final class Handovers {
 
     // MARK: Before the log
 
-    /// Throws unless a leader may log the command. It must be able to apply it, or its group would stop serving.
+    /// Throws if `command` is a takeover that this replica could not apply. A leader must not log such a command, or
+    /// its group would stop serving.
     func checkProposal(_ command: LogCommand) throws(DatabaseError) {
         guard case .takeOver(let shard, let source) = HandoverStep(command), takesEffect(command)
         else { return }
@@ -86,8 +89,9 @@ final class Handovers {
 
     // MARK: Applying
 
-    /// Call before each batch. Returns false if its first entry must wait, and then resumes applying later.
-    /// `command` is the `handoverCommand` of that entry.
+    /// Plans the handover step that begins the next batch, if any, and returns whether the batch may be applied. If it
+    /// must wait, this returns false and schedules a retry. Call it before each batch, with the `handoverCommand` of
+    /// the first entry.
     func prepareBatch(startingWith command: LogCommand?) -> Bool {
         plan = nil
         if let command {
@@ -105,7 +109,7 @@ final class Handovers {
         return true
     }
 
-    /// Adds a command that `prepareBatch` has admitted to the batch.
+    /// Adds the effects of a handover command to the current batch, following the plan that `prepareBatch` made for it.
     func apply(_ command: LogCommand, _ sequencer: Sequencer, _ waiter: Waiter?)
         throws(DatabaseError)
     {
@@ -127,10 +131,10 @@ final class Handovers {
         }
     }
 
-    /// Ends the wait for a neighbour, also when a snapshot has passed the waiting entry.
+    /// Ends the wait for the other group's replica. Also call it when a snapshot has skipped the waiting entry.
     func stopWaiting() { (wait, sourceLogEnd, isStranded) = (nil, nil, false) }
 
-    /// Returns nil if the command must wait.
+    /// Decides how to apply a handover command. Returns nil if the command must wait.
     private func makePlan(for command: LogCommand) throws(DatabaseError) -> Plan? {
         guard let step = HandoverStep(command), takesEffect(command) else { return .plain }
         switch step {
@@ -177,8 +181,8 @@ final class Handovers {
         return nil
     }
 
-    /// Whether an unsafe quorum recovery follows the waiting entry, and every survivor has had time to try it as
-    /// leader.
+    /// Returns whether an unsafe quorum recovery follows the waiting entry in the log, and every surviving replica has
+    /// had time to try to apply that entry as leader.
     private func isPastRecovery() -> Bool {
         if HandoverWait.includesRecovery(replica.backlog.entries, after: store.state.membership) {
             wait?.didSeeRecovery(at: context.now)
@@ -243,16 +247,16 @@ final class Handovers {
 
     // MARK: Protecting the source's records
 
-    /// The shard whose records this replica must keep when it installs a snapshot with `state`. A group takes part in
-    /// one move at a time, so there is at most one.
+    /// Returns the fenced shard whose records this replica must keep for a pending handover when it installs a snapshot
+    /// with `state`, or nil. A group takes part in one move at a time, so there is at most one.
     func frozenShard(alsoIn state: GroupState) throws(DatabaseError) -> Shard? {
         // An upgrade that is not finalized can be rolled back to a release that knows no exchanges.
         guard !store.isSuspect, context.formatVersion >= .handovers else { return nil }
         return try awaitedShards().first { state.shards[$0.shard.id] == $0 }?.shard
     }
 
-    /// Whether this replica's removal should wait until its neighbour has taken a shard. The wait is bounded, because
-    /// the neighbour may have been replaced too.
+    /// Returns whether this replica's removal should wait until the target's replica on the same engine has taken a
+    /// shard's records from it. The wait is bounded, because that replica may have been replaced too.
     func delaysRemoval() -> Bool {
         guard (try? awaitedShards())?.isEmpty == false else { return false }
         let since = firstRemovalRequest ?? context.now
@@ -266,7 +270,8 @@ final class Handovers {
         return found
     }
 
-    /// Whether a neighbour may yet take the records of this shard from this replica.
+    /// Returns whether the target's replica on the same engine may yet take the records of this fenced shard from this
+    /// replica.
     private func isAwaited(_ held: OwnedShard) throws(DatabaseError) -> Bool {
         guard let target = neighbour(receiving: held),
             target.isFollowingLog,

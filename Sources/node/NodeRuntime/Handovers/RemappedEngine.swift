@@ -174,8 +174,8 @@ final class RemappedEngine: StorageEngine {
         try base.reclaim(ranges.flatMap { map.pieces(of: $0).map(\.physical) })
     }
 
-    /// Discards an abandoned store's key range. Such a store takes part in no further exchange, so the current map
-    /// applies.
+    /// Discards a key range of an abandoned store, translating it with the current key mapping. That is safe because
+    /// such a store takes part in no further exchange.
     func discard(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer) throws(DatabaseError) {
         for piece in currentMap.pieces(of: KeyRange(start: Bytes(from), end: Bytes(to))) {
             let range = piece.physical

@@ -6,8 +6,9 @@ import ShardCore
 import StorageAPI
 
 extension ReplicaStore {
-    /// The epoch of the fence since which this store has had all records of the shard; nil if it may lack some.
-    /// A snapshot brings no such mark, because its source may have given the records away.
+    /// Returns the epoch at which this store fenced the shard, if it has had all the shard's records since; nil if it
+    /// may lack some. A fence that came with a snapshot does not count, because the snapshot's source may have given
+    /// the records away.
     func frozenEpoch(of shard: ShardID) throws(DatabaseError) -> Epoch? {
         try epoch(at: StorageLayout.frozenKey(id, shard))
     }
@@ -42,8 +43,9 @@ extension ReplicaStore {
         }
     }
 
-    /// Makes the batch end by taking the records of a shard that it has just taken over. The shard's range is empty
-    /// in this store by then, and so it is in `source` afterwards.
+    /// Makes the batch end by exchanging the shard's key range with `source`, so that this store gets the records of
+    /// the shard that it has just taken over. The range is empty in this store before the exchange, and so it is empty
+    /// in `source` afterwards.
     func takeRecords(of owned: OwnedShard, from source: ReplicaStore) {
         let range = range(of: owned).withoutStore
         changes.exchange = RemappedEngine.Exchange(range: range, stores: (id, source.id))
@@ -58,7 +60,8 @@ extension ReplicaStore {
         }
     }
 
-    /// Makes the batch, which installs a snapshot, keep this store's records of a shard that is fenced in both.
+    /// Makes the batch that installs a snapshot move this store's records of `shard` into the new store, instead of
+    /// losing them. The shard must be fenced both here and in the snapshot.
     func keepFrozenRecords(of shard: Shard) {
         let new = changes.contents.id
         changes.exchange = RemappedEngine.Exchange(
@@ -67,8 +70,8 @@ extension ReplicaStore {
         mark(StorageLayout.frozenKey(new, shard.id), with: shard.epoch)
     }
 
-    /// Applies the release of a shard that was given away. Its range is empty, and collecting it as garbage would
-    /// rewrite the table files around it for no gain.
+    /// Applies the release of a shard whose records were handed over, without scheduling its range for garbage
+    /// collection. The range is empty, so collecting it would rewrite the table files around it for no gain.
     func applyEmptyRelease(_ command: LogCommand, _ sequencer: Sequencer, _ waiter: Waiter?) {
         let garbage = changes.contents.garbage
         apply(command, sequencer, waiter)

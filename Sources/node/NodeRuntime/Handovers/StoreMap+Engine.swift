@@ -24,7 +24,8 @@ extension StoreMap {
         return try Self.get(key, in: store, from: reader, body)
     }
 
-    /// Not inlined, because every read would then look up the type metadata of this `Result`.
+    /// Reads `key` from the physical store `store`. It is not inlined, because every read would then look up the type
+    /// metadata of its `Result`.
     @inline(never)
     private static func get<R>(
         _ key: UnsafeRawBufferPointer, in store: StoreID, from reader: any EngineReader,
@@ -39,8 +40,9 @@ extension StoreMap {
         }.get()
     }
 
-    /// Scans logical keys. With `deletedMax`, it returns the key at which a contiguous piece had that many deleted
-    /// records.
+    /// Scans a range of logical keys, and passes logical keys to `body`. With `deletedMax`, stops after skipping that
+    /// many deleted records within one physically contiguous part of the range, and returns the key after which to
+    /// continue. Otherwise returns nil.
     func scan(
         _ reader: any EngineReader, from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer?,
         passing deletedMax: Int?,
@@ -89,7 +91,8 @@ extension StoreMap {
 
     // MARK: Writes
 
-    /// False if the batch can be applied as it is.
+    /// Returns whether any key of the batch may need translation to a physical key. If not, the batch can be applied as
+    /// it is.
     func mayRemap(_ batch: EngineBatch) -> Bool {
         guard !isEmpty else { return false }
         var found = false
@@ -118,8 +121,9 @@ extension StoreMap {
         }
     }
 
-    /// Returns one slice per piece with records, in logical order. The first one clears all the ranges.
-    /// Precondition: the slice's prefix includes the store ID.
+    /// Translates a slice to physical keys, splitting it into one slice per physically contiguous part that has
+    /// records, in logical order. The first result clears all the ranges in `slice.cleared`. Precondition: the slice's
+    /// prefix includes the store ID.
     func translate(_ slice: Slice) -> [Slice] {
         guard !isEmpty else { return [slice] }
         var cleared = slice.cleared.flatMap { pieces(of: $0).map(\.physical) }

@@ -4,12 +4,14 @@ import KVBase
 import ShardCore
 import Synchronization
 
-/// Caches the listing of a backup's objects. It is listed again when it proves outdated, since objects are added and replaced.
+/// Caches the listing of a backup's objects, and opens readers of its records. The backup is listed again when the
+/// cache proves outdated, since objects are added and replaced.
 final class ArchiveListing: Sendable {
     private let archive: DataArchive
     private let coverage = Mutex<Coverage?>(nil)
     private let skipsGaps: Bool
-    /// Whether the controller has read the objects, and has already reported which writes damaged ones lose.
+    /// Whether the controller has already read the backup's objects and reported which writes are lost with the damaged
+    /// ones, so that this loss does not fail the restore.
     private let isAssessed: Bool
     private let newestSeen = Mutex(Sequencer.zero)
 
@@ -55,7 +57,8 @@ final class ArchiveListing: Sendable {
         }
     }
 
-    /// Opens the copies of a quorum table's records from `start` on. `range` must be a whole virtual range.
+    /// Opens a reader of a quorum table's records from `start` on, which draws on the backed-up copies of its replicas.
+    /// `range` must be a whole virtual range.
     func openCopies(
         _ records: ArchivedRecords, _ range: KeyRange, from start: Bytes
     ) throws(DatabaseError) -> ArchivedShard.Records {

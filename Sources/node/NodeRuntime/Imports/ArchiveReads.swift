@@ -8,9 +8,11 @@ import Threads
 final class ArchiveReads {
     /// The most readers at a time, since each merges objects in memory.
     private static let readersMax = 4
-    /// The size limit of a chunk, which bounds memory because a reader holds three at a time.
+    /// The limit for the bytes of records that `pull` reads at once. It bounds memory, because a reader holds three
+    /// such chunks at a time.
     private static let chunkBytesMax = 2 << 20
-    /// A reader is freed after this long without a request, since its shard is then paused, gone, or led elsewhere.
+    /// How long a reader may go without a request before it is freed, since its shard is then paused, gone, or led
+    /// elsewhere.
     private static let idleTime = Nanoseconds.seconds(5)
 
     private final class Reader {
@@ -48,7 +50,8 @@ final class ArchiveReads {
         sources = ArchiveSources(context)
     }
 
-    /// Carries out `NodeCommand.Action.readFrom`, and returns its outcome. `damage` describes an invalid record
+    /// Records the backup from which to restore `shard` (`NodeCommand.Action.readFrom`). Returns the error that
+    /// currently keeps the shard from being restored, or nil if there is none. `damage` describes an invalid record
     /// that the caller has found in what was read.
     func order(_ shard: ShardID, from source: RestoreSource, damage: String?) -> DatabaseError? {
         func failure(_ code: ErrorCode, _ cause: String) -> DatabaseError {
@@ -69,7 +72,7 @@ final class ArchiveReads {
         readers.first { $0.work?.shard == shard }?.work?.retries
     }
 
-    /// Why the shard's records cannot be read; empty if they can.
+    /// Returns why the shard's records cannot be read from the backup, or an empty string if no problem is known.
     func problem(of shard: ShardID) -> String {
         guard context.settings.dataBackup != nil || context.formatVersion >= .backupDestinations
         else {
@@ -79,8 +82,8 @@ final class ArchiveReads {
         return retries(of: shard)?.problem ?? ""
     }
 
-    /// Reads a chunk, for quorum tables and `ChunkedCopy`. Repeat the call until the chunk arrives, because all readers
-    /// may be busy.
+    /// Starts reading the shard's next chunk of records from the backup, and passes it to `receive`. It serves quorum
+    /// tables and `ChunkedCopy`. Repeat the call until the chunk arrives, because all readers may be busy.
     func ask(
         _ records: ArchivedRecords, for owned: OwnedShard, of group: GroupID, from cursor: Bytes,
         bytesMax: UInt32, then receive: @escaping (ArchivedShard.Chunk) -> Void
@@ -111,8 +114,9 @@ final class ArchiveReads {
         }
     }
 
-    /// Reads the next records as blocks, and calls back with nil if that fails. Returns nil, without a callback, if no
-    /// reader is free or the last failure is too recent.
+    /// Starts reading the shard's next records from the backup, and calls `completion` with them, or with nil if that
+    /// fails. Returns a task with which to cancel the read. Returns nil, without a callback, if no reader is free or
+    /// the last failure is too recent.
     func pull(
         _ records: ArchivedRecords, for owned: OwnedShard, of group: GroupID, from cursor: Bytes,
         bytesMax: Int, then completion: @escaping (ShardBlocks?) -> Void
@@ -222,7 +226,8 @@ final class ArchiveReads {
         }
     }
 
-    /// Call after the loop has ended and the requests to the backups were aborted.
+    /// Cancels all reads, and ends the reader threads. Call it after the loop has ended and the requests to the backups
+    /// were aborted.
     func close() {
         sources.close()
         for reader in readers { reader.work?.source.giveUp() }

@@ -5,7 +5,8 @@ import ShardCore
 
 /// Tracks which backup each restored shard is read from. Confined to the event loop's thread.
 final class ArchiveSources {
-    /// The controller's orders hold secrets, so they expire unless it repeats them.
+    /// How long a controller's order to read a shard from a backup is kept unless it is repeated. Orders expire because
+    /// they hold secrets.
     private static let orderLifetime = Nanoseconds.seconds(60)
 
     private let context: NodeContext
@@ -75,7 +76,8 @@ final class ArchiveSources {
         }
     }
 
-    /// Returns the listings that are no longer needed, to be freed on another thread.
+    /// Drops the expired orders. Unless `isReading`, also removes and returns the backup listings that are no longer
+    /// needed, for the caller to free on another thread.
     func expire(isReading: Bool) -> [ArchiveListing] {
         let now = context.now
         orders = orders.filter { now - $0.value.at < Self.orderLifetime }

@@ -11,7 +11,8 @@ final class ArchivedShard: Sendable {
     /// Passes the next records, about `bytesMax` bytes of them, to `emit`. It emits none at the end.
     typealias Records = (_ bytesMax: Int, _ emit: (ChangeList.Change) -> Void) throws(DatabaseError)
         -> Void
-    /// Opens a reader of the routed keys in a range, in order. `poll` throws once the records are no longer wanted.
+    /// A function that opens a reader of the routed keys in a range, in order. `poll` throws once the records are no
+    /// longer wanted.
     typealias Opening =
         @Sendable (KeyRange, _ poll: () throws(DatabaseError) -> Void) throws(DatabaseError) ->
         Records
@@ -40,7 +41,7 @@ final class ArchivedShard: Sendable {
     private struct State {
         var next: Records?
         var ahead: [Chunk] = []
-        /// The last chunk, which is requested again if it could not be logged.
+        /// The chunk that was returned last, kept because it is requested again if it could not be logged.
         var last: Chunk?
     }
 
@@ -48,11 +49,13 @@ final class ArchivedShard: Sendable {
     /// The range of user keys to restore, which are compared without the routing prefix.
     private let keys: KeyRange
     private let prefix: Int
-    /// False for a quorum table, whose values of one key may together exceed the size limit of a value.
+    /// Whether the shard is restored into a Raft group, whose records are checked against the value size limit. In a
+    /// quorum table, the values of one key may together exceed that limit.
     private let isRaftGroup: Bool
-    /// Whether to skip the records in `_keys` that reserve table names. Another cluster's hold its own table IDs.
+    /// Whether to skip the records in `_keys` that reserve table names. In another cluster's backup, these records hold
+    /// that cluster's table IDs.
     private let omitsClaims: Bool
-    /// Whether the larger pages of format version 7 are accepted, which older replicas may be unable to decode.
+    /// Whether to accept the larger collection pages of format version 7, which older replicas may be unable to decode.
     private let allowsLargeFields: Bool
     private let open: Opening
     private let state = Mutex(State())
@@ -97,7 +100,8 @@ final class ArchivedShard: Sendable {
         result.withLock { $0 = outcome }
     }
 
-    /// Reads the chunk that will probably be requested next. An error is reported when that happens.
+    /// Buffers the chunks that will probably be requested next. An error is ignored here, and the next `read` tries
+    /// again.
     func readAhead(bytesMax: Int) {
         state.withLock { state in try? fill(&state, bytesMax: bytesMax) }
     }
@@ -132,7 +136,8 @@ final class ArchivedShard: Sendable {
             && compareBytes(cursor, to) <= 0
     }
 
-    /// Reads until two chunks are buffered, since the next chunk determines where one ends. A failure reopens everything.
+    /// Reads until two chunks are buffered, since the first key of the next chunk determines where a chunk ends. After
+    /// a failure it discards all state, so that the next read opens the backup again.
     private func fill(_ state: inout State, bytesMax: Int) throws(DatabaseError) {
         do throws(DatabaseError) {
             while state.ahead.count < 2, let next = state.next {
@@ -149,7 +154,8 @@ final class ArchivedShard: Sendable {
         }
     }
 
-    /// Packs the next wanted records into a chunk; nil at the end.
+    /// Reads the next records, and packs those that are to be restored into a chunk. Returns nil at the end, and throws
+    /// if a record is invalid.
     private func pack(_ next: @escaping Records, bytesMax: Int) throws(DatabaseError) -> Chunk? {
         var blocks: [RecordBlock] = []
         let writer = BlockWriter(bytesMax: .max) { blocks.append($0) }
@@ -182,7 +188,8 @@ final class ArchivedShard: Sendable {
         return isAtEnd ? nil : Chunk(blocks: blocks, summary: summary)
     }
 
-    /// Returns the record's body, or nil if it is invalid or too large, since logging it would stop every replica.
+    /// Returns the record's body, or nil if the record is invalid, a tombstone or too large. Logging an invalid record
+    /// would stop every replica.
     private func validBody(of change: ChangeList.Change) -> UnsafeRawBufferPointer? {
         guard let body = change.record,
             StoredRecord(change.sequencer, body: body)?.isTombstone == false,

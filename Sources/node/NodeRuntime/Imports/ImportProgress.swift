@@ -2,7 +2,8 @@ import KVBase
 import NodeCore
 import ShardCore
 
-/// Counts what was copied under one leadership, for heartbeats, and holds the pauses that the controller orders.
+/// Counts the bytes and records that each shard import has copied since this replica became leader, for heartbeats. It
+/// also tracks the pauses that the controller orders.
 final class ImportProgress {
     struct Account {
         var epoch: Epoch
@@ -22,7 +23,8 @@ final class ImportProgress {
         return Account(epoch: owned.shard.epoch)
     }
 
-    /// Call on the leader when the cursor has passed these records.
+    /// Adds copied bytes and records to the shard's progress. Call it on the leader once the import's cursor has passed
+    /// them.
     func count(bytes: UInt64, records: UInt64, of owned: OwnedShard) {
         var account = account(of: owned)
         account.records += records

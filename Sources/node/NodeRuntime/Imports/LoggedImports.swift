@@ -1,7 +1,8 @@
 import KVBase
 
-/// The records fetched from a former owner that this leader has recently logged, which its engine cannot tell from
-/// ingested ones. Without this cache, each failed conditional write would log its record again. Forgetting is safe.
+/// Remembers which records fetched from a shard's former owner this leader has recently logged, since its engine cannot
+/// tell them from ingested records. Without this cache, each failed conditional write would log its record again.
+/// Forgetting an entry is safe.
 struct LoggedImports {
     private static let bytesMax = 4 << 20
     private static let overheadBytes = 1 << 10

@@ -5,7 +5,8 @@ import NodeCore
 import SecurityCore
 import ShardCore
 
-/// The fetches in flight, found in constant time by key for each request, and by token for each response.
+/// The pending fetches of single records from the former owners of shards, with the operations that wait for them. A
+/// fetch can be found in constant time by its key or by its token.
 struct PendingFetches {
     struct Fetch {
         var shard: ShardID

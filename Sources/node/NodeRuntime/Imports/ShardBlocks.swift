@@ -4,9 +4,10 @@ import KVBase
 import NodeCore
 import StorageAPI
 
-/// Answers one pull from a view of the engine.
+/// Reads the records for one pull of a shard copy from a view of the engine.
 struct ShardBlockSource: BlockSource {
-    /// Copying a byte costs about this many times as much as skipping it.
+    /// The divisor for the cost charged for skipped bytes: copying a byte costs about this many times as much as
+    /// skipping it.
     private static let skipDiscount = 8
     /// The most deleted keys that one pull skips before it ends, so that the puller does not time out.
     private static let deletedMax = 100_000
@@ -54,7 +55,7 @@ struct ShardBlockSource: BlockSource {
     }
 }
 
-/// The result of a pull, from a replica or from an archive.
+/// The records and summary of one pull of a shard copy, from a replica or from a backup.
 struct ShardBlocks: Sendable {
     let blocks: [RecordBlock]
     let summary: SliceSummary
@@ -83,7 +84,7 @@ struct ShardBlocks: Sendable {
         summary = chunk.summary
     }
 
-    /// Unpacks a block for the log.
+    /// Decodes a block into single records, so that they can be logged. Throws if a record is invalid.
     static func records(of block: RecordBlock) throws(DatabaseError) -> [ShardRecords.Record] {
         var records: [ShardRecords.Record] = []
         // swift-format-ignore: ReplaceForEachWithForLoop

@@ -3,19 +3,20 @@ import NodeCore
 import SecurityCore
 import ShardCore
 
-/// The requests of a leader that wait for the former owners of importing shards. They end with the leadership, since all
-/// durable progress is in the replicated state.
+/// The client requests that wait on a leader for records from the former owners of importing shards. They are dropped
+/// when the leadership ends, since all durable progress is in the replicated state.
 struct ShardCopies {
     static let pageBytesMax: UInt32 = 256 << 10
-    /// Silence after which the next replica of the former owner is asked.
+    /// How long to wait for a response before asking the former owner's next replica.
     static let responseWait = Nanoseconds.milliseconds(500)
-    /// An operation whose record has not arrived in this time fails.
+    /// How long a request waits for the former owner's records before it fails.
     static let operationWait = Nanoseconds.seconds(3)
-    /// Users share these two limits.
+    /// The most single-key operations that may wait. `waitingPagesMax` is the limit for list requests. Users share both
+    /// limits.
     static let waitingOperationsMax = 10_000
     static let waitingPagesMax = 256
 
-    /// A page of a list, which waits for what the former owners hold of it.
+    /// A request for one page of a key listing, which waits for the former owners' records in its range.
     struct Page {
         struct Part {
             var request: ShardReadRequest

@@ -35,8 +35,8 @@ final class ShardImporter {
     var isIdle: Bool { copies.isIdle }
     var hasFetches: Bool { !copies.fetches.isEmpty }
 
-    /// Repeats unanswered requests and fails overdue ones. Only the tick visits all of them, since thousands of responses
-    /// may arrive at once.
+    /// Repeats unanswered requests to former owners, and fails the client requests that are overdue. Only this function
+    /// visits all waiting requests; doing so for each response would be slow, since thousands may arrive at once.
     func tick(_ now: Instant) {
         guard !copies.isIdle, raft.isServing else { return }
         expireFetches(now)
@@ -94,7 +94,8 @@ final class ShardImporter {
         context.peers.send(.shardRead, to: target) { request.encode(into: &$0) }
     }
 
-    /// Continues the request that waited for `response`. Returns a list page if this was the last response that it needed.
+    /// Continues the client request that waited for `response`. Returns a list request if this was the last response
+    /// that it needed, for the caller to answer; otherwise returns nil.
     func receive(_ response: ShardRecords) -> ShardCopies.Page? {
         if let fetch = copies.fetches[response.token] {
             resume(fetch, with: response)
@@ -129,8 +130,9 @@ final class ShardImporter {
 
     // MARK: Operations on one key
 
-    /// Returns true if the operation now waits for the former owner's record of its key. Any operation on a key that is
-    /// being fetched waits too, to keep the order. Precondition: `store.key` holds its key.
+    /// Queues the operation, and returns true, if it needs the former owner's record of its key, which is then fetched.
+    /// Any operation on a key that is being fetched waits too, to keep the order. Returns false if it can proceed now,
+    /// and throws if too many wait. Precondition: `store.key` holds its key.
     func waitsForFormerOwner(
         _ operation: ClientOperation, _ owned: OwnedShard, _ waiter: Waiter
     ) throws(DatabaseError) -> Bool {
@@ -216,8 +218,9 @@ final class ShardImporter {
         return marked
     }
 
-    /// Responds from the fetched record without logging it, and returns true, if only reads wait, no write of the key is
-    /// pending, and the record needs no logged expiry. Precondition: this group has no newer record.
+    /// Answers the operations waiting in `fetch` from the fetched record without logging it, and returns true, if only
+    /// reads wait, the leader has its lease, no write of the key is pending, and the record needs no logged expiry.
+    /// Otherwise returns false and answers nothing. Precondition: this group has no newer record.
     private func read(
         _ fetch: PendingFetches.Fetch, of key: Bytes, from record: ShardRecords.Record,
         _ owned: OwnedShard
@@ -260,7 +263,8 @@ final class ShardImporter {
         }
     }
 
-    /// Responds with the former owner's record. Returns false if the router is too busy for it.
+    /// Answers the read with the former owner's record. Returns false, without answering, if the router's connection is
+    /// too busy for a response of that size.
     private func respondUnlessBusy(
         _ operation: ClientOperation, _ waiter: Waiter, _ record: StoredRecord?,
         _ excerpt: HashExcerpt?
@@ -299,8 +303,9 @@ final class ShardImporter {
 
     // MARK: Transactions
 
-    /// Returns true if the transaction now waits, because a former owner may have a newer record of one of its keys.
-    /// Local versions are looked up only until `end`.
+    /// Queues the transaction, and returns true, if a former owner may have a newer record of one of its keys. Returns
+    /// false if it can proceed now, and throws if too many wait. To save time, local versions are no longer looked up
+    /// after `end`.
     func holds(
         _ operation: ClientOperation, _ transaction: Transaction, _ waiter: Waiter,
         lookingUntil end: Instant
@@ -337,7 +342,8 @@ final class ShardImporter {
         return true
     }
 
-    /// Readmits the transactions that are ready and asks for more records, as far as the turn has time. Call at its end.
+    /// Readmits the waiting transactions that are ready, refuses those that have failed, and requests more records, as
+    /// far as the turn's time allows. Call it at the end of each turn.
     func continueTransactions() {
         guard !copies.transactions.isEmpty else { return }
         guard raft.isServing else { return abandonTransactions() }
@@ -363,7 +369,7 @@ final class ShardImporter {
         raft.postpone()
     }
 
-    /// Asks the former owner for a key, unless this group has a newer record.
+    /// Asks the former owner for a transaction's key, unless this group is known to have the newest record.
     private func lookUp(for key: WaitingTransactions.Key, _ token: UInt64) {
         do throws(DatabaseError) {
             let owned = try store.state.owned(key.shard, key.epoch)
@@ -429,7 +435,8 @@ final class ShardImporter {
 
     // MARK: Lists
 
-    /// Returns true if the page now waits for the former owners' records in its range.
+    /// Queues a list request, asks the former owners for their records in its range, and returns true, if any of that
+    /// range is not copied yet. Returns false if it can proceed now, and throws if too many wait.
     func holds(
         _ operation: ClientOperation, _ list: ListRequest, _ parts: [OwnedShard], waiter: Waiter
     ) throws(DatabaseError) -> Bool {

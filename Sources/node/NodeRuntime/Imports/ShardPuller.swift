@@ -16,11 +16,12 @@ final class ShardPuller {
     private let owned: OwnedShard
     private(set) var sources = SliceSources()
     private var request: IORequest?
-    /// The pull that waits for a grant at the priority of a move, kept so that `expedite` can raise that.
+    /// The pull that is waiting for an I/O grant at move priority, kept so that `expedite` can raise its priority.
     private var throttled: (query: SliceQuery, completion: Completion)?
     private var task: TransferTask?
     private var problem = "cannot copy the shard: no replica of the source group is known"
-    /// Whether the last notice announced a copy through the log; nil if none was logged since a pull succeeded.
+    /// What the last log message of `giveUp` said: true for a copy through the Raft log, and false for a stalled copy.
+    /// It is nil if there was none since the last successful pull. This avoids repeating the message.
     private var noticedLogging: Bool?
 
     private var context: NodeContext { services.context }
@@ -111,7 +112,8 @@ final class ShardPuller {
         }
     }
 
-    /// Records that no source has the slices. Pulls go on, since a source may return before the group is copied.
+    /// Logs that no source can send the slices, and requests a snapshot if this follower's log is waiting for them.
+    /// Pulls go on, since a source may return before the snapshot is complete.
     private func giveUp(_ query: SliceQuery) {
         let fields = [
             LogField("shard", query.shard), LogField("group", replica.group),

@@ -3,8 +3,8 @@
 import KVBase
 import NodeCore
 
-/// Asks a replica of the former owner for records. Any replica that has applied the fence may
-/// answer: nothing changes behind a fence.
+/// A request to a replica of a shard's former owner for records. Any replica that has applied the fence may answer,
+/// because a fenced shard does not change.
 struct ShardReadRequest {
     /// The former owner. `target` is the group that asks.
     var source: GroupID
@@ -14,7 +14,7 @@ struct ShardReadRequest {
     var epoch: Epoch
     /// A random number that matches the response to this request.
     var token: UInt64
-    /// The first routed key to read. A nil `to` is the end of the shard.
+    /// The first routed key to read. `to` is the exclusive end of the range, or nil for the end of the shard.
     var from: Bytes
     var to: Bytes?
     var bytesMax: UInt32
@@ -81,7 +81,7 @@ struct ShardRecords {
     var token: UInt64
     /// Why the replica cannot answer, or nil. Another replica may be able to.
     var error: DatabaseError?
-    /// The response has all records below this routed key; nil if it has all that were requested.
+    /// The routed key below which the response has all requested records, or nil if it has all of them.
     var to: Bytes?
     /// The digest of the records as the former owner's engine holds them.
     var digest: UInt64

@@ -21,7 +21,8 @@ struct ShardRead {
 final class ShardReadServer {
     private let context: NodeContext
     private let replicas: GroupReplicas
-    /// The reads for which a turn had no time or the link no space, oldest first. A timer is set for them.
+    /// The postponed reads, oldest first: their turn had no time left, or the link to the requester was full. A timer
+    /// is set while there are any.
     private var waiting: [ShardRead] = []
     private var ownResponses: [ShardRecords] = []
 
@@ -31,7 +32,8 @@ final class ShardReadServer {
 
     var hasOwnResponses: Bool { !ownResponses.isEmpty }
 
-    /// Delivers the responses to replicas on this node. Call at the end of a turn, when none of them is at work.
+    /// Delivers the queued responses whose requester is a replica on this node. Call it at the end of a turn, when no
+    /// replica's code is running.
     func deliverOwnResponses() {
         for response in exchange(&ownResponses, with: []) {
             replicas[response.target]?.receive(response)
@@ -166,7 +168,8 @@ final class ShardReadServer {
 }
 
 extension HostedReplica {
-    /// Whether this replica can serve the group that imports the shard with `epoch`.
+    /// Returns whether this replica is healthy and has fenced the shard for the group that imports it at `epoch`, so
+    /// that it can serve that group's reads.
     func isFenced(_ shard: ShardID, for epoch: Epoch) -> Bool {
         guard !isFailed, !isInstallingSnapshot, let held = store.state.shards[shard],
             case .fenced = held.phase
