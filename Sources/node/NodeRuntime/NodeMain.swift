@@ -108,7 +108,7 @@ public enum NodeMain {
         let status = NodeStatus()
         do throws(DatabaseError) {
             let nodeSettings = try NodeSettings(daemon.settings)
-            // Before anything is touched: they may be of a newer program.
+            // Check the directories before touching anything: a newer release may have written them.
             let directories = try DataDirectories(nodeSettings.dataDirectories)
             for path in directories.paths { try ReplicatedLog.refuseNewer(in: path + "/log") }
             let credentials = try Credentials(nodeSettings.keyring)
@@ -194,8 +194,9 @@ extension NodeSettings {
         }
     }
 
-    /// The name and zone under which the cluster knows the node of these directories. They are empty if that record is gone,
-    /// and the result is nil for a new node.
+    /// Returns the name and zone under which the cluster knows the node that owns these data directories, from its
+    /// saved address book. Both are empty if no address book lists the node. Returns nil if the directories have no
+    /// readable identity, as for a new node.
     private static func known(in directories: [String]) -> (name: String, zone: String)? {
         guard let known = try? DataDirectories(directories).known else { return nil }
         let books = directories.compactMap { directory in

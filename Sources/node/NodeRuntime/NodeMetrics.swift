@@ -6,8 +6,8 @@ import NodeCore
 import ReplicationCore
 import TelemetryCore
 
-/// Requests per frame, operations per entry and entries per engine batch are the quotients of
-/// neighbouring counters. Every instrument is safe on every thread and takes no lock.
+/// The node's metrics. Batch sizes have no metric of their own: requests per frame, operations per entry and entries
+/// per engine batch are quotients of these counters. Every instrument is thread-safe and takes no lock.
 struct NodeMetrics: Sendable {
     let backgroundIO: BackgroundIOMetrics
     let requestFrames: Counter
@@ -44,7 +44,7 @@ struct NodeMetrics: Sendable {
     let backupFailures: Counter
     let backupPages: Counter
     let backupPageBytes: Counter
-    /// These count the requests to quorum shards.
+    /// The reads served by replicas of quorum tables. The four counters below also concern quorum tables.
     let rangeReads: Counter
     let rangeWrites: Counter
     let rangesRepaired: Counter
@@ -61,11 +61,11 @@ struct NodeMetrics: Sendable {
     let proposeWait: DurationHistogram
     let logWait: DurationHistogram
     let applyWait: DurationHistogram
-    /// The counters, indexed by `LeadershipReason`.
+    /// The counts of leadership gains and losses, indexed by `LeadershipReason`.
     private let leaderChanges: [Counter]
-    /// The counters, indexed by `RequestKind` and then by `RequestResult`.
+    /// The counts of completed requests, indexed by `RequestKind` and then by `RequestResult`.
     private let requests: [Counter]
-    /// The histograms, indexed by `RequestKind`.
+    /// The histograms of request latency, indexed by `RequestKind`.
     private let durations: [DurationHistogram]
     private let slow: [Counter]
 
@@ -234,7 +234,8 @@ struct NodeMetrics: Sendable {
         durations[Int(kind.rawValue)].observe(took, count: UInt64(count))
     }
 
-    /// Requests to replicas of quorum tables are counted, but have no result or duration.
+    /// The cumulative request count, server error count and latency histogram, for telemetry. Requests to replicas of
+    /// quorum tables add only to the request count.
     var requestTotals: TelemetryTotals {
         var totals = TelemetryTotals()
         totals.requests = rangeReads.value &+ rangeWrites.value
@@ -256,7 +257,7 @@ struct NodeMetrics: Sendable {
     func countSlow(_ kind: RequestKind) { slow[Int(kind.rawValue)].increment() }
 }
 
-/// How a request ended, as metrics tell it.
+/// The outcome of a request, as the `result` label of the request metrics names it.
 enum RequestResult: UInt8, CaseIterable {
     case ok, condition, invalid, notLeader, stale, unavailable, overloaded, unknown, failed
 

@@ -19,7 +19,7 @@ struct NodeSettings: Sendable {
     var copyBytesPerSecond: UInt64
     var zone: String
     var isSpare: Bool
-    /// Log bytes of a disk after which its engines are made durable.
+    /// The bytes logged on a disk after which its engines are checkpointed.
     var checkpointBytes: Int
     /// The bytes of checkpointed entries that stay in memory for followers that lag a little.
     var retainedBytes: Int

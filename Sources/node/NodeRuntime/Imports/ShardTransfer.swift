@@ -13,7 +13,7 @@ final class ShardTransfer {
     private(set) var core: ShardImport<RecordBlock>
     private unowned let replica: any HostedReplica
     private let services: ImportServices
-    /// Called when a step has ended, so that the next `poll` need not wait for the timer.
+    /// Called when a pull, checkpoint or ingestion has succeeded, so that the next `poll` need not wait for the timer.
     private let didAdvance: () -> Void
     private let puller: ShardPuller
     /// The shard as it was when the transfer began, so its cursor is outdated.
@@ -21,7 +21,7 @@ final class ShardTransfer {
     private var ingestion: TransferTask?
     private var proposal: (index: LogIndex, summary: SliceSummary)?
     private var pulledBytes: UInt64 = 0
-    /// The number of imports on the disk, as of the last pull.
+    /// The number of shard transfers of all replicas on this replica's disk, as of the last successful pull.
     private var importsOfDisk = 1
 
     private var context: NodeContext { services.context }
@@ -50,7 +50,8 @@ final class ShardTransfer {
         core.receive(notice, from: sender, now: context.now)
     }
 
-    /// Counts the last proposal as copied once the cursor has reached its end.
+    /// Resolves the slice that was last proposed to the log. If the shard's `cursor` has reached the end of the slice,
+    /// a leader counts it as copied. Otherwise the proposal stays pending for as long as it may still be applied.
     func settleProposal(cursor: CopyPosition) {
         guard let (index, summary) = proposal else { return }
         if cursor >= summary.end {

@@ -25,7 +25,8 @@ struct ImportServices {
     let importsOnDisk: () -> Int
 }
 
-/// Starts and ends a `ShardTransfer` for each import, gates the log on them, and serves pulls. Owned by the loop.
+/// Manages one replica's shard copies: runs a `ShardTransfer` for each shard that it imports, delays log entries whose
+/// records are not ingested yet, and serves the pulls of other replicas. Confined to the event loop.
 final class ShardTransfers: TransferEndpoint {
     private static let pollInterval = Nanoseconds.milliseconds(50)
 
@@ -74,8 +75,9 @@ final class ShardTransfers: TransferEndpoint {
         poll()
     }
 
-    /// Returns the part of an append that Raft may process now. The rest is delivered once its records are ingested.
-    /// `term` and `last` are this replica's term and last log position.
+    /// Returns the part of a leader's message that Raft may process now, or nil if there is none. Entries that refer to
+    /// copied records are delivered later, once those records are ingested. `term` and `last` are this replica's term
+    /// and last log position.
     func admit(_ message: Message, from leader: ReplicaID, term: Term, last: LogPosition)
         -> Message?
     {
@@ -97,8 +99,9 @@ final class ShardTransfers: TransferEndpoint {
 
     // MARK: The replica
 
-    /// Ends the transfers that `state` does not continue. Must precede the batch that stores it: a slice that is
-    /// written after that batch could bring deleted records back. Also notes in the batch whether the replica is suspect.
+    /// Ends the transfers of shards that have nothing left to copy in the new `state`, and records in the pending batch
+    /// whether the replica's records may differ from its peers' (`isSuspect`). Call it before committing the batch that
+    /// stores `state`: a slice that is written afterwards could bring deleted records back.
     func willCommit(_ state: GroupState) {
         let changes = replica.store.changes
         var isSuspect = changes.contents.isSuspect
@@ -128,14 +131,15 @@ final class ShardTransfers: TransferEndpoint {
         if isSuspect { services.snapshots.willNeedResync() }
     }
 
-    /// Forgets all progress. Must precede the replacement or deletion of the replica's store.
+    /// Cancels all transfers and drops the delayed appends. Call it before the replica's store is replaced or deleted.
     func reset() {
         for (_, transfer) in transfers.sortedByKey { transfer.cancel() }
         transfers.removeAll()
         gate.open()
     }
 
-    /// Does whatever is due. Must not be called while the replication core's effects are performed.
+    /// Starts and advances the shard transfers, and delivers the delayed appends whose records are now ingested. Must
+    /// not be called while the replication core's effects are performed.
     func poll() {
         guard !replicaStore.imports.isEmpty || gate.blocked != nil else { return }
         defer { setTimer() }
@@ -171,7 +175,8 @@ final class ShardTransfers: TransferEndpoint {
         return !replica.isFailed && !replica.isInstallingSnapshot
     }
 
-    /// Delivers the delayed appends, or starts the transfer that they wait for.
+    /// Delivers the delayed appends to Raft if their records are ingested, and otherwise starts the transfer that they
+    /// wait for. Drops them if the term has changed.
     private func continueLog() {
         guard let blocked = gate.blocked else { return }
         guard blocked.term == replica.core.term, let sender = replica.nodeOf(blocked.leader)

@@ -6,10 +6,11 @@ import StorageAPI
 import Threads
 import WireProtocol
 
-/// Serves the reads of one connection that need not wait, on any thread while the loop is paused. It leaves all other
-/// requests to the loop, in order, and changes nothing but itself and the frames that it is given.
+/// Serves one connection's reads that can be answered at once, on any thread while the event loop is paused. It leaves
+/// all other requests to the loop, in order, and changes nothing but itself and the frames that it is given.
 final class ReadLane {
-    /// Larger keys and records are left to the loop, which knows when a connection has too much unsent.
+    /// The size limit of the keys and records that a lane serves, in bytes. Larger ones are left to the event loop,
+    /// which knows when a connection has too much unsent data.
     static let recordBytesMax = 4 << 10
 
     struct Group {
@@ -18,7 +19,7 @@ final class ReadLane {
         var requests: RequestQueue
     }
 
-    /// The counts of a round, which the loop adds to the node's figures.
+    /// The statistics of one call of `serve`, which the event loop adds to the node's metrics.
     struct Outcome {
         var yield = LaneScheduler.Yield()
         /// The number of reads answered from each frame, with the frame's arrival time (`Waiter.received`).
@@ -27,7 +28,7 @@ final class ReadLane {
         var timing: Timing?
     }
 
-    /// The reads and the CPU time of a sampled round.
+    /// The reads and the CPU time of a call of `serve` that is sampled for cost accounting.
     struct Timing {
         /// A waiter that identifies the session to charge.
         let waiter: Waiter
@@ -36,7 +37,7 @@ final class ReadLane {
         var cpuTime = Nanoseconds.zero
     }
 
-    /// The answers as a frame, which the loop takes away.
+    /// The responses of `serve`, encoded as a frame. The event loop moves them to the connection.
     @exclusivity(unchecked) var responses = ByteWriter()
 
     /// A lane's private copy of a group's constants, because threads that retain one shared object slow each other down.
@@ -60,8 +61,9 @@ final class ReadLane {
     private let key = StorageKey(keyBytesMax: recordBytesMax)
     @exclusivity(unchecked) private var random = SeededRandom(seed: Host.randomSeed())
 
-    /// Responds to the reads that it can in the first of `frames`, and removes them. `clock` is the wall clock for `ReadTime`.
-    /// `isPostponed` says whether an earlier request for a key waits. `replica` is called once per group.
+    /// Answers the reads at the front of `frames` that need not wait, and removes them from `frames`. `clock` is the
+    /// wall clock, in nanoseconds since 1970. `isPostponed` says whether an earlier request for the operation's key is
+    /// still waiting. `replica` looks up a group's replica, and is called once per group.
     func serve(
         _ frames: inout UnreadFrames, clock: UInt64, isPostponed: (ClientOperation) -> Bool,
         unconfirmed: UnconfirmedResponses, timing: Timing? = nil,
@@ -108,7 +110,8 @@ final class ReadLane {
         return outcome
     }
 
-    /// Responds to one read. If this throws, the read is left to the loop, which reports the error.
+    /// Writes the response to one read, and returns true. If this returns false or throws, the read is left to the
+    /// event loop, which also reports any error.
     private func respond(
         _ operation: ClientOperation, _ token: UInt32, from source: Source,
         _ unconfirmed: UnconfirmedResponses, _ timing: inout Timing?
@@ -152,7 +155,8 @@ final class ReadLane {
         return owned
     }
 
-    /// The sources of one round, which their engine readers must not outlive.
+    /// Caches each group's `Source` and each engine's reader during one call of `serve`. The readers must not outlive
+    /// that call.
     private struct Sources {
         let clock: UInt64
         private(set) var all = SortedRecords<GroupID, (group: GroupID, source: Source?)>()

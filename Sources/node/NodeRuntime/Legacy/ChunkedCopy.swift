@@ -14,7 +14,7 @@ final class ChunkedCopy {
         var cursor: Bytes
         var token: UInt64
         var asked: Instant
-        /// Whether the chunk is logged. The cursor moves when it is applied.
+        /// Whether the chunk's records are queued for the log. The shard's copy cursor moves when they are applied.
         var isLogged = false
         var bytes: UInt64 = 0
         var records: UInt64 = 0
@@ -41,8 +41,8 @@ final class ChunkedCopy {
     private var context: NodeContext { raft.context }
     var isIdle: Bool { chunks.isEmpty }
 
-    /// Asks for the next chunk of every shard that is being copied, and again where no answer came.
-    /// Called every tick and after every chunk.
+    /// Requests the next chunk of every shard that is being copied, and repeats unanswered requests. Without a `grant`,
+    /// it first asks the disk's scheduler for one. Called every tick and after every chunk.
     func advanceCopies(_ grant: IOGrant? = nil) {
         guard !raft.store.imports.isEmpty || !chunks.isEmpty, raft.isServing,
             raft.disk.lackOfSpace == nil
@@ -54,7 +54,7 @@ final class ChunkedCopy {
             else { continue }
             if let index = chunks.firstIndex(where: { $0.shard == id }) {
                 let chunk = chunks[index]
-                // Applying one may take many turns.
+                // Applying a logged chunk may take many turns.
                 let isSilent =
                     now - chunk.asked >= ShardCopies.responseWait
                     && (!chunk.isLogged || raft.backlog.entries.isEmpty)
@@ -107,7 +107,8 @@ final class ChunkedCopy {
         }
     }
 
-    /// Logs the response's records if it answers a chunk request, and returns whether it does.
+    /// Handles the response to a chunk request, and logs its records if they are valid and still needed. Returns false
+    /// if the response matches no chunk in flight.
     func receive(_ response: ShardRecords) -> Bool {
         guard let index = chunks.firstIndex(where: { $0.token == response.token }) else {
             return false
@@ -116,7 +117,7 @@ final class ChunkedCopy {
         return true
     }
 
-    /// Logs a chunk: its records, then the command that moves the cursor behind them.
+    /// Logs the chunk at `index`: first its records, then the command that advances the copy cursor past them.
     private func install(_ response: ShardRecords, _ index: Int) {
         var chunk = chunks[index]
         guard importer.isSound(response, asked: chunk.asked), !chunk.isLogged,
@@ -126,7 +127,7 @@ final class ChunkedCopy {
         let advance: Bytes
         do throws(DatabaseError) {
             let end = response.to.map {
-                // As short as it can be: places in the copy are logged, and keys may be long.
+                // Use the shortest possible cursor: cursors are logged, and keys may be long.
                 RoutedCut.key(
                     between: response.records.last?.routedKey ?? chunk.cursor, $0, .range)
             }

@@ -2,8 +2,8 @@
 
 import KVBase
 
-/// Owns a replica's pushed snapshots and its chunked shard copy. Both are created on first use, so from format version 6
-/// on this stays empty.
+/// Owns a replica's transfers below format version 6: its pushed snapshots and its chunked shard copy. Both are created
+/// on first use, so neither is created from format version 6 on.
 final class LegacyTransfers {
     @exclusivity(unchecked) fileprivate(set) var pushed: PushedSnapshots?
     @exclusivity(unchecked) private var copy: ChunkedCopy?
@@ -13,7 +13,8 @@ final class LegacyTransfers {
         pushed?.store != nil || isLeader && copy?.isIdle == false
     }
 
-    /// Asks for the next chunks of the importing shards, or drops the copy once the format version has slices.
+    /// Requests the next chunks of the shards that are being imported. From format version 6 on, where `ShardTransfers`
+    /// copies shards, it drops the chunked copy instead.
     func continueCopy(
         _ raft: RaftDriver, writes: WritePipeline, importer: ShardImporter,
         archiveReads: ArchiveReads

@@ -7,7 +7,8 @@ import NodeCore
 import ReplicationCore
 import WireProtocol
 
-/// What one chunk does to the store that is being filled. Keys are storage keys without the 4 bytes of store.
+/// The changes that one chunk of a pushed snapshot makes to the receiver's new store. Keys are storage keys without
+/// their 4-byte store ID prefix.
 struct SnapshotPiece {
     struct Range {
         var start: Bytes
@@ -20,7 +21,8 @@ struct SnapshotPiece {
     }
 
     var isLast = false
-    /// The encoded `GroupState`: in the first piece, and in the last one of a snapshot that has advanced.
+    /// The encoded `GroupState`. It is set in the first piece, and again in the last if the snapshot has moved to a
+    /// newer engine view meanwhile. Otherwise it is empty.
     var state: Bytes = []
     /// The keys of records, with their whole stored values.
     var records: [(key: Bytes, value: Bytes)] = []
@@ -29,11 +31,11 @@ struct SnapshotPiece {
     /// The ranges to delete before `records` are written.
     var cleared: [Range] = []
     var deleted: [Bytes] = []
-    /// A part of the store's `StoreContents.garbage`.
+    /// Key ranges whose records the receiver must delete later: a part of the sender's `StoreContents.garbage`.
     var garbage: [Range] = []
     var sweeps: [Range] = []
 
-    /// The bytes of its state, keys and values.
+    /// The total size of the piece's encoded state, keys and values, in bytes.
     var byteCount: Int {
         records.reduce(state.count) { $0 + $1.key.count + $1.value.count }
             + deleted.reduce(0) { $0 + $1.count }
@@ -96,7 +98,7 @@ extension SnapshotChunk {
         piece.records = try reader.readList(elementBytesMin: 8) { (reader) throws(DatabaseError) in
             (key: try reader.readBytes(), value: try reader.readBytes())
         }
-        // That is all of a sender whose snapshots do not advance.
+        // A sender whose snapshots cannot advance to newer views ends the chunk here.
         guard !reader.isAtEnd else { return }
         piece.deleted = try reader.readList(elementBytesMin: 4) { (reader) throws(DatabaseError) in
             try reader.readBytes()
@@ -121,7 +123,7 @@ struct SnapshotAck {
     var next: UInt32
     /// The receiver does not want this snapshot (any more).
     var isRefused: Bool
-    /// `ForegroundLatency.strain` of the receiving node.
+    /// The client p99 latency on the receiving node, in percent of its bound (`ForegroundLatency.strain`).
     var strain: UInt32
     /// Whether the receiver supports snapshots that move to newer views while they are sent. Earlier releases do not.
     var mayAdvance = true

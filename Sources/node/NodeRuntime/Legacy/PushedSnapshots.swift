@@ -35,7 +35,7 @@ final class PushedSnapshots {
         senders[target].map { UInt64($0.progressBytes) }
     }
 
-    /// Cancels all snapshots, because the replica has stopped.
+    /// Cancels all outgoing and incoming pushed snapshots. Call it when the replica stops.
     func end() {
         cancelSenders()
         incoming = nil
@@ -65,7 +65,7 @@ final class PushedSnapshots {
         sender.receive(ack)
     }
 
-    /// Releases the senders' engine views, without telling the core.
+    /// Cancels all outgoing snapshots and releases their engine views, without telling the Raft core.
     func cancelSenders() {
         for (_, sender) in senders.sortedByKey { sender.cancel() }
         senders.removeAll()
@@ -120,7 +120,7 @@ final class PushedSnapshots {
         do throws(DatabaseError) {
             try write(receiver)
         } catch {
-            // What is malformed comes again, and ends its connection then.
+            // The sender repeats a malformed chunk, and its connection is closed then.
             if error.code != .malformed { replica.disk.report(error) }
         }
     }
@@ -133,13 +133,14 @@ final class PushedSnapshots {
             }
         }
         if receiver.isWhole, !receiver.isInstalling { return try install(receiver) }
-        // The last chunk is acknowledged once everything is installed: the leader looks for the place
-        // in the log then, and would send a snapshot again to a log that is still without it.
+        // The last chunk is acknowledged only after the installation: the leader then probes this replica's log for the
+        // snapshot's position, and would send another snapshot if the log still lacked it.
         let next = receiver.isInstalling ? receiver.next - 1 : receiver.next
         acknowledge(receiver.snapshot, of: receiver.sender, next: next)
     }
 
-    /// The receiver of the chunk's snapshot, a new one for a first chunk; nil when it is not wanted.
+    /// Returns the receiver of the chunk's snapshot, or nil if the replica does not want that snapshot. The first chunk
+    /// of a wanted snapshot creates a receiver, which replaces any earlier one.
     private func receiver(for chunk: SnapshotChunk) throws(DatabaseError) -> SnapshotReceiver? {
         if let present = incoming, present.snapshot == chunk.snapshot { return present }
         guard chunk.sequence == 0, chunk.term >= replica.core.term,

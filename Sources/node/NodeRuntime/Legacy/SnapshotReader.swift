@@ -15,17 +15,20 @@ import StorageAPI
 /// and tombstones that mean nothing.
 final class SnapshotReader {
     struct Bounds {
-        /// Once more than this was logged, changes are sent and the snapshot starts to advance.
+        /// The snapshot starts to advance to newer views, and to send changed keys, once the group has logged more than
+        /// this many bytes during the scan.
         var loggedBytesMax = 16 << 20
-        /// It also advances after scanning this much, because a view retains the space of everything that the disk rewrites.
+        /// The snapshot starts to advance to newer views after scanning this many bytes, because an old view retains
+        /// the disk space of everything that the engine rewrites.
         var scannedBytesMax = 256 << 20
-        /// The snapshot settles early when its changed keys use more memory than this.
+        /// The snapshot stops advancing to newer views once its list of unsent changes uses more than this many bytes
+        /// of memory.
         var notedBytesMax = 64 << 20
     }
 
     private let store: ReplicaStore
     private let bounds: Bounds
-    /// The storage keys of all its records.
+    /// The range of storage keys that covers all records of the store.
     private let records: KeyRange
     private var view: any EngineSnapshot
     /// The store's contents as of the current view.
@@ -38,7 +41,8 @@ final class SnapshotReader {
     private var tail = SnapshotTail()
 
     private var cursor: Bytes
-    /// Shards that end above the cursor, the next one last.
+    /// The key ranges of the shards that are not completely scanned, in descending order, so that the next to scan is
+    /// last.
     private var unscanned: [(range: KeyRange, isOwned: Bool)] = []
     /// The snapshot's progress: the bytes scanned, plus those of the changes sent after the scan.
     private(set) var progressBytes = 0
@@ -70,7 +74,8 @@ final class SnapshotReader {
 
     // MARK: Advancing
 
-    /// Records whether the receiver supports snapshots that advance.
+    /// Records whether the receiver supports snapshots that advance to newer views. If it does not, the current view
+    /// becomes final.
     func learn(mayAdvance: Bool) {
         self.mayAdvance = mayAdvance
         if !mayAdvance { settle() }
@@ -78,7 +83,8 @@ final class SnapshotReader {
 
     func didLog(bytes: Int) { budget.didLog(bytes: bytes) }
 
-    /// Records the changes of a batch that the store has committed.
+    /// Notes which keys and ranges a committed batch has changed, so that later pieces can send them again. Makes the
+    /// current view final if the notes grow too large or the batch reports ingested records.
     func record(_ changes: EngineChanges) {
         // The format version has risen. Ingested records are in no batch, so the present view is the last.
         guard changes.ingested.isEmpty else { return settle() }
@@ -121,8 +127,8 @@ final class SnapshotReader {
 
     // MARK: Reading
 
-    /// Reads the next piece, of about `bytesMax` bytes unless `isLate` ends it sooner. Also returns how many of its
-    /// bytes count against the rate limit. Precondition: the last piece has not been read yet.
+    /// Reads the next piece, of about `bytesMax` bytes unless `isLate` returns true sooner. `pacedBytes` is the number
+    /// of bytes to charge against the rate limit. Must not be called after a piece with `isLast`.
     func read(
         bytesMax: Int, isLate: () -> Bool
     ) throws(DatabaseError) -> (piece: SnapshotPiece, pacedBytes: Int) {
@@ -147,7 +153,7 @@ final class SnapshotReader {
         var (changes, scanned) = (0, 0)
         piece.cleared = take(from: &cleared, &changes, bytesMax)
         clearedBytes -= changes
-        // What is read from this view must not meet a deletion from before it.
+        // Send earlier range deletions first, or they would delete records that are read from this view.
         if cleared.isEmpty, !unscanned.isEmpty {
             changes += try readChanged(
                 into: &piece, budget.forChanges(of: bytesMax) - changes, isLate)
@@ -155,7 +161,7 @@ final class SnapshotReader {
                 of: bytesMax, changes: changes, leavesChanges: !changed.isEmpty)
             scanned = try scan(into: &piece, rest, isLate)
         } else if cleared.isEmpty {
-            // All of a shard that comes from now on is a change.
+            // The scan is done, so all records of a shard that arrives later count as changes.
             cursor = records.end ?? cursor
             let before = changed.memoryBytes
             changes += try readChanged(into: &piece, bytesMax - changes, isLate)
@@ -177,7 +183,8 @@ final class SnapshotReader {
         return writer.take()
     }
 
-    /// Removes ranges of this store from `ranges`, until `bytes` reaches `bytesMax`.
+    /// Removes ranges from the end of `ranges`, and adds their `weight` to `bytes`, until `bytes` reaches `bytesMax`.
+    /// Returns the removed ranges that lie in this store, without the store's key prefix.
     private func take(
         from ranges: inout [KeyRange], _ bytes: inout Int, _ bytesMax: Int
     ) -> [SnapshotPiece.Range] {
@@ -194,7 +201,7 @@ final class SnapshotReader {
     private func readChanged(
         into piece: inout SnapshotPiece, _ bytesMax: Int, _ isLate: () -> Bool
     ) throws(DatabaseError) -> Int {
-        // The engine finds recent writes faster, and is as a view that was just taken.
+        // The engine finds recent writes faster, and has the same contents as a view that was just taken.
         let source: any EngineReader = isSettled ? view : store.engine
         var bytes = 0
         while bytes < bytesMax, let key = changed.pop() {
@@ -255,7 +262,8 @@ final class SnapshotReader {
     }
 }
 
-/// The readers that follow the batches of a store. They are not retained, so each removes itself before it ends.
+/// The snapshot readers that are told of each batch that a store commits. They are not retained, so each must remove
+/// itself before it is deallocated.
 struct SnapshotReaders {
     private var readers: [Unmanaged<SnapshotReader>] = []
 
@@ -270,7 +278,8 @@ struct SnapshotReaders {
         readers.removeAll { $0.toOpaque() == Unmanaged.passUnretained(reader).toOpaque() }
     }
 
-    /// A reader may remove itself during this call, which therefore must not be `mutating`.
+    /// Passes a committed batch to every reader. It must not be `mutating`, because a reader may remove itself during
+    /// the call.
     func didCommit(_ changes: EngineChanges) {
         for reader in readers { reader.takeUnretainedValue().record(changes) }
     }
@@ -281,6 +290,7 @@ extension Collection<UInt8> {
 }
 
 extension KeyRange {
-    /// The range's cost in bytes. An engine takes far longer to delete a range than to write a record.
+    /// The cost of deleting the range, as an equivalent number of bytes. An engine takes far longer to delete a range
+    /// than to write a record.
     fileprivate var weight: Int { start.count + (end?.count ?? 0) + 256 }
 }

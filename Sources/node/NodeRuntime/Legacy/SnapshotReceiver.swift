@@ -7,8 +7,8 @@ import NodeCore
 import ReplicationCore
 import StorageAPI
 
-/// Receives one snapshot. Until the switch the replica's own store is untouched; a crash before it
-/// leaves garbage in an unused store, never a half-filled replica.
+/// Writes one pushed snapshot to a new store. The replica's own store is untouched until the replica switches to the
+/// new one, so a crash leaves garbage in an unused store, never a half-filled replica.
 final class SnapshotReceiver {
     /// An incoming snapshot is dropped after its sender has been silent for this long.
     static let patience = Nanoseconds.seconds(10)
@@ -21,7 +21,7 @@ final class SnapshotReceiver {
     private(set) var isWhole = false
     /// Whether all chunks have arrived and the engine is being made durable, during which nothing may be applied.
     var isInstalling = false
-    /// Chunks from `next` on that the engine could not take yet.
+    /// The received chunks that are not written to the engine yet, in sequence order from `next`.
     private var waiting: [SnapshotChunk] = []
     var heardAt = Instant.origin
 
@@ -45,11 +45,12 @@ final class SnapshotReceiver {
         waiting.append(chunk)
     }
 
-    /// Writes the next piece, unless the engine would have to wait for the disk.
+    /// Writes the next queued piece to the new store, and returns it. Returns nil if no chunk is queued, the snapshot
+    /// is complete, or the engine is stalled.
     func write(into replica: ReplicaStore) throws(DatabaseError) -> SnapshotPiece? {
         guard hasWaiting, !isWhole, !replica.engine.isStalled else { return nil }
         let chunk = waiting.removeFirst()
-        // Those behind one that fails come again with it.
+        // If this chunk fails, drop the later ones too: the sender repeats them all.
         defer { if next == chunk.sequence { waiting = [] } }
         let piece = chunk.piece
         if next > 0, !piece.state.isEmpty { contents.state = try Self.state(of: chunk) }

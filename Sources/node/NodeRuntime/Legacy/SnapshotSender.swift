@@ -9,9 +9,9 @@ import NodeCore
 import ReplicationCore
 import WireProtocol
 
-/// Streams one group to one follower, a few chunks ahead of its acknowledgements. Chunks not yet
-/// acknowledged are kept and repeated, so a broken connection costs no restart. Gives up when the
-/// follower is silent for `silenceMax`. Its pace follows how long requests take on both nodes.
+/// Streams a snapshot of one group to one follower, a few chunks ahead of the follower's acknowledgements.
+/// Unacknowledged chunks are kept and repeated, so a broken connection does not restart the snapshot. Gives up when the
+/// follower is silent for `silenceMax`. The send rate adapts to the client latency on both nodes.
 final class SnapshotSender {
     static let window = 4
     static let silenceMax = Nanoseconds.seconds(20)
@@ -24,7 +24,7 @@ final class SnapshotSender {
     private unowned let replica: any PushedSnapshotHost
     private let context: NodeContext
     private let isHeld: () -> Bool
-    /// Receives the reason of a failure, or nil when the follower has the snapshot.
+    /// Called when the transfer ends, with the reason if it failed, or nil if the follower has the snapshot.
     private let didEnd: (SnapshotSender, String?) -> Void
     private let reader: SnapshotReader
     /// `Backlog.appliedBytes` when the last chunk was read.
@@ -70,7 +70,7 @@ final class SnapshotSender {
     /// Whether the controller has paused the snapshot. The first chunk is always sent, so that the follower starts one.
     private var isPaused: Bool { nextSequence > 0 && isHeld() }
 
-    /// Reads and sends, as the disk's scheduler allows, until the window is full.
+    /// Reads and sends chunks, as the disk's scheduler allows, until `window` chunks are unacknowledged.
     func advance() {
         guard !isRead, unacknowledged.count < Self.window, request == nil, !isPaused else { return }
         request = replica.disk.scheduler.request(.repair) { [weak self] grant in

@@ -12,7 +12,8 @@ struct FrameTimer {
         Nanoseconds(UInt64(bytes) / sentBytesPerNanosecond)
     }
 
-    /// A reading of the clock, and the work that had been timed until then.
+    /// The start of a measurement: the thread's CPU time, and the total time that had been charged separately until
+    /// then.
     struct Start {
         fileprivate let cpuTime: Nanoseconds
         fileprivate let timed: Nanoseconds
@@ -22,29 +23,33 @@ struct FrameTimer {
     private var sampler: TurnSampler
     private var overhead = FrameOverhead()
     private var timed = Nanoseconds.zero
-    /// The clock and the replication counter at the start of the current turn, or nil if it is not sampled.
+    /// The CPU clock and the `otherWork` counter of `endTurn` at the start of the current turn, or nil if the turn is
+    /// not sampled.
     private var turn: (start: Start, otherWork: UInt64)?
     private var framesInTurn: UInt64 = 0
 
-    /// `clock` reads the CPU time of the loop's thread.
+    /// Creates a timer whose `clock` reads the CPU time of the event loop's thread. `seed` determines which turns are
+    /// sampled.
     init(seed: UInt64, clock: @escaping () -> Nanoseconds) {
         self.clock = clock
         sampler = TurnSampler(seed: seed)
     }
 
-    /// The factor by which to multiply the measured time of a batch of this size, or nil if it is not to be timed.
+    /// Returns the factor that extrapolates the measured time of a batch of `bytes` request bytes to the batches that
+    /// are not sampled, or nil if the batch is not to be timed.
     func scale(forBytes bytes: Int) -> UInt64? { sampler.scale(forBytes: bytes) }
 
     func start() -> Start { Start(cpuTime: clock(), timed: timed) }
 
-    /// Leaves out work that was timed and charged separately.
+    /// Excludes `time`, which was charged separately, from the measurements that are in progress.
     mutating func exclude(_ time: Nanoseconds) { timed = timed + time }
 
     func elapsed(since start: Start) -> Nanoseconds {
         clock() - start.cpuTime - (timed - start.timed)
     }
 
-    /// Returns the whole cost of `frames` frames whose requests took `execution`.
+    /// Returns the CPU time to charge for `frames` request frames: the `execution` time of their requests, plus
+    /// estimates for sending `sentBytes` and for the overhead of each frame.
     mutating func finish(execution: Nanoseconds, frames: UInt64, sentBytes: Int) -> Nanoseconds {
         let time = execution + Self.sendTime(ofBytes: sentBytes)
         exclude(time)
@@ -52,7 +57,9 @@ struct FrameTimer {
         return time + Nanoseconds(overhead.time.count * frames)
     }
 
-    /// Call after the responses were sent. `otherWork` is a counter that rises in each turn with replication.
+    /// Updates the estimated overhead per frame if the turn was sampled and only served requests, and decides whether
+    /// to sample the next turn. Call it after the responses were sent. `otherWork` is a counter that rises in each turn
+    /// with other work, such as replication.
     mutating func endTurn(otherWork: UInt64, now: Instant) {
         if let turn, turn.otherWork == otherWork, framesInTurn > 0 {
             let remainder = elapsed(since: turn.start)

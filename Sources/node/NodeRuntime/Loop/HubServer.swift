@@ -15,7 +15,7 @@ final class HubServer {
     private var hub: Hub
     /// The open connections that have sent a frame to the hub, by the generation of their session.
     private var routers: [Hub.RouterID: RPCConnection] = [:]
-    /// The node's leaderships, and when each was first seen.
+    /// The Raft groups and terms in which this node leads, with the time at which each leadership was first seen.
     private var leadingSince: [HubTerm: Instant] = [:]
 
     init(_ context: NodeContext, replicas: GroupReplicas, seed: UInt64) {
@@ -45,7 +45,8 @@ final class HubServer {
         hub.remove(router: session.generation, now: context.now)
     }
 
-    /// Call it periodically, for routers that miss the new leader.
+    /// Resigns as the pub/sub hub if this node no longer leads the hub's shard, and updates `leadingSince`. Call it
+    /// periodically, for the sake of routers that have not heard of the new leader.
     func checkLeadership() {
         resignIfReplaced()
         var leading: [HubTerm: Instant] = [:]
@@ -56,7 +57,8 @@ final class HubServer {
         leadingSince = leading
     }
 
-    /// Tells the routers that they have all messages of this hub. The node must not serve in its term afterwards.
+    /// Resigns as the pub/sub hub for good, and tells the routers that they have all its messages. The node must not
+    /// serve as the hub in the same term afterwards.
     func close() { resign(isFinal: true) }
 
     private func resign(isFinal: Bool) {

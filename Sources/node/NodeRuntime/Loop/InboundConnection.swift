@@ -11,7 +11,7 @@ import WireProtocol
 
 /// Decodes the frames of one accepted connection, and dispatches each to the part of the node that handles it.
 final class InboundConnection: RPCConnectionDelegate {
-    /// The parts that receive frames.
+    /// The components of the node to which a connection dispatches its frames.
     struct Handlers {
         let services: ReplicaServices
         let quorum: QuorumService
@@ -154,7 +154,8 @@ final class InboundConnection: RPCConnectionDelegate {
         }
     }
 
-    /// Throws if an authenticated operator lacks the role. Unauthenticated peers are not checked here.
+    /// Throws `.refused` if the connection's peer is authenticated and has neither `role` nor a higher one.
+    /// Unauthenticated peers are not checked here.
     private func check(
         _ role: OperatorRole, _ connection: RPCConnection
     ) throws(DatabaseError) {

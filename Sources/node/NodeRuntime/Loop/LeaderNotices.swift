@@ -20,7 +20,8 @@ struct LeaderNotices {
         return session
     }
 
-    /// Tells routers and controllers at once that a replica leads and serves.
+    /// Tells the connected routers at once that `replica` is its group's serving leader, and requests a heartbeat to
+    /// tell the controllers.
     func announce(_ replica: GroupReplica) {
         for session in sessions.all { sendLeader(to: session, replica) }
         context.reportSoon()

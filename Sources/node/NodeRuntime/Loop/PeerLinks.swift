@@ -122,7 +122,7 @@ extension PeerLink: RPCConnectionDelegate {
     }
 }
 
-/// All outgoing connections, kept in step with the cluster map.
+/// Holds the node's outgoing connections to other nodes, one for each peer in the cluster map.
 final class PeerLinks {
     fileprivate var queued: [PeerLink] = []
     @exclusivity(unchecked) private var links = SortedRecords<NodeID, PeerLink>()
@@ -139,7 +139,8 @@ final class PeerLinks {
         self.hello = hello
     }
 
-    /// Makes `addresses` the nodes that are reachable; connections to others are closed.
+    /// Sets the peers to connect to. Dials those that are new or have a new address, and closes the connections to
+    /// nodes that are not in `addresses`.
     func update(_ addresses: [(NodeID, SocketAddress)]) {
         for (node, address) in addresses where links[node]?.address != address {
             links[node]?.client?.close()
@@ -169,7 +170,7 @@ final class PeerLinks {
         isOpen(node) ? links[node]?.address : nil
     }
 
-    /// Whether the link has capacity for frames that can wait, which must not crowd out replication.
+    /// Whether so little is unsent to `node` that low-priority frames may be queued without crowding out replication.
     func hasSpace(to node: NodeID) -> Bool {
         (links[node]?.unsentBytes ?? 0) < PeerLink.backlogBytesMax / 4
     }

@@ -5,8 +5,9 @@ import ShardCore
 import TelemetryCore
 import WireProtocol
 
-/// Charges CPU time to requests: each pays its share of a frame and of a log entry, and its own evaluation if that is timed. A
-/// charge must precede the response, after which the router reuses the token.
+/// Attributes the node's CPU time to requests. Each request is charged a share of the time of its frame and its log
+/// entry, plus its own evaluation if that is timed. A charge must be sent before the response, after which the router
+/// reuses the request's token.
 final class RequestCosts {
     /// The load of the groups and shards that are led here.
     @exclusivity(unchecked) var load: LoadMeter
@@ -26,11 +27,13 @@ final class RequestCosts {
     private var random: SeededRandom
     /// Whether CPU clocks are available. They are not in a simulation.
     private let hasClock: Bool
-    /// Whether frames and log entries are charged. Otherwise plain reads and writes are only counted.
+    /// Whether the CPU time of request frames and log entries is charged to their requests. Otherwise plain reads and
+    /// writes are only counted.
     @exclusivity(unchecked) private(set) var isMeasuring = false
     @exclusivity(unchecked) private var isTimingBatch = false
     @exclusivity(unchecked) private var batch = CostBatch()
-    /// The time of all evaluations and the weight of all requests, from which the controller derives its price.
+    /// The cumulative measured time of all timed evaluations, and the nominal cost (weight) of all requests. The
+    /// controller derives the CPU time per unit of weight from them.
     @exclusivity(unchecked) private var total = NodeTime()
     /// The CPU time charged for request frames since the last `update`.
     private var frameTime = Nanoseconds.zero
@@ -57,7 +60,8 @@ final class RequestCosts {
         return isMeasuring && !isQuorum ? NodeTime() : weight
     }
 
-    /// Charges the time of a script, a collection command or a page of a list.
+    /// Charges the measured CPU time of a script, a collection command or a page of a list to the shards in `parts` and
+    /// their table, and reports it to the request's router.
     func charge(_ time: Nanoseconds, to parts: [OwnedShard], group: GroupID, for waiter: Waiter) {
         guard time > .zero, let table = parts.first?.shard.table else { return }
         total += NodeTime(timed: time.count)
@@ -74,7 +78,8 @@ final class RequestCosts {
         }
     }
 
-    /// Has the request's router charge quotas for more than it has counted. Load accounting is not affected.
+    /// Tells the request's router to charge additional `requests` and `bytes` against quotas, beyond what the router
+    /// has counted itself. Load accounting is not affected.
     func surcharge(requests: Int = 0, bytes: Int = 0, to table: TableID, for waiter: Waiter) {
         guard requests > 0 || bytes > 0, context.formatVersion >= .fairShares else { return }
         sessions.session(of: waiter)?.report(
@@ -85,10 +90,12 @@ final class RequestCosts {
 
     // MARK: Frames
 
-    /// The factor for the measured time of a batch of this size, or nil if it is not timed. Read lanes may call this.
+    /// Returns the factor that extrapolates the measured time of a batch of `bytes` request bytes to the batches that
+    /// are not sampled, or nil if the batch is not to be timed. A `ReadLane` may call this from any thread.
     func scale(forBytes bytes: Int) -> UInt64? { isMeasuring ? timer.scale(forBytes: bytes) : nil }
 
-    /// Runs `body`, which executes up to `bytes` of the session's requests, and charges them if it is sampled.
+    /// Runs `body`, which executes up to `bytes` of the session's requests. If this batch is sampled, its CPU time is
+    /// measured and charged to those requests.
     @inline(__always) func measure<Failure>(
         _ session: RouterSession, bytes: Int, _ body: () throws(Failure) -> Void
     ) throws(Failure) {
@@ -96,7 +103,8 @@ final class RequestCosts {
         guard let scale = scale(forBytes: bytes) else { return try body() }
         let start = timer.start()
         session.reserveCosts()
-        // Without a response the frame would stay in the session, and make it look busy for good.
+        // Flush even if no response follows. Otherwise the cost frame would stay in the session, and make it look busy
+        // for good.
         sessions.scheduleFlush(of: session)
         let outputBefore = session.outputBytes
         isTimingBatch = true
@@ -111,8 +119,9 @@ final class RequestCosts {
         try body()
     }
 
-    /// Runs `body`, which reads ahead and returns the number of requests of each session. Helper threads do much of
-    /// that work, so it is timed with the clock of the process.
+    /// Runs `body`, which reads ahead for `sessions` and returns the number of requests covered in each, and returns
+    /// those numbers. The CPU time is divided among the sessions in proportion. It is measured for the whole process,
+    /// because helper threads do much of the work.
     func measureReadAhead(for sessions: [RouterSession], _ body: () -> [Int]) -> [Int] {
         guard isMeasuring else { return body() }
         let start = vitals.processTime
@@ -124,13 +133,15 @@ final class RequestCosts {
         return counts
     }
 
-    /// Gives a request a share of the batch that is being timed, if there is one.
+    /// Adds a request to the batch that `measure` is timing, so that it is charged a share of the time. Does nothing if
+    /// no batch is being timed.
     @inline(__always) func addToBatch(_ request: CostBatch.Request, operations: Int = 1, bytes: Int)
     {
         if isTimingBatch { batch.add(request, operations: operations, bytes: bytes) }
     }
 
-    /// Charges what a lane has answered, before its responses are handed over.
+    /// Charges the reads that the session's `ReadLane` has answered. `timing` is nil if they were not sampled. Call it
+    /// before the lane's responses are passed to the connection.
     func charge(_ timing: ReadLane.Timing?, in session: RouterSession) {
         guard let timing else {
             _ = session.takePreparation()
@@ -174,7 +185,8 @@ final class RequestCosts {
 
     // MARK: Log entries
 
-    /// Charges the writes that a group proposes for the work of all its replicas.
+    /// Estimates the CPU time that all replicas of a group spend on the proposed `entries`, and charges it to the
+    /// requests in `batch`.
     func charge(_ batch: CostBatch, entries: [Bytes], writes: Int, followers: Int) {
         guard !batch.isEmpty else { return }
         let time = replication.propose(
@@ -192,7 +204,8 @@ final class RequestCosts {
         replication.apply(writes: writes, bytes: bytes, isQuorum: isQuorum)
     }
 
-    /// Call once for each load report. Returns the untimed CPU time and the requests' nominal cost since the last call.
+    /// Updates the estimated cost of replication. Returns the CPU time that no timed evaluation accounts for, and the
+    /// requests' nominal cost, both in nanoseconds since the last call. Call it once for each load report.
     func update() -> (cpuTime: UInt64, weight: UInt64) {
         let reading = UntimedWork.Reading(
             cpuTime: vitals.processTime, requests: total,

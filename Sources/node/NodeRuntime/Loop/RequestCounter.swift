@@ -7,7 +7,7 @@ final class RequestCounter {
     /// The cumulative number of admitted reads.
     @exclusivity(unchecked) private(set) var admittedReads: UInt64 = 0
     @exclusivity(unchecked) private(set) var admittedWrites: UInt64 = 0
-    /// The requests that pay for this turn's log entries.
+    /// The write requests that are yet to be charged the CPU time of this turn's log entries.
     @exclusivity(unchecked) var unchargedWrites = CostBatch()
     private let store: ReplicaStore
     private let group: GroupID
@@ -19,8 +19,8 @@ final class RequestCounter {
         (group, isRaftGroup) = (store.group, store.ranges == nil)
     }
 
-    /// Counts a request for one record, whose key must be in `store.key`. A request that has waited for a former owner
-    /// was counted before, so it is only added to the writes that pay for the log entry.
+    /// Counts a request for one record, whose key must be in `store.key`. A request that has waited for a record from
+    /// the shard's former owner was counted before, so it is only added to `unchargedWrites`, if it is a write.
     func count(_ operation: ClientOperation, _ owned: OwnedShard, _ waiter: Waiter) {
         let (isWrite, bytes) = (operation.code.isWrite, operation.key.count + operation.value.count)
         if !operation.flags.contains(.previousImported) {
@@ -93,7 +93,7 @@ final class RequestCounter {
         costs.load.countList(parts, group: group, from: from)
     }
 
-    /// Counts the size of a response for its table, and for its share of the batch.
+    /// Adds the size of a response to its table's load, and to the request's share of the batch that is being timed.
     func countResponse(bytes: Int, _ owned: OwnedShard, _ waiter: Waiter) {
         let time = costs.count(NodeTime(bytesRead: UInt64(bytes)))
         costs.tableLoads.add(to: owned.shard.table, sent: bytes, nodeTime: time)

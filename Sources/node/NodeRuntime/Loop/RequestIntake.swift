@@ -19,7 +19,7 @@ final class RequestIntake {
     private let quorum: QuorumService
     let disks: [Disk]
     let vitals: any VitalsSource
-    /// These threads look keys up ahead of the loop, and run lanes beside it.
+    /// The helper threads that prefetch keys for the event loop, and run `ReadLane`s in parallel with it.
     private let readers: Helpers
     private let observer: (any NodeObserver)?
     @exclusivity(unchecked) var laneScheduler: LaneScheduler
@@ -45,7 +45,8 @@ final class RequestIntake {
 
     private var now: Instant { context.now }
 
-    /// Call first at the end of a turn, so that what it reads is proposed in the same turn.
+    /// Processes the request frames that were left for the end of the turn. Call it before the other end-of-turn work,
+    /// so that their writes are proposed in the same turn.
     func readDeferredFrames() {
         if !unreadSessions.isEmpty, !readsLater { readOn() }
     }
@@ -67,7 +68,7 @@ final class RequestIntake {
             context.times.arrival(at: now, busyNanoseconds: context.loop.busyNanoseconds)
         )
         let isFirst = session.unread.isEmpty
-        // Not behind the timer of another session's backlog.
+        // Do not use lanes if the frame would then wait for the timer of another session's backlog.
         let isForLanes =
             isRaftGroup && !readsLater && laneScheduler.isWanted(unread: reader.remaining, at: now)
         if isFirst, !wantsReadAhead, !isForLanes {
@@ -136,7 +137,7 @@ final class RequestIntake {
                 user: operation.user)
             observer?.didAccept(waiter)
             carryOut(operation, waiter, session)
-            // These look into nothing yet, and are not worth a look at the clock.
+            // Puts and deletes read nothing from the engine yet, so they are not worth reading the clock.
             if operation.code == .put || operation.code == .delete { continue }
             if session.isBacklogged { return }
             now = self.now
@@ -159,7 +160,8 @@ final class RequestIntake {
         }
     }
 
-    /// Reads the frames that wait. It has its own time share, which other work of the turn cannot use up.
+    /// Processes the sessions' unread frames for up to `TurnShares.engineShare`, and sets a timer for the rest. Other
+    /// work of the turn does not count against this time.
     private func readOn() {
         let end = now + TurnShares.engineShare
         repeat { readRound(until: end) } while !unreadSessions.isEmpty && now <= end
@@ -182,7 +184,7 @@ final class RequestIntake {
             wantsReadAhead
             ? costs.measureReadAhead(for: open, { readAhead(for: open) })
             : open.map { $0.leftByLane ?? .max }
-        // To gather long keys may have taken the whole share, and would again in the next turn.
+        // Gathering long keys for read-ahead may have taken the whole time share, and would again in the next turn.
         let until = max(end, now + .milliseconds(2))
         var unserved: [RouterSession] = []
         for (session, count) in zip(open, counts) where sessions.isOpen(session) {
@@ -207,14 +209,16 @@ final class RequestIntake {
 
     // Operations on their way to a replica, and those that wait until their response fits.
 
-    /// Hands an operation to the replica of its group, or keeps it until there is room for the answer.
+    /// Passes an operation to the replica of its group. Postpones it instead if it must follow a postponed operation of
+    /// the session, or if the replica cannot accept it yet.
     func carryOut(_ operation: ClientOperation, _ waiter: Waiter, _ session: RouterSession) {
         guard session.postponed.precede(operation) || !admit(operation, waiter) else { return }
         session.postponed.append(operation, waiter)
         resumeSoon()
     }
 
-    /// Retries an operation that has waited, or runs one of a controller. It does nothing if the router is gone.
+    /// Executes an encoded operation: either a router's that has waited, or a controller's. Does nothing if the router
+    /// has disconnected.
     func carryOut(_ operation: Bytes, _ waiter: Waiter) {
         let waiter = responder.unconfirmed.withdraw(waiter)
         let session = sessions[waiter]
@@ -231,8 +235,9 @@ final class RequestIntake {
         }
     }
 
-    /// Runs operations on one key that waited for a former owner, ahead of the postponed ones for that key. If `admit` returns
-    /// false for an index, that operation and its router's later ones are postponed.
+    /// Executes operations on one key that have waited for a record from the shard's former owner, ahead of the
+    /// postponed operations on that key. `admit` executes the operation at an index. If it returns false, that
+    /// operation and the later ones of the same router are postponed.
     func carryOutFirst(_ operations: [(Bytes, Waiter)], by admit: (Int) -> Bool) {
         var busy: Set<Int32> = []
         var left: [(Bytes, Waiter)] = []
@@ -298,7 +303,8 @@ final class RequestIntake {
 
     // Where many look-ups go to files, engines are told beforehand what the next requests and entries will read.
 
-    /// The least number of keys in a round: a few for each thread, so that all finish at about the same time.
+    /// The lower bound on the key budget of one round of read-ahead: a few keys for each thread, so that all threads
+    /// finish at about the same time.
     private var readAheadMin: Int { max(64, 4 * context.settings.readThreads) }
 
     func readAheadCount(of engine: any StorageEngine) -> Int {
@@ -314,7 +320,8 @@ final class RequestIntake {
         context.metrics.readsAhead.increment(by: UInt64(engine.readAhead(wanted)))
     }
 
-    /// Reads ahead for the first unread requests of the sessions, in equal parts. Returns the number of requests of each.
+    /// Prefetches the keys of the sessions' first unread requests, with an equal share of the budget for each session.
+    /// Returns how many requests it covered in each session.
     func readAhead(for sessions: [RouterSession]) -> [Int] {
         var rounds = disks.flatMap(\.allEngines).filter(\.wantsReadAhead).map {
             Round(engine: $0)
@@ -343,7 +350,8 @@ final class RequestIntake {
         var wanted = WantedKeys()
     }
 
-    /// Adds the keys that the next request reads. Returns the index of its round, or nil if it has none or would be refused.
+    /// Decodes the next request, and adds the keys that it will read to the element of `rounds` for its engine. Returns
+    /// that element's index, or nil if the engine needs no read-ahead or the request would be refused.
     private func addKeysRead(
         _ reader: inout ByteReader, isRaftGroup: Bool, to rounds: inout [Round]
     ) throws(DatabaseError) -> Int? {
@@ -368,7 +376,8 @@ final class RequestIntake {
         return index
     }
 
-    /// Reads ahead for the backlog of `replica` from `index` on, and for `others`, since with many groups each has few writes.
+    /// Prefetches the keys that the unapplied entries of `replica` will read, from `index` on. Does the same for the
+    /// `others` that share its engine, since with many groups each has few writes.
     func readAhead(from index: Int, of replica: GroupReplica, then others: ArraySlice<GroupReplica>)
     {
         let engine = replica.store.engine
@@ -387,7 +396,7 @@ final class RequestIntake {
     /// Serves the sessions' plain reads in parallel, and returns the sessions with requests that the loop must handle.
     private func respondInLanes(_ sessions: [RouterSession], until end: Instant) -> [RouterSession]
     {
-        // What a lane has left is read before it looks again.
+        // The loop reads the requests that a lane has left before that lane runs again.
         var forLoop = sessions.filter { $0.leftByLane != nil }
         let fresh = sessions.filter { $0.leftByLane == nil }
         let began = now
@@ -423,7 +432,8 @@ final class RequestIntake {
         return outcomes
     }
 
-    /// Runs one session's lane. Any thread may call this.
+    /// Answers the session's plain reads with its `ReadLane`, and measures the CPU time if sampled. Any thread may call
+    /// this.
     private func runLane(of session: RouterSession, at now: Instant, clock: UInt64)
         -> ReadLane.Outcome
     {

@@ -56,7 +56,8 @@ struct RequestTimes {
 
     init(slowAfter: Nanoseconds) { slowBound = SlowBound(duration: slowAfter) }
 
-    /// The p99 latency of requests, in percent of the most that background work may cause. It is 0 without clients.
+    /// The p99 latency of requests, in percent of the latency bound that background work must respect. It is 0 if there
+    /// are too few requests to measure.
     var strain: UInt32 { latency.strain }
 
     /// Records that background work, here or on a follower, may be slowing requests for the next two seconds.
@@ -67,8 +68,9 @@ struct RequestTimes {
 
     // MARK: The turn
 
-    /// The earliest time at which a request that is read now can have arrived. It may have waited while the loop was busy with
-    /// its last turn, perhaps with the copy of a shard.
+    /// Returns the earliest time at which a request that is read now can have arrived, as `Instant.microseconds`. The
+    /// request may have waited while the event loop was busy with its last turn. `busyNanoseconds` is the loop's
+    /// cumulative busy time.
     func arrival(at now: Instant, busyNanoseconds: UInt64) -> UInt32 {
         let busy = Nanoseconds(busyNanoseconds) - Nanoseconds(busyBefore)
         let waited = now - turnEnd <= busy ? busy : .zero
@@ -110,7 +112,7 @@ struct RequestTimes {
 
     // MARK: Slow requests
 
-    /// The longest request since the previous call.
+    /// Returns the highest request latency since the previous call, and resets it.
     mutating func takeSlowest() -> Nanoseconds {
         defer { slowestMicroseconds = 0 }
         return .microseconds(UInt64(slowestMicroseconds))
@@ -134,6 +136,6 @@ extension Instant {
 }
 
 extension Waiter {
-    /// How long the request has been here.
+    /// Returns the time since the request arrived at this node.
     func age(at now: Instant) -> Nanoseconds { .microseconds(UInt64(now.microseconds &- received)) }
 }

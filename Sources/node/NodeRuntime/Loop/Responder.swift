@@ -46,7 +46,7 @@ final class Responder {
         } else if waiter.slot == Waiter.rangeSlot {
             quorum.respondToRangeRequest(waiter, error: error)
         } else if error.code == .notLeader {
-            // Routers read a hint there, never a sentence.
+            // Routers decode the payload of this error as a leader hint, not as a message.
             respondNotLeader(waiter, LeaderHint(term: .none, node: .none))
         } else {
             let message = Bytes(error.message.utf8)
@@ -86,7 +86,8 @@ final class Responder {
         }
     }
 
-    /// Sends the held response of a read that a majority has confirmed, or lets it pass as soon as it is ready.
+    /// Records that a majority has confirmed the read with this confirmation number. Its response is sent now if it was
+    /// held back, and otherwise as soon as it is ready.
     func majorityConfirmed(_ number: UInt32) {
         guard let (waiter, response) = unconfirmed.confirm(number) else { return }
         respond(waiter, .ok) { $0.writeRaw(response) }

@@ -11,11 +11,12 @@ final class RouterSession {
     static let largeResponseBytes = 16 << 10
     /// No further request is executed while the unsent responses exceed this size.
     private static let backlogBytesMax = 16 << 20
-    /// No further request is executed while the postponed ones exceed this size. It is as much as a router leaves unanswered,
-    /// so that one busy key does not hold up its other clients.
+    /// No further request is executed once the postponed requests use this many bytes. It equals what a router leaves
+    /// unanswered, so that one busy key does not hold up the router's other clients.
     private static let postponedBytesMax = 64 << 20
 
-    /// The work that was done for requests before their execution, and that the next batch pays for.
+    /// The work done for a session's requests before their execution: receiving frames and reading ahead. It is charged
+    /// to the next batch of requests.
     struct Preparation {
         var frames: UInt64 = 0
         var readAhead = Nanoseconds.zero
@@ -27,7 +28,8 @@ final class RouterSession {
     @exclusivity(unchecked) var postponed = PostponedRequests()
     var unread = UnreadFrames()
     let lane = ReadLane()
-    /// How many of the first unread requests the lane has left to the loop; nil for none.
+    /// The number of requests at the front of `unread` that the `ReadLane` could not answer and has left to the event
+    /// loop; nil if there are none.
     private(set) var leftByLane: Int?
     /// Whether the session is queued for the flush at the end of the turn.
     @exclusivity(unchecked) var isDirty = false
@@ -57,7 +59,8 @@ final class RouterSession {
     /// Whether the peer has left too many responses unread.
     var isCongested: Bool { output.count + connection.pendingBytes >= Self.backlogBytesMax }
 
-    /// Whether the session's new requests must stay in `unread`. The connection is closed when that is full.
+    /// Whether the session's new requests must stay in `unread`, because too many responses are unsent or too many
+    /// requests are postponed. The connection is closed if `unread` overflows.
     var isBacklogged: Bool { isCongested || postponed.memoryBytes >= Self.postponedBytesMax }
 
     func respond(as kind: FrameKind = .responses, _ body: (inout ByteWriter) -> Void) {
@@ -79,8 +82,8 @@ final class RouterSession {
 
     func takePreparation() -> Preparation { exchange(&preparation, with: Preparation()) }
 
-    /// Sends one empty report, so that the router stops estimating costs before its first requests. Operator tools
-    /// get none, because those of earlier releases reject the frame.
+    /// Sends an empty cost report, once per session, so that the router knows before its first requests that it need
+    /// not estimate their costs. Operator tools get none, because their earlier releases reject the frame.
     func announceCosts() {
         guard !exchange(&hasAnnouncedCosts, with: true), connection.peer?.role == .router else {
             return
@@ -100,18 +103,21 @@ final class RouterSession {
         if costs.count > Self.frameBytes { handOverCosts() }
     }
 
-    /// Reports a surcharge for a request that has no response yet. Only routers enforce quotas.
+    /// Tells the router to charge additional quota for a request that has no response yet. Does nothing for other
+    /// peers, since only routers enforce quotas.
     func report(_ surcharge: Surcharge) {
         guard connection.peer?.role == .router else { return }
         respond(as: .surcharges) { surcharge.encode(into: &$0) }
     }
 
-    /// Tells a router that a request is delayed, but not lost. Operator tools of earlier releases would reject that.
+    /// Tells a router that a request is delayed, but not lost. Does nothing for operator tools, whose earlier releases
+    /// would reject the message.
     func keepAlive(_ waiter: Waiter) {
         if connection.peer?.role == .router { report(.zero, isExecution: true, for: waiter) }
     }
 
-    /// Reserves space for the costs of the responses that follow. It must be filled before they are handed over.
+    /// Reserves space for the cost report of the responses that follow. Call `fillReservedCosts` before those responses
+    /// are passed to the connection.
     func reserveCosts() {
         endFrame()
         reservedCosts = CostFrame(reservingIn: &output)
@@ -129,7 +135,8 @@ final class RouterSession {
 
     func didRead(_ count: Int) { leftByLane = leftByLane.flatMap { $0 > count ? $0 - count : nil } }
 
-    /// Appends the lane's responses to those that were collected before.
+    /// Sends the responses of the session's `ReadLane`, after those collected earlier, and records that the lane has
+    /// left `left` requests to the event loop.
     func didRunLane(leaving left: Int) {
         leftByLane = left > 0 ? left : nil
         guard lane.responses.count > 0 else { return }

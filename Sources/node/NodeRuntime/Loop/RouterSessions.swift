@@ -5,7 +5,7 @@ import RPC
 final class RouterSessions {
     private var slots: [RouterSession?] = []
     private var nextGeneration: UInt32 = 1
-    /// Slots with answers of this turn.
+    /// The slots of the sessions to flush at the end of this turn.
     private var dirty: [Int32] = []
 
     var all: some Sequence<RouterSession> { slots.lazy.compactMap { $0 } }
@@ -24,7 +24,8 @@ final class RouterSessions {
 
     func isOpen(_ session: RouterSession) -> Bool { slots[Int(session.slot)] === session }
 
-    /// The session that a waiter came in; nil when it is gone.
+    /// The session on which the waiter's request arrived; nil if that session is closed or the request came from no
+    /// session.
     subscript(waiter: Waiter) -> RouterSession? {
         guard waiter.slot >= 0, let session = slots[Int(waiter.slot)],
             session.generation == waiter.generation
@@ -32,7 +33,8 @@ final class RouterSessions {
         return session
     }
 
-    /// The session to answer a waiter in, which is flushed with this turn; nil when it is gone.
+    /// Returns the session on which the waiter's request arrived, and schedules its flush at the end of this turn.
+    /// Returns nil if that session is closed or the request came from no session.
     func session(of waiter: Waiter) -> RouterSession? {
         guard let session = self[waiter] else { return nil }
         scheduleFlush(of: session)

@@ -12,7 +12,7 @@ final class Ticker {
         (self.loop, schedule) = (loop, TickSchedule(pauseMin: pauseMin))
     }
 
-    /// `tick` returns the time at which it next has work.
+    /// Starts calling `tick` repeatedly on the event loop. `tick` returns the time at which it next has work.
     func start(_ tick: @escaping () -> Instant) {
         timer = loop.schedule(after: .zero, repeating: TickSchedule.pauseMax) { [unowned self] in
             schedule.begin(at: loop.now)

@@ -1,8 +1,8 @@
 import EventLoop
 import KVBase
 
-/// Orders the replicas that have something to propose or apply in this turn or the next. They are queued by group, so
-/// that their parts can queue them without a reference to the replica.
+/// Queues the replicas that have something to propose or apply in this turn or the next. It stores group IDs, so that a
+/// replica's components can queue it without a reference to the replica.
 final class TurnQueue {
     private let loop: EventLoop
     private let replicas: GroupReplicas

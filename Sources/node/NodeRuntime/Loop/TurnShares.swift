@@ -1,4 +1,4 @@
-// Kinds of work that may each look into engines for `TurnShares.engineShare` of a turn.
+// Limits the time for which each kind of work may read from engines in one turn, to `TurnShares.engineShare`.
 
 import KVBase
 
@@ -11,7 +11,7 @@ struct TurnShares {
     struct Share {
         private var end: Instant?
 
-        /// When the share is used up. It starts with the first call in a turn.
+        /// Returns the time at which this share of the turn runs out: `engineShare` after the first call in the turn.
         mutating func end(from now: Instant) -> Instant {
             let end = end ?? now + TurnShares.engineShare
             self.end = end
@@ -20,9 +20,9 @@ struct TurnShares {
     }
 
     var requests = Share()
-    /// The share for looking up the records of large transactions, of all groups together.
+    /// The time per turn for looking up the records of large transactions, shared by all groups.
     var fetching = Share()
-    /// The share for transactions on shards that are being copied here.
+    /// The time per turn for transactions on shards that are being copied to this node.
     var importing = Share()
     var shardReads = Share()
     var programs = Share()

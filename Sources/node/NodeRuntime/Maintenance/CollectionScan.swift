@@ -35,7 +35,8 @@ struct CollectionScan: Sendable {
         pending.append((key, NewValue(record.value)))
     }
 
-    /// Continues the queued checks for about `bytesMax`. Returns the bytes that they have cost.
+    /// Continues the queued checks until they have read about `bytesMax` bytes. Returns the bytes read, counting at
+    /// least `lookupBytesMin` for each page.
     mutating func advance(in view: any EngineReader, bytesMax: Int) throws(DatabaseError) -> Int {
         var byteCount = 0
         while byteCount < bytesMax {

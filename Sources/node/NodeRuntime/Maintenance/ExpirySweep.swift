@@ -8,7 +8,8 @@ import ReplicationCore
 import ShardCore
 import ValueCore
 
-/// Finds expired records and logs their removal. Each disk has one step at a time, and its shards take turns.
+/// Finds expired records in the shards that this node leads, and logs their removal. It runs one step at a time on each
+/// disk, and the disk's shards take turns.
 final class ExpirySweep {
     private struct Cursor {
         var group: GroupID
@@ -28,7 +29,8 @@ final class ExpirySweep {
         (self.context, self.replicas) = (context, replicas)
     }
 
-    /// Queues a shard in which the size scan has found something expired.
+    /// Queues a sweep of the shard, unless one is already queued. Called when the size scan finds expired data in the
+    /// shard.
     func add(_ shard: ShardID, of replica: any HostedReplica) {
         guard shards.insert(shard).inserted else { return }
         let disk = replica.disk
@@ -73,7 +75,8 @@ final class ExpirySweep {
         }
     }
 
-    /// Charges a step and starts the next. `next` is the storage key at which the shard's sweep continues; nil ends it.
+    /// Charges the finished step to the disk's scheduler, and requests the next step. `next` is the storage key at
+    /// which the current shard's sweep continues; nil ends that sweep.
     private func endStep(on disk: Disk, _ work: SweepWork = SweepWork(), next: Bytes? = nil) {
         disk.scheduler.charge(.expiry, bytes: work.bytes, cost: work.cost)
         guard var cursor = queues[disk.index]?.popFirst() else { return }
@@ -91,7 +94,7 @@ final class ExpirySweep {
     private func logExpiry(of found: [SweepSlice.Found], at cursor: Cursor) -> Bool {
         guard let (replica, owned) = leader(of: cursor) else { return false }
         for record in found {
-            // The store may have another number by now.
+            // The replica may have switched to a store with another ID by now.
             let routedKey = Bytes(record.key[StorageLayout.keyPrefixByteCount...])
             guard owned.shard.range.contains(routedKey) else { continue }
             let key = StorageLayout.key(replica.store.id, owned.shard.table, routedKey)

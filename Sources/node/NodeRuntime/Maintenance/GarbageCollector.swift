@@ -30,7 +30,8 @@ final class GarbageCollector {
 
     func removeAll() { (replicas, removed) = ([], []) }
 
-    /// Call every tick. While the backup recovers it reads old views, so files must not be dropped under them.
+    /// Deletes one bounded portion of the garbage of a removed replica, and one of a live replica. Call it every tick.
+    /// While `isBackupRecovering` is true, the backup reads old engine views, so files must not be dropped under them.
     func step(isBackupRecovering: @autoclosure () -> Bool) {
         if let rest = nextRemoved() {
             do throws(DatabaseError) {

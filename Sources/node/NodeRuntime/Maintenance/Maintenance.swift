@@ -21,7 +21,8 @@ final class Maintenance {
         pages = PageSweep(context, replicas: replicas)
     }
 
-    /// Continues the scans of the shards that are led here. Call every second.
+    /// Continues the size scan, the key size reports and the page sweep of the shards that this node leads. Call it
+    /// every second.
     func scanShards() {
         sizes.tick(disks: disks)
         keySizes.step()

@@ -12,7 +12,8 @@ import ShardCore
 import StorageAPI
 import ValueCore
 
-/// Finds pages that no key refers to, and logs their deletion. The shards of databases that this node leads take turns.
+/// Finds collection pages that no key refers to any more, and logs their deletion. It visits in turn the Redis database
+/// shards that this node leads.
 final class PageSweep {
     private let context: NodeContext
     private let replicas: any ReplicaLookup
@@ -80,7 +81,8 @@ final class PageSweep {
         return true
     }
 
-    /// Checks the first collection in the range. Returns the routed key to continue at; nil if there is none.
+    /// Visits the first collection with pages in `range`, and logs the deletion of its pages if no key refers to them.
+    /// Returns the routed key at which to continue, or nil if the range is exhausted.
     private func visitFirst(in range: KeyRange, _ owned: OwnedShard, _ replica: any HostedReplica)
         throws(DatabaseError) -> Bytes?
     {
@@ -115,7 +117,7 @@ extension OwnedShard {
     /// Whether the shard is sure to hold each collection's key together with all of its pages.
     var hasWholeSlots: Bool { partitioning.usesSlots || shard.range == .all }
 
-    /// The routed keys at which it may have pages, in order. Each range has an end.
+    /// The ranges of routed keys in which the shard may have collection pages, in order. Each range has an end.
     fileprivate var reservedRanges: [KeyRange] {
         let request = ListRequest(
             parts: [], from: ReservedKey.range.start, isFromExclusive: false,
@@ -125,7 +127,8 @@ extension OwnedShard {
 }
 
 extension ReplicaStore {
-    /// The routed keys of the first pages and scripts in the range, and where to continue if there may be more.
+    /// Returns the routed keys of up to `countMax` collection pages and stored scripts at the start of `range`. `next`
+    /// is the routed key at which to continue, or nil if the range is exhausted.
     func pageKeys(in range: KeyRange, of owned: OwnedShard, countMax: Int)
         throws(DatabaseError) -> (keys: [Bytes], next: Bytes?)
     {

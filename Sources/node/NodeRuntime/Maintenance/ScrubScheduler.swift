@@ -1,7 +1,7 @@
-// When disks are checked, and what becomes of what is found.
+// Schedules the scrubs that check disks for damage, and handles their results.
 //
-// Damage is treated as when a read finds it: the disk has failed, its replicas stop, and the
-// controllers have them recreated elsewhere from their peers.
+// Damage is treated as when a read finds it: the disk has failed, its replicas stop, and the controllers have them
+// recreated elsewhere from their peers.
 
 import EventLoop
 import KVBase
@@ -15,12 +15,13 @@ final class ScrubScheduler {
     /// A disk that was never scrubbed gets its first scrub within this many seconds of the start, so that nodes do not all
     /// scrub at once.
     private static let firstWithin: UInt64 = 3_600
-    /// The delay before a scrub that could not read is repeated.
+    /// The delay before retrying a scrub that could not read all data.
     private static let retryAfter = Nanoseconds.seconds(3_600)
 
     private let context: NodeContext
     private let disks: [Disk]
-    /// The earliest start of the next scrub, by `Disk.index`. A disk without an entry has no such bound yet.
+    /// The earliest start of each disk's next scrub, by `Disk.index`. Set only to stagger first scrubs and to delay
+    /// retries.
     private var notBefore: [Int: Instant] = [:]
 
     init(_ context: NodeContext, disks: [Disk]) {
@@ -87,7 +88,8 @@ final class ScrubScheduler {
         }
     }
 
-    /// Handles an operator's scrub request, and returns the status of the disks.
+    /// Returns the scrub status of every disk. If the operator's request asks for it, first starts a scrub of each
+    /// working disk.
     func status(for request: ScrubRequest) -> [ScrubStatus] {
         if request.starts {
             for disk in disks where disk.failure == nil && !context.isStopping {

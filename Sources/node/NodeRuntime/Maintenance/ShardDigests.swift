@@ -12,10 +12,10 @@ import SystemdSupport
 final class ShardDigestScan: Sendable {
     struct Progress: Sendable {
         var digest = RecordDigest()
-        /// The storage key to go on from; nil at the end.
+        /// The storage key at which the scan continues; nil once all records are read.
         var next: Bytes?
         var failure: DatabaseError?
-        /// Nil unless the collections are checked.
+        /// The results of the collection integrity checks so far; nil if this digest does not check collections.
         var collections: CollectionReport?
         /// Whether collection checks are pending. The next slice continues those before the digest.
         var hasPendingChecks = false
@@ -23,7 +23,8 @@ final class ShardDigestScan: Sendable {
         var isComplete: Bool { next == nil && !hasPendingChecks }
     }
 
-    /// A queue of digests that reads one shard at a time. There are several, so that a slow verification does not delay a move.
+    /// Identifies a queue of digests by disk and I/O class. Each queue reads one shard at a time. They are separate so
+    /// that a slow verification does not delay a move.
     struct Lane: Hashable {
         /// The disk's `Disk.index`.
         var disk: Int
@@ -45,7 +46,7 @@ final class ShardDigestScan: Sendable {
     /// The state of the collection checks. It is locked throughout a slice, so the event loop must not use it.
     private let collections: Mutex<CollectionScan?>
 
-    /// Takes a view of the store as it is now.
+    /// Prepares the digest of the shard `owned`, on a view of the store that is taken now.
     init(
         _ owned: OwnedShard, in store: ReplicaStore, lane: Lane, floor: Sequencer,
         collections: CollectionScan?
@@ -66,15 +67,16 @@ final class ShardDigestScan: Sendable {
 
     var current: Progress { progress.withLock { $0 } }
 
-    /// The size scan to feed with the next slice; nil unless its records are still uncounted.
+    /// Returns a size scan that counts the records of the next slice as they are digested. Returns nil unless the shard
+    /// is being imported and its remaining records are still uncounted, or if the next slice only checks collections.
     func nextScan(for sizes: StoreSizes) -> SegmentScan? {
         let progress = current
         guard let start = progress.next, !progress.hasPendingChecks else { return nil }
         return sizes.firstScan(of: KeyRange(start: start, end: end), asOf: sizesVersion)
     }
 
-    /// Takes in the next records, about `bytesMax` of them, and adds them to `scan`; or continues the checks of the
-    /// collections among the previous ones. Returns the bytes read.
+    /// Adds about `bytesMax` bytes of further records to the digest and to `scan`. If checks of collections among the
+    /// previous records are pending, it continues those checks instead. Returns the bytes read and the updated `scan`.
     func digestSlice(bytesMax: Int, counting scan: SegmentScan?) -> (bytes: Int, scan: SegmentScan?)
     {
         var (progress, scan, bytes) = (current, scan, 0)
@@ -132,7 +134,8 @@ final class ShardDigestScan: Sendable {
     }
 }
 
-/// Computes the digests that the log asks for, one shard at a time in each lane, and keeps them for heartbeats.
+/// Computes the shard digests (checksums) that log entries ask for, one shard at a time per disk and I/O class, and
+/// keeps them for heartbeats to report.
 final class ShardDigests {
     /// The most digests at a time, since each holds a view of an engine.
     private static let jobsMax = 16
@@ -151,7 +154,7 @@ final class ShardDigests {
         (self.context, self.replicas) = (context, replicas)
     }
 
-    /// Stops reading the shard. A finished digest stays.
+    /// Cancels the shard's digest if it is still being computed. A finished digest is kept.
     func cancel(_ shard: ShardID, of group: GroupID) {
         jobs.removeAll { $0.group == group && $0.owned.shard.id == shard }
     }
@@ -215,7 +218,7 @@ final class ShardDigests {
         }
     }
 
-    /// The oldest digest in the lane that is still wanted.
+    /// Returns the lane's oldest unfinished digest, after dropping those whose replica has failed or lost the shard.
     private func nextJob(in lane: ShardDigestScan.Lane) -> ShardDigestScan? {
         while let job = jobs.first(where: { $0.lane == lane }) {
             if replica(for: job) != nil { return job }

@@ -24,12 +24,13 @@ final class SizeScanner {
         changed.append(report.shard)
     }
 
-    /// Forgets the size of a shard that has left its group, unless another group here has reported it above `epoch`.
+    /// Removes the size report of a shard that has left its group. Keeps a report with an epoch above `epoch`, which
+    /// comes from the shard's new group on this node.
     func forget(_ shard: ShardID, through epoch: Epoch) {
         if let known = reports[shard], known.epoch <= epoch { reports.remove(shard) }
     }
 
-    /// Call after heartbeats have carried the changed reports.
+    /// Clears `changed`. Call it after heartbeats have carried the changed reports.
     func forgetChanges() { changed.removeAll(keepingCapacity: true) }
 
     /// Starts the scans that are due. Call it every second.

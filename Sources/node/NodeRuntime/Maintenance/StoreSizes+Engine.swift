@@ -6,7 +6,8 @@ import ShardCore
 import StorageAPI
 
 extension StoreSizes {
-    /// Marks the segments that a batch has changed. Call it for every batch that the engine has applied.
+    /// Records which key ranges a batch has changed, so that their sizes are scanned again. Call it for every batch
+    /// that the engine has applied.
     mutating func record(_ changes: EngineChanges) {
         if changes.changedState { recordChangedShards() }
         guard !isEmpty else { return }
@@ -39,8 +40,9 @@ extension SegmentScan {
     /// The bytes charged to the scheduler. A scan that stopped early has used its budget, if only on deleted records.
     var chargedBytes: Int { max(bytesRead, stop == nil ? Self.seekBytes : Self.scanBytesMin) }
 
-    /// Attempts scans until about `bytesMax` are read, and returns those. One that fails stays unfinished; the scrub
-    /// reports damage. `scanBytesMin`: a segment up to this size is read in one piece.
+    /// Runs `scans` in order until about `bytesMax` bytes are read, and returns the scans that it attempted. Each may
+    /// read at least `scanBytesMin` bytes, so that a small segment is read in one piece. A scan that fails stays
+    /// unfinished, and the scrub reports any damage.
     static func read(
         _ scans: [SegmentScan], from view: any EngineReader, bytesMax: Int,
         scanBytesMin: Int = SegmentScan.scanBytesMin
@@ -56,7 +58,8 @@ extension SegmentScan {
         return attempted
     }
 
-    /// Reads about `bytesMax`, which is above zero. `visit` sees each storage key and its record, nil if damaged.
+    /// Counts about `bytesMax` bytes of the records in the scan's range. `bytesMax` must be positive. `visit` receives
+    /// each storage key and its record, which is nil if damaged.
     mutating func read(
         _ view: any EngineReader, bytesMax: Int,
         visit: (UnsafeRawBufferPointer, StoredRecord?) -> Void = { _, _ in }

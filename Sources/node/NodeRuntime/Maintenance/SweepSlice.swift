@@ -12,12 +12,13 @@ struct SweepSlice: Sendable {
     }
 
     private(set) var found: [Found] = []
-    /// Where the next step begins; nil at the end of the range.
+    /// The storage key at which the next step begins; nil at the end of the range.
     private(set) var next: Bytes?
     private(set) var work = SweepWork()
     private(set) var failure: DatabaseError?
 
-    /// Reads until reading and removing would use up the grant, and releases the view. Blocking.
+    /// Scans `range` for the records that `isWanted` selects, until the cost of reading and removing them would use up
+    /// `grant`. Releases the view afterwards. Blocks the calling thread.
     init(
         _ range: KeyRange, _ view: any EngineSnapshot, grant: IOGrant,
         isWanted: (StoredRecord) -> Bool

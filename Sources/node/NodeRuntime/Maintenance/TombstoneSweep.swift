@@ -17,7 +17,8 @@ final class TombstoneSweep {
         self.jobs = jobs
     }
 
-    /// Called every second. Continues until the disk has nothing left to sweep, or a step fails.
+    /// Starts removing tombstones on the disk, unless a step is already under way there. Steps continue until the disk
+    /// has nothing left to sweep, or one fails. Call it every second.
     func resume(on disk: Disk) {
         guard nextReplica(on: disk) != nil, busyDisks.insert(disk.index).inserted else { return }
         disk.scheduler.request(.scan) { [unowned self] grant in

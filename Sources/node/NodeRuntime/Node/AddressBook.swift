@@ -5,7 +5,8 @@ import Synchronization
 /// What a node keeps of the cluster map for times without a controller: where its peers are, and what
 /// the tables are called, so that the map can be rebuilt from the nodes alone.
 struct AddressBook {
-    /// Enough for all tables and nodes that a cluster can have, with the longest names.
+    /// The size limit of the stored address book, in bytes. It is enough for all tables and nodes that a cluster can
+    /// have, with the longest names.
     static let bytesMax = 16 << 20
 
     var revision = Revision.none
@@ -42,7 +43,8 @@ struct AddressBook {
 final class PendingAddressBook: Sendable {
     private let newest = Mutex<AddressBook?>(nil)
 
-    /// Stores the book. Returns false if it replaces one that is still waiting, whose write is already scheduled.
+    /// Makes `book` the next address book to write. Returns true if the caller must schedule the write, or false if it
+    /// replaces a waiting book, whose write is already scheduled.
     func put(_ book: AddressBook) -> Bool {
         newest.withLock { waiting in
             defer { waiting = book }

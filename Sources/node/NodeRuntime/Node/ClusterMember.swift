@@ -81,7 +81,8 @@ final class ClusterMember: ControllerLinkDelegate {
             "admitted to the cluster", [LogField("node", admission.node)], event: .nodeAdmitted)
     }
 
-    /// The node's registration. `host` replaces a wildcard listen address, and is nil if the recipient knows the host better.
+    /// Returns the registration that the node sends to a controller. `host` replaces the host of a wildcard listen
+    /// address; pass nil to leave that to the recipient.
     func registration(reachedAt host: String?) -> NodeRegistration {
         func announced(_ address: String) -> String {
             host.map { SocketAddress.text(address, reachedAt: $0) } ?? address
@@ -113,7 +114,8 @@ final class ClusterMember: ControllerLinkDelegate {
         context.peers.update(addresses)
     }
 
-    /// Answers `inventoryRequest`: the head, then each replica, then an empty frame.
+    /// Answers an `inventoryRequest`: sends a frame that describes the node, then one frame per replica, then an empty
+    /// frame.
     func sendInventory(to connection: RPCConnection, keyring: Keyring) {
         let known = context.cluster.book
         // Prefer the address in the cluster map to the one at which the caller reached this node.
@@ -130,7 +132,7 @@ final class ClusterMember: ControllerLinkDelegate {
             isControlled: services.controllers.isRegistered,
             mapRevision: known.revision, nodes: known.nodes, tables: known.tables,
             groups: Array(context.cluster.map.groups.elements))
-        // Tools of lower format versions take no more than they know.
+        // Send a tool only the fields that its format version knows.
         let formatVersions = connection.peer?.formatVersions ?? .first
         if keyring.state.number > 0, formatVersions.highest >= FormatVersion.authentication.rawValue
         {
@@ -151,8 +153,8 @@ final class ClusterMember: ControllerLinkDelegate {
 
     // MARK: Format version
 
-    /// Writes the announced format versions to every working disk, since they count only from then on. A failure is retried a
-    /// second later.
+    /// Writes the format versions that the controller has announced to every working disk, in the background, if they
+    /// have changed. They take effect only once written. A failure is retried a second later.
     func markDisks() {
         let healthy = disks.filter { $0.failure == nil }
         guard let marks, context.cluster.node != .none, let first = healthy.first,

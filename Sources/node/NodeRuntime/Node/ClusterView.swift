@@ -20,7 +20,7 @@ struct ClusterView {
     /// This node's ID, which is `.none` until a controller admits it.
     var node: NodeID { identity.node }
 
-    /// Where the nodes are, and what the tables are called.
+    /// The cluster's nodes and tables: from the cluster map, or from the saved address book until a map arrives.
     var book: AddressBook { map.revision == .none ? keptBook : AddressBook(map) }
 
     /// The nodes of the address book.
@@ -28,16 +28,17 @@ struct ClusterView {
 
     mutating func restore(_ book: AddressBook) { keptBook = book }
 
-    /// Whether the id and the name may belong to the same node, going by the known nodes.
+    /// Whether `id` and `name` can belong to the same node: either a known node has both, or no known node has either.
     func isNode(_ id: NodeID, named name: String) -> Bool {
-        // A new one may be known to others first.
+        // Other nodes may learn of a new node before this one does.
         nodes.first { $0.id == id || $0.name == name }.map { $0.id == id && $0.name == name }
             ?? true
     }
 
     // MARK: Word of the controllers
 
-    /// The identity to write to all disks, or nil if the node has it already. Throws if it has another one.
+    /// Returns the identity that `admission` assigns, which the caller must write to all disks, or nil if the node has
+    /// it already. Throws `.fenced` if the node has a different identity.
     func identity(after admission: NodeAdmission) throws(DatabaseError) -> NodeIdentity? {
         if identity.node == admission.node, identity.cluster == admission.cluster { return nil }
         guard identity.node == .none else {
@@ -53,8 +54,8 @@ struct ClusterView {
 
     mutating func written(_ identity: NodeIdentity) { self.identity = identity }
 
-    /// Applies an update of the cluster map. Returns nil if it does not follow the current map, or else whether the book
-    /// changed.
+    /// Applies an update of the cluster map, and returns whether the address book has changed. Returns nil if the
+    /// update does not follow the current map.
     mutating func follow(_ update: MapUpdate) -> Bool? {
         guard map.apply(update) else { return nil }
         // When a full map comes in pieces, the list of nodes is complete only with the last.

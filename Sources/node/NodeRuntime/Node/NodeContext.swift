@@ -53,11 +53,13 @@ final class NodeContext {
     /// The wall clock by which records are dated, in nanoseconds since 1970.
     var versionTime: UInt64 { clockOffset.bounded(EventLoop.wallClockNanoseconds(), at: now) }
 
-    /// The finalized format version, as far as this node knows. The node writes no newer format. It never falls.
+    /// The finalized format version that this node has recorded on its disks. The node writes no newer format, and the
+    /// version never decreases.
     var formatVersion: FormatVersion { cluster.formatVersions.onDisk.finalized }
 
-    /// Whether handovers may be applied. A peer may finalize their format version before this node hears of it, but not
-    /// before this node's disks are marked.
+    /// Whether this node may apply handovers, which pass a shard's records between two groups on one disk. It is true
+    /// once the disks are marked for that format version, since a peer may learn of its finalization before this node
+    /// does, but not before that mark.
     var allowsHandovers: Bool {
         max(formatVersion, cluster.formatVersions.onDisk.mark ?? formatVersion) >= .handovers
     }

@@ -10,16 +10,17 @@ import ReplicatedLog
 struct NodeIdentity: Hashable {
     var node: NodeID
     var cluster: UInt64
-    /// Position of the directory in the node's configuration, and how many there are.
+    /// The position of the data directory in the node's configuration, from 0. `diskCount` is the number of data
+    /// directories.
     var disk: Int
     var diskCount: Int
 
     private static let fileName = "identity"
 
-    /// What the file says in every directory of a node.
+    /// The contents of a data directory's identity file: the node's identity and its format versions.
     typealias Found = (identity: NodeIdentity, levels: DiskFormatVersions)
 
-    /// The identity in a directory; nil for a fresh one.
+    /// Reads the identity file of a data directory. Returns nil if the directory has none.
     static func read(directory: String) throws(DatabaseError) -> Found? {
         let path = "\(directory)/\(fileName)"
         guard let bytes = try DurableFile.read(path) else { return nil }
@@ -50,7 +51,7 @@ struct NodeIdentity: Hashable {
             else { throw damaged }
             formatVersions.finalized = finalized
         case let later where later > 2:
-            // Its format version names the version to install, if it has one still.
+            // If the newer file still has a version marker, its error names the release to install.
             do throws(DatabaseError) {
                 _ = try mark()
             } catch {
@@ -79,8 +80,9 @@ struct NodeIdentity: Hashable {
         }
     }
 
-    /// Writes the file in format 1 if the versions are the initial ones. Releases that know only that format refuse format 2
-    /// before they open anything else.
+    /// Writes the identity file of one directory durably. It uses file format 1 while the disks are at the first format
+    /// version, and file format 2 afterwards, which releases that know only format 1 refuse before they open anything
+    /// else.
     private func write(directory: String, _ formatVersions: DiskFormatVersions)
         throws(DatabaseError)
     {
@@ -104,9 +106,9 @@ struct NodeIdentity: Hashable {
         try DurableFile.replace("\(directory)/\(Self.fileName)", with: Bytes(text.utf8))
     }
 
-    /// The node that the directories belong to, at the lowest of their format versions; nil when all are fresh.
-    /// Throws when they contradict each other or stand in other places than before. `found`: what each
-    /// directory has, nil for one that is fresh or cannot be read.
+    /// Returns the identity that the data directories share, with the lowest of their finalized format versions, or nil
+    /// if none has an identity. `found` has each directory's identity file, or nil if the directory is fresh or
+    /// unreadable. Throws if the directories belong to different nodes, or their order has changed.
     static func common(
         of found: [Found?], in directories: [String]
     ) throws(DatabaseError) -> Found? {

@@ -12,7 +12,8 @@ struct NodeLimits {
     /// The most entry bytes that a replica applies in one turn, except for a single larger entry. That is about 5 ms of
     /// work, so that heartbeats and votes stay on time, and more than arrives in a turn under full load.
     var applyBytesMax = 256 << 10
-    /// Effects of a program that cost more than this need a large commit. `CommitParts` defines the cost.
+    /// The highest cost, in bytes as `CommitParts` counts them, of a program's effects that are logged at once.
+    /// Costlier effects are logged in parts, as a large commit.
     var singleCommitBytesMax = 2 << 20
     /// The most that one part of a large commit costs, except for a single larger record.
     var commitPartBytesMax = 128 << 10
@@ -24,11 +25,12 @@ struct NodeLimits {
     var sliceBytesMax = SliceSize.bytesMax
     /// A shard copy of up to this size goes through the log, not in slices.
     var loggedCopyBytesMax = RecordBlock.bytesTarget
-    /// What a command, script or transaction may use on the loop. Beyond that, it runs again on a worker thread.
+    /// The CPU time and memory that a command, script or transaction may use on the event loop. If it needs more, it
+    /// runs again on a worker thread.
     var programSlice = ProgramLimits(cpuTime: .milliseconds(2), memoryBytes: 4 << 20)
-    /// Request bytes per turn from which reads use lanes.
+    /// The request bytes per turn at which the node starts to serve reads on several threads, with `ReadLane`s.
     var laneTurnBytesMin = LaneScheduler.turnBytesMin
-    /// The bytes of records in one page of the data backup.
+    /// The size limit of the records in one page of the data backup, in bytes.
     var backupPageBytesMax = PageReading.bytesMax
     /// The bytes of changes below which a backup page is not copied again.
     var backupChangedBytesMin = PageIndex.changedBytesMin

@@ -64,7 +64,8 @@ final class NodeServer: LoopService {
     var metrics: NodeMetrics { context.metrics }
     var now: Instant { context.now }
 
-    /// Opens disks and recovers replicas; blocking. `progress` gets sentences for the status line.
+    /// Opens the disks and recovers their replicas, blocking until that is done. `progress` receives messages for the
+    /// status line.
     init(
         settings: NodeSettings, directories: DataDirectories, credentials: Credentials,
         loop: EventLoop, log: ComponentLog, metrics: NodeMetrics, status: NodeStatus,
@@ -217,7 +218,7 @@ final class NodeServer: LoopService {
                         sizes: maintenance.sizes, delegate: member)
                 })
         }
-        // What recovery found to be amended in the log goes there first.
+        // Corrections to the log that recovery has found are written before anything else.
         for replica in replicas.elements { replica.step(.restarted) }
         for disk in disks { disk.spills.start(on: disk, of: replicas, loop: loop) }
         reporter.publishStatus()
@@ -283,7 +284,8 @@ final class NodeServer: LoopService {
         context.peers.flush()
     }
 
-    /// Does the periodic work, and returns when there is more. Garbage collection and quorum replicas need every tick.
+    /// Does the periodic work, and returns the time at which more is due. While the node has garbage or quorum
+    /// replicas, which need every tick, it returns `.origin`.
     private func tick() -> Instant {
         status.countTick()
         diskSupervisor.probe()
@@ -348,7 +350,8 @@ final class NodeServer: LoopService {
     /// How long routers get to read the last frames.
     private static let lingerTime = Nanoseconds.milliseconds(500)
 
-    /// Hands leaderships over, answers what is logged, says goodbye, and ends the loop.
+    /// Begins a graceful shutdown: transfers the leaderships, responds to the logged requests, closes the router
+    /// sessions, and then ends the event loop.
     func stop() {
         guard !context.isStopping else { return }
         context.isStopping = true
@@ -361,7 +364,7 @@ final class NodeServer: LoopService {
         timer = loop.schedule(after: .milliseconds(20), repeating: .milliseconds(20)) {
             [unowned self] in
             leading.removeAll { !$0.isLeader }
-            // One that has just started may take a moment to follow closely.
+            // A follower that has just started may take a moment to catch up.
             let handable = leading.filter { $0.hasSuccessor(at: now) }
             handOver(handable)
             reporter.publishStatus()
@@ -386,7 +389,7 @@ final class NodeServer: LoopService {
     /// Answers the remaining requests, tells routers that nothing more happens here, and ends the loop.
     private func closeSessions() {
         reporter.reportTelemetry(isLast: true)
-        // First: they need not hear of replicas that end.
+        // Close these first: the controllers need not hear of the replicas that end.
         controllers.close()
         context.refusesRequests = true
         hub.close()
@@ -407,7 +410,7 @@ final class NodeServer: LoopService {
         }
     }
 
-    /// After the loop ended: flushes and closes the disks.
+    /// Stops all background work, and flushes and closes the disks. Call it after the event loop has ended.
     func close() {
         // Views of an engine must be gone before it closes.
         for replica in replicas.elements { replica.pushedSnapshots?.cancelSenders() }

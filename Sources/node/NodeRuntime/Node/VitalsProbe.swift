@@ -12,9 +12,9 @@ protocol VitalsSource {
     /// Reads the CPU time of the calling thread, which costs a system call.
     var threadClock: @Sendable () -> Nanoseconds { get }
     var processTime: Nanoseconds { get }
-    /// Call this and `take` on the loop's thread.
+    /// Starts measuring. Call this and `take` on the event loop's thread.
     func start() throws(DatabaseError)
-    /// The figures since the previous call.
+    /// Returns the CPU use and process stalls measured since the previous call.
     func take() -> NodeVitals
     func close()
 }

@@ -5,7 +5,7 @@ import ValueCore
 /// The storage keys that blocked commands wait for. It collects the ordinary writes to them, such as those of DEL, COPY
 /// and expiry, whose results are known only when they are applied.
 struct AwaitedKeys {
-    /// The number of waits for each hash of a key.
+    /// The number of blocked commands that wait for each key, by the key's hash.
     private var counts: [UInt64: Int] = [:]
     private var writes: [(key: HashedBytes, kind: ValueKind?)] = []
 
@@ -23,7 +23,8 @@ struct AwaitedKeys {
         for hash in hashes { counts[hash] = counts[hash]! > 1 ? counts[hash]! - 1 : nil }
     }
 
-    /// Records a write. `flags` is the flags byte of the record that a plain put stores.
+    /// Records an applied write to `key` and the kind of value that it leaves, for `takeWrites`. Ignores a write
+    /// without effect. `flags` is the flags byte of the record that a plain put stores.
     mutating func didWrite(_ key: UnsafeRawBufferPointer, _ decision: WriteDecision, flags: UInt8) {
         let kind: ValueKind?
         switch decision.effect {

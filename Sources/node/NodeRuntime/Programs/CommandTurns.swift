@@ -2,10 +2,12 @@ import KVBase
 import NodeCore
 import ShardCore
 
-/// The turns that a leader keeps for controllers' commands which have met a large commit. No long program or large
-/// commit begins on a shard until the command is repeated, or a series of commits could starve it.
+/// Reserves shards for controller commands that were refused because a large commit had locked the shard. During such a
+/// reservation, or *turn*, no long program or large commit begins on the shard. Otherwise a series of commits could
+/// starve the command.
 struct CommandTurns {
-    /// How long a turn is kept after the last refusal. Controllers repeat a command every second.
+    /// How long a shard stays reserved for a controller's command after the command was last refused. Controllers
+    /// repeat a command every second.
     static let patience = Nanoseconds.seconds(3)
 
     private var turns: [(shard: Shard, until: Instant)] = []
@@ -20,12 +22,13 @@ struct CommandTurns {
         turns.append((shard, now + Self.patience))
     }
 
-    /// Ends the turns that the command has used.
+    /// Ends the reservations of the shards that the applied `command` needed unlocked.
     mutating func didApply(_ command: LogCommand) {
         turns.removeAll { command.needsUnlocked($0.shard) }
     }
 
-    /// Keeps a turn on all shards, because the backup's watermark belongs to the group.
+    /// Reserves all shards for `patience`, so that the leader can log a backup watermark, which applies to the whole
+    /// group.
     mutating func keepForMark(at now: Instant) { markUntil = now + Self.patience }
 
     mutating func didLogMark() { markUntil = .origin }

@@ -2,20 +2,20 @@ import KVBase
 import LeaderCommands
 import ValueCore
 
-/// Cuts a program's effects, and then its result, into the parts of a large commit. It gives up each effect with its
-/// part, because freeing a million of them at once would stall the event loop.
+/// Cuts a program's effects, and then its result, into the parts of a large commit. Each effect is freed when its part
+/// is taken, because freeing a million of them at once would stall the event loop.
 struct CommitParts {
     /// Applying a record takes about as long as applying this many bytes of its content.
     private static let recordCost = 512
 
     /// The number of parts that were taken.
     private(set) var count: UInt32 = 0
-    /// The number of those that hold effects.
+    /// The number of parts taken so far that hold effects rather than the result.
     private(set) var effectPartCount: UInt32 = 0
     /// The total size of the parts that were taken.
     private(set) var byteCount = 0
 
-    /// Each key occurs once, so the order does not matter.
+    /// The effects that are in no part yet. Each key occurs once, so their order does not matter.
     private var effects: [ProgramEffect]
     private var result: ArraySlice<UInt8>
     private let group: GroupID
@@ -64,7 +64,7 @@ struct CommitParts {
         return writer.take()
     }
 
-    /// Frees some effects of a commit that was given up. Returns false once none is left.
+    /// Frees up to 4,096 effects of an abandoned commit. Returns true if more remain.
     mutating func discardSome() -> Bool {
         effects.removeLast(min(effects.count, 4_096))
         return !effects.isEmpty

@@ -12,7 +12,7 @@ struct EnclosingTransaction {
         "transaction too large: with a table, its commands, replies and changed pages can have at most"
             + " \(Limits.atomicBytesMax >> 20) MiB; nothing was applied")
 
-    /// The shards that it uses besides the program's.
+    /// The shards that the transaction uses, except for the program's own shard.
     let otherShards: Set<ShardID>
     private let request: Bytes
 
@@ -22,13 +22,13 @@ struct EnclosingTransaction {
         otherShards = Set(transaction.shards.filter { $0 != transaction.program?.shard })
     }
 
-    /// Whether it cannot be logged, because another program holds one of `otherShards`.
+    /// Whether the transaction must wait before it is logged, because another program holds one of `otherShards`.
     func waits(for holds: ShardHolds) -> Bool { otherShards.contains(where: holds.contains) }
 
     var byteCount: Int { request.count }
 
-    /// Queues the transaction, or returns false if it must wait. `keyHashes` are the hashes of the storage keys that the
-    /// program has read.
+    /// Queues the transaction for the log, with its program replaced by `output`. Returns false if it must wait and be
+    /// retried. `keyHashes` are the hashes of the storage keys that the program has read.
     func log(
         _ output: ProgramRunner.Output, keyHashes: [UInt64], for waiter: Waiter,
         to writes: WritePipeline, at now: Instant
@@ -50,8 +50,8 @@ struct EnclosingTransaction {
         }
     }
 
-    /// Encodes the transaction with the program replaced by its result and effects. An unfinished one drops the
-    /// operations.
+    /// Encodes the transaction with its program replaced by the program's result and effects. If the program did not
+    /// finish, the transaction's table operations are left out. Throws `.tooLarge` above `Limits.atomicBytesMax`.
     private func replacingProgram(with output: ProgramRunner.Output) throws(DatabaseError) -> Bytes
     {
         try Self.decode(request) { (whole, transaction) throws(DatabaseError) in

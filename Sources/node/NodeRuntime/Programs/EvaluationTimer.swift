@@ -14,7 +14,7 @@ struct EvaluationTimer {
 
     init(cpuClock: @escaping @Sendable () -> Nanoseconds) { self.cpuClock = cpuClock }
 
-    /// `time` is a reading of the monotonic clock, here and in `stop`.
+    /// Starts a measurement. `time` is a reading of the monotonic clock, here and in `stop`.
     mutating func start(at time: Nanoseconds) {
         began = time
         if let reading, time - reading.time <= Self.brief { return }

@@ -20,7 +20,8 @@ struct FormerKeyFetches {
         var fetch: Fetch?
     }
 
-    /// A shard's keys are forgotten beyond this size. A program that lists more completes once enough is copied.
+    /// The limit on the memory of one shard's fetched keys, in bytes, beyond which they are dropped. A program that
+    /// lists more completes once enough of the shard is copied.
     private static let bytesMax = 256 << 20
     private static let fetchBytesMin = 64 << 10
 
@@ -33,7 +34,7 @@ struct FormerKeyFetches {
     /// When the shard's unanswered request was sent; nil if there is none.
     func asked(for owned: OwnedShard) -> Instant? { current(owned)?.fetch?.asked }
 
-    /// When the request with this token was sent; nil if it is not one of these.
+    /// Returns when the request with this token was sent; nil if no fetch in flight has the token.
     func asked(_ token: UInt64) -> Instant? {
         shard(of: token).flatMap { imports[$0]?.fetch?.asked }
     }
@@ -58,8 +59,8 @@ struct FormerKeyFetches {
         return request
     }
 
-    /// Keeps the keys of a response, which must be free of errors and match its digest. Returns the request that
-    /// continues the fetch, if any.
+    /// Stores the keys of a response, which must be free of errors and match its digest. Returns the request that
+    /// continues the fetch, with `nextToken`, or nil if the fetch is over.
     mutating func finish(with response: ShardRecords, nextToken: UInt64, now: Instant)
         -> ShardReadRequest?
     {

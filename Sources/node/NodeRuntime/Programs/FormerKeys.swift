@@ -8,9 +8,9 @@ import ValueCore
 struct KeyVersion: Sendable {
     let key: Bytes
     let sequencer: Sequencer
-    /// Nil for a tombstone.
+    /// The key as a listing shows it; nil for a record that listings skip: a tombstone or a page of a collection.
     let entry: KeyPage.Entry?
-    /// The table whose name the key is, if any.
+    /// The table whose name this key reserves; nil for an ordinary key.
     let claimant: TableID?
 
     init(_ key: Bytes, _ record: StoredRecord) {
@@ -24,14 +24,14 @@ struct KeyVersion: Sendable {
     }
 }
 
-/// The key ranges that have been fetched from a moving shard's former owner, without their values. Its copy is frozen,
-/// so they stay valid for the whole import.
+/// The key ranges that have been fetched from a moving shard's former owner, with their keys but not their values. The
+/// former owner's copy no longer changes, so they stay valid for the whole import.
 struct FormerKeys: Sendable {
     /// A range, and all keys that the former owner has in it.
     struct Span: Sendable {
         fileprivate(set) var range: KeyRange
         fileprivate(set) var versions: [KeyVersion]
-        /// The size of the records that were fetched for it.
+        /// The total size of the records that were fetched for this range, in bytes.
         fileprivate(set) var fetchedBytes: Int
     }
 
@@ -47,8 +47,8 @@ struct FormerKeys: Sendable {
         return index >= 0 && spans[index].range.contains(key) ? spans[index] : nil
     }
 
-    /// The first part of `range` that is in no span, and the fetched size of the span that ends where it starts. Nil
-    /// if all of `range` is known.
+    /// Returns the first part of `range` whose keys have not been fetched, or nil if there is none. `precedingBytes` is
+    /// the fetched size of the span that ends where the gap starts, or 0 if no span ends there.
     func firstGap(in range: KeyRange) -> (range: KeyRange, precedingBytes: Int)? {
         var (gap, precedingBytes) = (range, 0)
         while let span = span(containing: gap.start) {
@@ -65,7 +65,8 @@ struct FormerKeys: Sendable {
         return gap.isEmpty ? nil : (gap, precedingBytes)
     }
 
-    /// Adds all `records` of `range`, which must not overlap a span. Returns their size.
+    /// Stores the keys of `records`, which are all the former owner's records in `range`. The range must not overlap
+    /// one that is already stored. Returns the records' size in bytes.
     @discardableResult
     mutating func insert(_ records: [ShardRecords.Record], of range: KeyRange) -> Int {
         let versions = records.map { record in

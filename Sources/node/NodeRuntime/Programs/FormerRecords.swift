@@ -2,8 +2,9 @@ import KVBase
 import NodeCore
 import ShardCore
 
-/// Caches the records that programs read from a moving shard's former owner. Its copy is frozen, so they stay valid for
-/// the whole import. Programs overwrite whole records, so these need not be logged. Forgetting is always safe.
+/// Caches the records that programs read from a moving shard's former owner. That owner's copy no longer changes, so
+/// the records stay valid for the whole import. They need not be logged, because programs overwrite whole records.
+/// Dropping them from the cache is always safe.
 struct FormerRecords {
     private struct Key: Hashable {
         let shard: ShardID
@@ -22,7 +23,8 @@ struct FormerRecords {
         var readAhead: PageReadAhead?
 
         var byteCount: Int { FormerRecords.overheadBytes + key.routedKey.bytes.count }
-        /// For a page: its key without the number.
+        /// The key prefix shared by all pages of the collection: the page's key without its number. Valid only if the
+        /// task fetches pages.
         var collection: Key { key.with(key.routedKey.bytes.dropLast(4)) }
     }
 
@@ -34,7 +36,8 @@ struct FormerRecords {
         let asked: Instant
     }
 
-    /// A program that reads more from a moving shard waits until the copy is complete.
+    /// The most bytes that a program may read while it fetches records from a moving shard's former owner. A program
+    /// that reads more waits until the copy is complete.
     static let programBytesMax = 32 << 20
     /// The cache is cleared beyond this size. It exceeds what one program may read and read ahead, so any program
     /// completes.
@@ -52,7 +55,7 @@ struct FormerRecords {
     private var byteCount = 0
     private var queue: ArraySlice<Task> = []
     private var fetches: [UInt64: Fetch] = [:]
-    /// The number per key of the tasks that are queued or in flight.
+    /// The number of queued or in-flight tasks for each key.
     private var taskCounts: [Key: Int] = [:]
     private var taskBytes = 0
 
@@ -68,8 +71,9 @@ struct FormerRecords {
         taskCounts[Self.key(routedKey, of: owned)] != nil
     }
 
-    /// Queues what is missing, as far as there is room. The missing pages share `readAheadBytes` in each direction.
-    /// Returns the keys to wait for: the last ones, since requests are sent in order.
+    /// Queues fetches of the records in `misses` from the former owner, as far as the queue has room. Missing
+    /// collection pages share `readAheadBytes` of read-ahead in each direction. Returns the routed keys that the
+    /// program should wait for: only the last `fetchesMax`, since requests are sent in order.
     mutating func enqueue(_ misses: RecordMisses, of owned: OwnedShard, readAheadBytes: Int)
         -> [Bytes]
     {
@@ -94,7 +98,8 @@ struct FormerRecords {
         return wanted.suffix(Self.fetchesMax).map(\.key.routedKey.bytes)
     }
 
-    /// The next request to send; nil if none is queued, or too many are in flight.
+    /// Dequeues the next fetch, records it as in flight, and returns its request. Returns nil if none is queued, or too
+    /// many are in flight.
     mutating func nextRequest(for group: GroupID, now: Instant, token: () -> UInt64)
         -> ShardReadRequest?
     {
@@ -119,7 +124,7 @@ struct FormerRecords {
         return nil
     }
 
-    /// When the request with this token was sent; nil if it is not one of these.
+    /// Returns when the request with this token was sent; nil if no fetch in flight has the token.
     func asked(_ token: UInt64) -> Instant? { fetches[token]?.asked }
 
     /// Caches the records of a response, which must be free of errors and match its digest.
@@ -155,7 +160,8 @@ struct FormerRecords {
         for task in [fetch.task] + exchange(&queue, with: []) { end(task) }
     }
 
-    /// Gives up on requests without a response, and returns when the latest of them was sent.
+    /// Abandons the requests that have had no response for `ShardCopies.responseWait`, as `fail` does. Returns when the
+    /// latest of them was sent, or nil if there are none.
     mutating func expireSilent(at now: Instant) -> Instant? {
         let expired = fetches.filter { now - $0.value.asked >= ShardCopies.responseWait }
         for token in expired.keys { fail(token) }
@@ -189,13 +195,15 @@ struct FormerRecords {
         Key(shard: owned.shard.id, epoch: owned.shard.epoch, routedKey: .init(routedKey))
     }
 
-    /// The routed key that separates the pages below `number` from the others.
+    /// Returns the routed key that is above the collection's pages with numbers below `number`, and not above any other
+    /// of its pages.
     private static func bound(_ number: Int, in collection: Key) -> Bytes {
         let suffix = UInt32(exactly: number).map { withUnsafeBytes(of: $0.bigEndian) { Bytes($0) } }
         return collection.routedKey.bytes + (suffix ?? [0xFF, 0xFF, 0xFF, 0xFF, 0])
     }
 
-    /// The first page number that is not below a page's key, or below the key that directly follows it.
+    /// Returns the lowest page number whose key is at or above `bound`. `bound` must be the routed key of a page of the
+    /// collection, or the key that directly follows one.
     private static func number(atBound bound: Bytes, in collection: Key) -> Int {
         let suffix = bound.dropFirst(collection.routedKey.bytes.count)
         return suffix.prefix(4).reduce(0) { $0 << 8 | Int($1) } + (suffix.count > 4 ? 1 : 0)

@@ -1,16 +1,18 @@
 import KVBase
 
-/// The replies in pieces that routers may fetch from this node: those of its own evaluations, and *copies* of those that
-/// its replicas have applied, for a router whose leader is gone.
+/// Keeps program replies that exceed a frame, in pieces, until routers fetch them. It has the replies of programs that
+/// this node evaluated, and *copies* of replies that its replicas applied from the log, for a router whose leader is
+/// gone.
 struct HeldReplies {
     private struct Entry {
         var pieces: [Bytes]
         var usedAt: Instant
-        /// Nil for a copy.
+        /// For replies that this node evaluated: their memory reservation, and whether their program is still
+        /// committing. Nil for a copy from the log.
         var own: (claim: PieceBudget.Claim, isCommitting: () -> Bool)?
     }
 
-    /// Four times as long as a router waits by default.
+    /// How long replies are kept after their last use: four times as long as a router waits by default.
     static let lifetime = Nanoseconds.seconds(20)
 
     private let copyBytesMax: Int
@@ -19,7 +21,8 @@ struct HeldReplies {
 
     init(copyBytesMax: Int = 256 << 20) { self.copyBytesMax = copyBytesMax }
 
-    /// Keeps the replies of an evaluation on this node. They do not expire while `isCommitting`.
+    /// Stores the reply pieces of a program that this node evaluated, under the transfer ID `id`. They keep their
+    /// memory reservation `claim`, and do not expire while `isCommitting` returns true.
     mutating func hold(
         _ pieces: [Bytes], as id: UInt64, claim: PieceBudget.Claim, at now: Instant,
         isCommitting: @escaping () -> Bool
@@ -28,7 +31,8 @@ struct HeldReplies {
         entries[id] = Entry(pieces: pieces, usedAt: now, own: (claim, isCommitting))
     }
 
-    /// Adds an applied piece to its copy. The copies that were used longest ago make room.
+    /// Appends a reply piece that was applied from the log to the copy of the replies `id`, if it is the next in order.
+    /// Evicts the least recently used copies to stay within `copyBytesMax`.
     mutating func didApply(_ piece: Bytes, index: UInt32, of id: UInt64, at now: Instant) {
         if index == 0, entries[id] == nil { entries[id] = Entry(pieces: [], usedAt: now) }
         entries[id]?.usedAt = now
@@ -41,7 +45,7 @@ struct HeldReplies {
         }
     }
 
-    /// Returns the piece, or no bytes if it is not held.
+    /// Returns piece `index` of the replies `id`, or no bytes if it is not held. Restarts the replies' `lifetime`.
     mutating func piece(_ index: UInt32, of id: UInt64, at now: Instant) -> Bytes {
         entries[id]?.usedAt = now
         guard let pieces = entries[id]?.pieces, index < pieces.count else { return [] }
@@ -53,7 +57,8 @@ struct HeldReplies {
         copyBytes -= entry.pieces.reduce(0) { $0 + $1.count }
     }
 
-    /// Call every second.
+    /// Removes the replies that have been unused for `lifetime`, unless their program is still committing. Call it
+    /// every second.
     mutating func expire(at now: Instant) {
         for id in Array(entries.keys) {
             if entries[id]!.own?.isCommitting() == true { entries[id]!.usedAt = now }

@@ -12,17 +12,19 @@ final class KeyListings {
     private let writes: WritePipeline
     private let importer: ShardImporter
     private var fetches = FormerKeyFetches()
-    /// The shards that are held until the log is applied through an entry, after which they have no pending write.
+    /// The shards whose requests are delayed until their pending writes are applied, each with the log index to wait
+    /// for.
     private var draining: [ShardID: LogIndex] = [:]
-    /// The shards whose drain ended at the start of this round of evaluations.
+    /// The shards whose wait for pending writes ended at the start of this round of evaluations, so that programs can
+    /// list their keys.
     private var drained: Set<ShardID> = []
 
     init(_ raft: RaftDriver, writes: WritePipeline, importer: ShardImporter) {
         (self.raft, self.writes, self.importer) = (raft, writes, importer)
     }
 
-    /// The shard's keys in `engine`, which is the replica's own or a view of it. `unapplied` is nil for a read of
-    /// applied records alone.
+    /// Returns a `ShardKeys` that lists the shard's keys from `engine`, which is the replica's engine or a view of it.
+    /// `unapplied` holds the effects of earlier programs to include, or is nil to list only applied records.
     func keys(of owned: OwnedShard, in engine: any EngineReader, unapplied: UnappliedEffects?)
         -> ShardKeys
     {
@@ -35,7 +37,7 @@ final class KeyListings {
             former: fetches.keys(of: owned), isDropped: { isMapKnown && tables[$0] == nil })
     }
 
-    /// Ends all holds and fetches, because leadership has ended.
+    /// Releases the shards that wait for pending writes, and drops all key fetches. Call it when leadership has ended.
     func abandon() {
         for shard in draining.keys { writes.holds.end(shard) }
         (draining, drained, fetches) = ([:], [], FormerKeyFetches())
@@ -51,15 +53,17 @@ final class KeyListings {
         writes.requests.hasKeyWrites && !drained.contains(shard)
     }
 
-    /// Holds the shard's requests until the writes queued so far are applied. It does nothing while requests that
-    /// waited for an earlier hold have yet to be admitted, so that listings cannot starve them.
+    /// Delays the shard's new requests until the writes queued so far are applied, so that a program can list its keys.
+    /// Does nothing while the shard is held or requests that waited for it have yet to be admitted, so that listings
+    /// cannot starve those requests.
     func drain(_ shard: ShardID) {
         guard !writes.holds.delays(shard) else { return }
         writes.holds.begin(shard)
         draining[shard] = writes.lastQueuedEntry
     }
 
-    /// Ends the drains that are complete. The requests that have waited are admitted after this round.
+    /// Releases the shards whose pending writes have been applied since `drain`. Call it before each round of program
+    /// evaluations. The requests that were delayed are admitted after that round.
     func beginRound() {
         guard isDraining || !drained.isEmpty else { return }
         drained = Set(draining.filter { $0.value <= raft.store.state.applied.index }.keys)
@@ -70,7 +74,8 @@ final class KeyListings {
         }
     }
 
-    /// Call before a program is logged as part of a transaction, which is an ordinary write.
+    /// Stops assuming that the drained shards have no pending writes. Call it before a program is logged as part of a
+    /// transaction, which is an ordinary write.
     func willLogTransaction() { drained = [] }
 
     // MARK: Moves
@@ -89,7 +94,7 @@ final class KeyListings {
         if let request { importer.ask(request) }
     }
 
-    /// Handles a former owner's response to `fetch`. Returns false if it is not one.
+    /// Handles the former owner's response to `fetch`. Returns false if the response belongs to no key fetch in flight.
     func receive(_ response: ShardRecords) -> Bool {
         guard let asked = fetches.asked(response.token) else { return false }
         guard importer.isSound(response, asked: asked) else {
@@ -108,7 +113,7 @@ final class KeyListings {
         return true
     }
 
-    /// Call after each applied batch.
+    /// Drops the fetched keys once the replica imports no shard any more. Call it after each applied batch.
     func didApply() {
         if !fetches.isEmpty, raft.store.imports.isEmpty { fetches = FormerKeyFetches() }
     }

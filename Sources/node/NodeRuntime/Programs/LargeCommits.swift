@@ -14,7 +14,8 @@ final class LargeCommits {
     private struct Request {
         let shard: ShardID
         let waiter: Waiter
-        /// The parts that are not logged yet. It is nil from the decision on, when the commit may take effect.
+        /// The parts that are not logged yet. It becomes nil when the decision to commit is logged, after which the
+        /// commit may take effect.
         var parts: CommitParts?
     }
 
@@ -28,18 +29,18 @@ final class LargeCommits {
     private let store: ReplicaStore
     private let context: NodeContext
     private let writes: WritePipeline
-    /// By `LargeCommit.id`.
+    /// The requests whose large commits this replica began and has not yet answered, by `LargeCommit.id`.
     private var requests: [UInt64: Request] = [:]
-    /// By `LargeCommit.id`: how many of the steps after the decision are logged.
+    /// How many of each commit's steps after the decision are logged, by `LargeCommit.id`.
     private var loggedStepCounts: [UInt64: UInt32] = [:]
-    /// By `LargeCommit.id`: the entry of the last step.
+    /// The log index of each commit's last logged step, by `LargeCommit.id`.
     private var lastEntries: [UInt64: LogIndex] = [:]
     private var pace = CommitPace()
     /// The shards that a commit has locked or is about to lock, while this replica leads. Their programs and requests
     /// wait in `ShardHolds`.
     private(set) var heldShards: Set<ShardID> = []
     var commandTurns = CommandTurns()
-    /// Lets the commits take turns.
+    /// The index in `store.lockedShards` of the commit that was last offered a step, so that commits take turns.
     private var turn = 0
     private var discarded: [CommitParts] = []
     private var lastApplied = Instant.origin
@@ -51,7 +52,8 @@ final class LargeCommits {
 
     var isIdle: Bool { requests.isEmpty && store.lockedShards.isEmpty && heldShards.isEmpty }
 
-    /// Whether the effects need a large commit.
+    /// Whether the effects are so large that they must be logged in parts, and the format version allows that. On a
+    /// full disk they are still logged at once if they fit `Limits.programWriteBytesMax`.
     func isNeeded(for effects: [ProgramEffect]) -> Bool {
         guard CommitParts.exceeds(effects, context.limits.singleCommitBytesMax),
             context.formatVersion >= .largeCommits
@@ -63,7 +65,8 @@ final class LargeCommits {
 
     // MARK: Events
 
-    /// Queues the entry that locks the shard. The program must have seen the state at that place in the log.
+    /// Begins a large commit of a program's effects and result, by queuing the log entry that locks its shard. The
+    /// program must have seen the state at that position of the log.
     func begin(_ effects: [ProgramEffect], result: Bytes, of job: ProgramJob) {
         let id = context.random.next()
         requests[id] = Request(
@@ -73,7 +76,8 @@ final class LargeCommits {
         updateHolds()
     }
 
-    /// Keeps a turn for a controller's command on each held shard that it needs.
+    /// Reserves each locked shard that `isNeeded` selects for a controller's command, so that no new commit begins
+    /// there before the command is repeated (see `CommandTurns`).
     func keepTurns(where isNeeded: (Shard) -> Bool) {
         for id in heldShards {
             guard let shard = store.state.shards[id]?.shard, isNeeded(shard) else { continue }
@@ -81,7 +85,8 @@ final class LargeCommits {
         }
     }
 
-    /// Call after each applied batch, with the commits that it has ended.
+    /// Responds to the requests of the commits that an applied batch has finished or aborted, and updates which shards
+    /// are held. Call it after each applied batch.
     func didApply(ending ended: [EngineChanges.EndedCommit]) {
         for end in ended {
             (loggedStepCounts[end.id], lastEntries[end.id]) = (nil, nil)
@@ -116,7 +121,8 @@ final class LargeCommits {
         pollSoon()
     }
 
-    /// Begins and ends the holds, and lets a leader continue at the end of the turn.
+    /// Updates `heldShards` and their `ShardHolds`, so that a leader delays the requests for exactly the shards that
+    /// commits lock. Also schedules a leader to continue at the end of the turn.
     private func updateHolds() {
         let leads = raft.isLeader && !raft.isFailed
         let wanted = leads ? Set(store.lockedShards + requests.values.map(\.shard)) : []
@@ -148,7 +154,8 @@ final class LargeCommits {
         }
     }
 
-    /// Returns false if the shard's commit has to wait for its logged steps.
+    /// Takes the next step of the large commit that locks `owned`, usually by logging it. Returns false if the commit
+    /// must wait, for its logged steps to be applied or for the disk.
     private func logNextStep(in owned: OwnedShard) -> Bool {
         let commit = owned.commit!
         let action: CommitStep.Action
@@ -168,7 +175,8 @@ final class LargeCommits {
         return true
     }
 
-    /// Logs the next part of a program that was evaluated here, or the decision once all parts are stored.
+    /// Logs the next part of a program that was evaluated here, or the decision to commit once all parts are stored.
+    /// Refuses the request if the disk lacks space. Returns false if the commit must wait.
     private func stageNextPart(of commit: LargeCommit, in owned: OwnedShard) -> Bool {
         let (id, shard) = (commit.id, owned.shard)
         // Until a part's space is reclaimed, its records take as much again.

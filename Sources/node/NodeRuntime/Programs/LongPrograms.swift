@@ -12,10 +12,11 @@ final class LongPrograms {
     /// One evaluation of a job, from its request for a worker until its output is logged or discarded.
     final class Run {
         fileprivate let ticket: ProgramWorkers.Ticket
-        /// The last entry before its hold; nil while it does not hold the shard.
+        /// The index of the last log entry queued before this run began to hold its shard; nil while it does not hold
+        /// the shard.
         fileprivate var heldAfter: LogIndex?
 
-        /// Whether the outcome has been charged.
+        /// Whether the evaluation's CPU time and outcome have been accounted for, which must happen only once.
         var isCounted = false
 
         fileprivate init(_ ticket: ProgramWorkers.Ticket) { self.ticket = ticket }
@@ -26,17 +27,20 @@ final class LongPrograms {
 
         func kill() { ticket.kill() }
 
-        /// Leaves the effects to the large commit that has them, which would otherwise copy them at its first change.
+        /// Drops this run's reference to the program's effects, once a large commit has them. Otherwise the commit
+        /// would copy them all when it first changes them.
         func dropEffects() { ticket.dropEffects() }
     }
 
-    /// A program whose effects are on their way through the log. It keeps its claim to memory until its shard is free.
+    /// A long program whose effects are logged but not yet applied. It keeps its worker ticket, and so its memory
+    /// reservation, until its shard is no longer held.
     private struct Commit {
         let ticket: ProgramWorkers.Ticket
         let job: UInt64
         let shard: ShardID
         let waiter: Waiter
-        /// The entry after which its hold ends; nil once it has. A large commit then still has a hold of its own.
+        /// The log index that must be applied before the program releases its shard; nil once it has released it. A
+        /// large commit may still hold the shard after that.
         var heldThrough: LogIndex?
     }
 
@@ -53,7 +57,8 @@ final class LongPrograms {
 
     func isCommitting(_ job: UInt64) -> Bool { committing.contains { $0.job == job } }
 
-    /// Queues the job for a worker unless it is queued, and returns whether it has one.
+    /// Requests a worker thread for the job, unless it has already done so. Returns whether the worker has been
+    /// granted.
     func hasWorker(for job: inout ProgramJob) -> Bool {
         if job.run == nil {
             let ticket = workers.request(for: job.flow, isLarge: job.size == .large) {
@@ -64,8 +69,9 @@ final class LongPrograms {
         return job.run!.ticket.isGranted
     }
 
-    /// Holds the shard of a job that has a worker, and returns whether all earlier writes are applied. Requests that
-    /// have waited for an earlier hold go first. Precondition: no effects are staged.
+    /// Begins to hold the shard of a job that has a worker, unless requests that waited for an earlier hold must go
+    /// first. Returns true once the job holds the shard and all writes before the hold are applied. Precondition: no
+    /// effects are staged.
     func hasQuietShard(for job: ProgramJob) -> Bool {
         let run = job.run!
         if run.heldAfter == nil, !writes.holds.delays(job.shard) {
@@ -82,7 +88,8 @@ final class LongPrograms {
         if job.isKilled { job.run!.kill() }
     }
 
-    /// Runs `body`, which logs the job's output, as if the job did not hold its shard.
+    /// Runs `body`, which logs the job's output, with the job's hold on its shard lifted meanwhile. Returns the result
+    /// of `body`.
     func withoutHold(of job: ProgramJob, _ body: () throws(DatabaseError) -> Bool)
         throws(DatabaseError) -> Bool
     {
@@ -91,10 +98,12 @@ final class LongPrograms {
         return try body()
     }
 
-    /// Ends the job's run, if it has one: cancels the evaluation, and gives up the worker and the hold.
+    /// Ends the job's evaluation on a worker, if it has one: cancels it, and releases the worker and the hold on the
+    /// shard.
     ///
-    /// After an evaluation, the hold lasts until the queued entries are applied. Reads do not wait for the effects of
-    /// programs, and could find a record expired that these renew. Precondition: the job's effects are not only staged.
+    /// If the evaluation has finished, the shard stays held until the queued entries are applied. Otherwise a read,
+    /// which does not wait for the effects of programs, could find a record expired that those effects renew.
+    /// Precondition: any staged effects of the job have been queued for the log.
     func endRun(of job: inout ProgramJob) {
         guard let run = job.run.take() else { return }
         guard run.holdsShard, run.outcome != nil else {
@@ -135,7 +144,8 @@ final class LongPrograms {
 }
 
 extension ShardCommand {
-    /// Whether it may change the records or the bounds of the shard, so that an evaluation on an earlier view is void.
+    /// Whether the command may change the records or bounds of shard `id`, which invalidates a program's evaluation on
+    /// an earlier view.
     func disturbs(_ id: ShardID) -> Bool {
         switch self {
         case .advance, .finish, .verify, .inspect: false

@@ -9,7 +9,8 @@ import Threads
 
 final class LuaEngine: ScriptEngine {
     private let interpreter = LuaInterpreter { SHA1.digest($0) }
-    /// The interpreter's timer measures real CPU time, which must not decide anything in a simulation.
+    /// Extra CPU time added to the interpreter's timer in a simulation, where real CPU time must not decide anything.
+    /// It is zero otherwise.
     private let timerSlack = Host.virtual == nil ? Nanoseconds.zero : .seconds(10)
 
     /// Ends the running script, and all later ones. Any thread may call it.

@@ -2,10 +2,11 @@
 struct PageReadAhead {
     enum Direction { case forward, backward }
 
-    /// Above every page number.
+    /// An exclusive upper bound on page numbers.
     static let numberEnd = 1 << 32
     private static let requestBytesMax = 256 << 10
-    /// What a request costs at least, which bounds the requests for unused numbers.
+    /// The least that a request is charged against the read-ahead budget, in bytes. This bounds the requests for page
+    /// numbers that do not exist.
     private static let requestBytesMin = 16 << 10
     private static let typicalPageBytes = 1 << 10
 
@@ -14,7 +15,8 @@ struct PageReadAhead {
     private var budget: Int
     /// How many page numbers a backward request covers. It is a guess at what fits, since engines only scan forwards.
     private var span = requestBytesMin / typicalPageBytes
-    /// The first backward request is small, because the size of the pages is unknown.
+    /// Whether the next request is the first backward one, which is kept small because the size of the pages is
+    /// unknown.
     private var isProbing: Bool
 
     init(from origin: Int, _ direction: Direction, bytes: Int) {
@@ -27,7 +29,8 @@ struct PageReadAhead {
 
     var requestBytes: Int { min(budget, isProbing ? Self.requestBytesMin : Self.requestBytesMax) }
 
-    /// The page numbers of the next request; nil at the end.
+    /// Returns the page numbers to request next, skipping those already `fetched`. Returns nil once the budget is used
+    /// up or no pages remain in this direction.
     func next(skipping fetched: RangeSet<Int>) -> Range<Int>? {
         guard budget > 0 else { return nil }
         let ranges = fetched.ranges

@@ -1,9 +1,11 @@
 import KVBase
 import SecurityCore
 
-/// Bounds the memory of the programs and replies that a node's leaders keep in pieces, with a share for each user.
+/// Bounds the memory that a node's leaders use for programs and replies that exceed a frame and are transferred in
+/// pieces. Each user gets a fair share.
 final class PieceBudget {
-    /// Holds a part of the budget for as long as it exists. Only the event loop may release it.
+    /// A reservation of bytes in the `PieceBudget`, which ends when this object is deallocated. Only the event loop may
+    /// release the object.
     final class Claim {
         private let budget: PieceBudget
         private let user: UInt64

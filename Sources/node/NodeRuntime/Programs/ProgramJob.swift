@@ -6,11 +6,11 @@ import ShardCore
 /// A program that a leader has admitted, with what its attempts so far have learned.
 struct ProgramJob {
     enum Size {
-        /// It has not yet outlasted a slice of the loop.
+        /// The program runs on the event loop, because it has not exceeded `NodeLimits.programSlice`.
         case short
-        /// It needs a worker.
+        /// The program needs a worker thread.
         case long
-        /// It needs a worker, and one of the node's few claims to much memory.
+        /// The program needs a worker thread, and one of the node's few permits to use the full memory limit.
         case large
     }
 
@@ -26,16 +26,19 @@ struct ProgramJob {
     let admitted: Instant
     var deadline: Instant
     var size = Size.short
-    /// Set if its commands come in pieces.
+    /// The fetch of the program's commands from its router, if they exceed a frame and come in pieces; otherwise nil.
     var incoming: IncomingProgram?
-    /// Whether SCRIPT KILL has found it, which also ends the scripts of its later evaluations.
+    /// Whether SCRIPT KILL has selected the program. Its scripts then also fail in any later evaluation.
     var isKilled = false
     var run: LongPrograms.Run?
-    /// Whether it is long or has waited for a hold. Its router is then told to go on waiting.
+    /// Whether the program needs a worker, or has waited for a shard that another program holds. Its router then gets
+    /// keep-alives.
     var isDelayed = false
-    /// Whether it is a query whose result depends on a time that the log has yet to reach.
+    /// Whether the program is a query that must go through the log, because its result depends on a time that the log
+    /// has yet to reach.
     var needsLog = false
-    /// Whether it reads too much to fetch from the shard's former owner.
+    /// Whether the program reads too much to fetch from the moving shard's former owner, and so waits until the shard's
+    /// copy is complete.
     var waitsForCopy = false
     var reservation = KeyReservations.Request()
     /// The hashes of the keys with pending writes that blocked the last attempt.
@@ -49,13 +52,14 @@ struct ProgramJob {
     /// The CPU time of all attempts.
     var cpuTime = Nanoseconds.zero
 
-    /// A random number that identifies it among the programs of all nodes.
+    /// A random number that identifies the program among those of all nodes.
     var id: UInt64 { seed }
 
-    /// Its size without the pieces, which `PieceBudget` counts.
+    /// The job's memory in bytes, without the commands that arrive in pieces, which `PieceBudget` counts.
     var byteCount: Int { program.inlineByteCount + (transaction?.byteCount ?? 0) + 256 }
 
-    /// Whether SCRIPT KILL ends it: it is long, has a script and is not yet evaluated. `user` is nil for all users.
+    /// Whether a SCRIPT KILL for `user` ends the program: it needs a worker, has a script, is not yet evaluated, and
+    /// belongs to that user. A nil `user` matches all users.
     func isKillable(for user: String?) -> Bool {
         size != .short && !program.scripts.isEmpty && run?.outcome == nil
             && (user == nil || user == program.user)

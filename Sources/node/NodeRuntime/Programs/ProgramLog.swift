@@ -41,7 +41,7 @@ final class ProgramLog {
                     unstaged: writes.requests.unloggedBytes, at: raft.context.now)
     }
 
-    /// Whether what is staged fills a log entry.
+    /// Whether the staged effects and results are enough to fill a log entry.
     var hasFullEntry: Bool {
         unapplied.stagedBytes + resultBytes >= RequestQueue.entryBytes
             || results.count >= RequestQueue.entryOperationsMax
@@ -56,7 +56,7 @@ final class ProgramLog {
         try splitCheck.check(shard, of: raft, unapplied: knowsUnapplied ? unapplied : nil)
     }
 
-    /// Call after each applied batch.
+    /// Forgets the effects that the replica has now applied. Call it after each applied batch.
     func didApply() { unapplied.didApply(through: raft.store.state.applied.index) }
 
     /// Refuses the programs that are staged but not logged, and forgets all unapplied effects.
@@ -68,8 +68,9 @@ final class ProgramLog {
         commits.abandon()
     }
 
-    /// Stages the effects and the result for the log. Even a result without effects may depend on unapplied ones, or
-    /// the time. Effects that are too large for one entry begin a large commit, which holds the shard until it ends.
+    /// Stages a program's effects and result for the next log entry. Even a result without effects is logged, since it
+    /// may depend on unapplied effects or on the time. Effects that are too large for one entry begin a large commit,
+    /// which holds the shard until it ends.
     func stage(_ output: ProgramRunner.Output, of job: ProgramJob, in owned: OwnedShard)
         throws(DatabaseError)
     {
@@ -77,7 +78,7 @@ final class ProgramLog {
             throw DatabaseError(.invalidRequest, "protocol error: a query must not write")
         }
         let result = job.summary?.result ?? output.result.encode()
-        // No replica could apply it.
+        // No replica could apply a larger result.
         guard result.count <= Limits.programBytesMax + (512 << 10) else {
             throw DatabaseError(.tooLarge, "the replies are too large; nothing was applied")
         }

@@ -15,8 +15,9 @@ struct ProgramMeter {
         (self.raft, self.writes, self.intake) = (raft, writes, intake)
     }
 
-    /// Charges quotas for the CPU time of one evaluation, whatever its outcome. Do not call it for one that lacked
-    /// records of a moving shard, which is not the client's doing.
+    /// Charges quotas for the CPU time of one evaluation, whatever its outcome. Short programs and the waits of blocked
+    /// commands are exempt. Do not call it for an evaluation that lacked records of a moving shard, which is not the
+    /// client's doing.
     func charge(
         _ time: Nanoseconds, of output: ProgramRunner.Output?, _ job: ProgramJob,
         in owned: OwnedShard
@@ -29,7 +30,8 @@ struct ProgramMeter {
         intake.costs.surcharge(requests: requests, to: owned.shard.table, for: job.waiter)
     }
 
-    /// Counts a program once, when it has its final output.
+    /// Adds a program's commands, replies and written bytes to the load statistics and quotas. Call it once per
+    /// program, with its final output.
     func count(_ output: ProgramRunner.Output, of job: ProgramJob, in owned: OwnedShard) {
         countCommands(output, of: job, in: owned)
         let sent = job.summary?.replyBytes ?? output.result.replies.reduce(0) { $0 + $1.count }

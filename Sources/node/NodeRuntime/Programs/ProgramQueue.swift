@@ -11,8 +11,8 @@ import WireProtocol
 
 /// Evaluates a leader's programs at the end of a turn, and logs their effects. A program must see the state at its
 /// place in the log. The effects of earlier programs are known (`ProgramLog`), but the results of ordinary writes and
-/// shard commands are not, so it waits until those are applied. One that outlasts its slice of the loop is evaluated
-/// again on a worker (`LongPrograms`).
+/// shard commands are not, so a program waits until those are applied. A program that exceeds its budget on the event
+/// loop is evaluated again on a worker thread (`LongPrograms`).
 ///
 /// A client has at most one request with a program for each key, so programs may be evaluated in any order.
 final class ProgramQueue {
@@ -38,7 +38,8 @@ final class ProgramQueue {
     @exclusivity(unchecked) private var timer: EvaluationTimer
     private var jobs: [ProgramJob] = []
     private var jobBytes = 0
-    /// The shards with short programs that have waited for a hold. These run before the next hold begins.
+    /// The shards with short programs that were delayed because another program held the shard. Those programs run
+    /// before a long program may hold the shard again.
     private var behindHolds: Set<ShardID> = []
     private var isPolling = false
     private var nextKeepAlive = Instant.origin
@@ -104,7 +105,8 @@ final class ProgramQueue {
         raft.markDirty()
     }
 
-    /// Whether a full queue still takes the job, because others have filled it: other users, or its user on other shards.
+    /// Whether the job is within the fair share of its user or of its shard. If so, it is admitted even when the queue
+    /// is full.
     private func isWithinShare(_ job: ProgramJob) -> Bool {
         var (users, shards) = (FairShares<UInt64>(), FairShares<ShardID>())
         for other in jobs {
@@ -115,7 +117,8 @@ final class ProgramQueue {
             || shards.admits(job.byteCount, for: job.shard, limit: Self.bytesMax)
     }
 
-    /// Adds a piece to the commands of the program that asked for it, unless that has ended.
+    /// Adds a piece of commands from a router to the program that requested it. Ignores the piece if that program has
+    /// ended.
     func receive(_ piece: Piece, from session: RouterSession) {
         guard
             let index = jobs.firstIndex(where: {
@@ -147,7 +150,8 @@ final class ProgramQueue {
         return !found.isEmpty
     }
 
-    /// Cancels the evaluations under a hold that an applied command has made void.
+    /// Reacts to an applied log command: ends the shard reservations made for it, and cancels the worker evaluations
+    /// that hold a shard which it may have changed. Those programs are evaluated again.
     func didApply(_ command: LogCommand) {
         log.commits.commandTurns.didApply(command)
         guard case .shard(let command) = command else { return }
@@ -158,7 +162,9 @@ final class ProgramQueue {
         }
     }
 
-    /// Call after each applied batch. With `changedState`, shards may have left, so blocked clients are told to retry.
+    /// Wakes the blocked commands and waiting programs that an applied batch affects, and drops the state that it has
+    /// made obsolete. Call it after each applied batch. With `changedState`, shards may have left, so all blocked
+    /// clients are told to retry.
     func didApply(changedState: Bool) {
         waits.didApply(changedState: changedState)
         log.didApply()
@@ -170,7 +176,8 @@ final class ProgramQueue {
         if !writes.holds.isEmpty { pollSoon() }
     }
 
-    /// Handles a former owner's response to a program's fetch. Returns false if it is not one.
+    /// Handles a former owner's response to a program's fetch of records or keys. Returns false if the response belongs
+    /// to no such fetch.
     func receive(_ response: ShardRecords) -> Bool {
         guard let asked = former.asked(response.token) else { return listings.receive(response) }
         guard importer.isSound(response, asked: asked) else {
@@ -315,13 +322,15 @@ final class ProgramQueue {
         log.commits.commandTurns.isKept(on: job.shard, at: context.now)
     }
 
-    /// Lets a job that cannot start give back its worker. Returns false, for `attempt`.
+    /// Releases the worker of a job that cannot start yet, if it was granted one. Always returns false, which is how
+    /// `attempt` reports that a job must wait.
     private func wait(_ job: inout ProgramJob) -> Bool {
         if job.run != nil, long.hasWorker(for: &job) { long.endRun(of: &job) }
         return false
     }
 
-    /// Gives more time to a job that is long, or waits for one that is.
+    /// Marks the job as delayed, drops its key reservations, and extends its deadline up to a limit. Used for a job
+    /// that needs a worker, or waits for a shard that another program holds.
     private func extendDeadline(of job: inout ProgramJob) {
         job.isDelayed = true
         // Reservations are shared with other shards, whose writes must go on.
@@ -406,7 +415,8 @@ final class ProgramQueue {
         return false
     }
 
-    /// Keeps the replies until the router has fetched them. Throws if they do not fit, before anything is logged.
+    /// Stores the job's reply pieces in `HeldReplies` until the router has fetched them. Throws `.overloaded` if they
+    /// do not fit the `PieceBudget`, so call it before anything is logged.
     private func holdReplies(_ pieces: [Bytes], of job: ProgramJob) throws(DatabaseError) {
         let id = job.id
         context.heldReplies.remove(id)
@@ -417,7 +427,8 @@ final class ProgramQueue {
         }
     }
 
-    /// Charges an evaluation, and records what the job needs before its next one.
+    /// Charges an evaluation's CPU time, and prepares the job's next attempt: fetches the records and keys that it
+    /// lacked, notes the pending writes to wait for, and moves it to a larger `Size` if it ran out of time or memory.
     private func learn(
         from attempt: ProgramAttempt, cpuTime time: Nanoseconds, of job: inout ProgramJob,
         in owned: OwnedShard
@@ -446,7 +457,8 @@ final class ProgramQueue {
         raft.markDirty()
     }
 
-    /// Responds to a query, unless its result must be logged. Returns whether it did.
+    /// Responds to a query without logging it, and returns true. Returns false, and does nothing, if the output has
+    /// effects or depends on an expiry that is not logged yet.
     private func respondUnlogged(
         _ output: ProgramRunner.Output, to job: ProgramJob, in owned: OwnedShard
     ) -> Bool {
@@ -456,7 +468,8 @@ final class ProgramQueue {
         return true
     }
 
-    /// Logs the output of an evaluation at the end of the log. Returns false if the job must wait.
+    /// Stages or logs the output of an evaluation, or for a `wait` job passes it to `ProgramWaits`. Returns false if
+    /// the job must be retried, as when the attempt has no output.
     private func commit(_ attempt: ProgramAttempt, of job: ProgramJob, in owned: OwnedShard)
         throws(DatabaseError) -> Bool
     {

@@ -4,7 +4,7 @@ import LeaderCommands
 /// What the event loop needs to know about a large output. The worker prepares it, so that the loop does no work for
 /// each command or record.
 struct ProgramSummary: Sendable {
-    /// One key that stands for consecutive commands.
+    /// One sampled key, which represents a run of `commandCount` consecutive commands in the load statistics.
     struct KeySample: Sendable {
         let key: Bytes
         let commandCount: Int
@@ -13,7 +13,8 @@ struct ProgramSummary: Sendable {
 
     /// An output is large if it has more commands, effects or messages than this.
     static let threshold = 1_024
-    /// The most key samples, and the most scripts that have a line of their own.
+    /// The limit on the number of key samples. Once `lines` has this many entries, further scripts also share one
+    /// entry.
     static let detailsMax = 256
 
     /// The encoded result.
@@ -21,16 +22,17 @@ struct ProgramSummary: Sendable {
     /// The replies, if they exceed a frame and are not in `result`.
     let replyPieces: [Bytes]?
     let replyBytes: Int
-    /// What the effects count as for quotas.
+    /// The written bytes to charge against quotas, beyond those that the router has counted (`ProgramCharges.bytes`).
     let writtenBytes: Int
     /// The duration of all commands.
     let duration: Nanoseconds
     private(set) var keys: [KeySample] = []
-    /// The calls of each command, with their duration in place of the CPU time.
+    /// The call statistics for each command name. Their CPU time field holds the elapsed time instead.
     private(set) var lines: [CommandCosts.Line] = []
 
-    /// Returns nil unless the output is large. `sentBytes` is the size of the program. `replyID` names the pieces of
-    /// its replies, if it may have such.
+    /// Summarizes `output`, or returns nil unless it exceeds `threshold` or its replies are cut into pieces.
+    /// `sentBytes` is the size of the program. `replyID` is the transfer ID for replies that exceed a frame, or nil if
+    /// they must not be cut into pieces.
     init?(_ output: ProgramRunner.Output, sentBytes: Int, replyID: UInt64? = nil) {
         let runs = output.runs
         let divided = replyID.flatMap { ReplyTransfer.divide(output.result, as: $0) }

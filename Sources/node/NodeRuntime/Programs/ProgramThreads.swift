@@ -5,11 +5,12 @@ import LeaderCommands
 import Synchronization
 import Threads
 
-/// The clock of a simulation stands still during an evaluation, so there each look at the clock counts as this long.
+/// The time that each reading of the clock adds in a simulation, whose clock stands still during an evaluation.
 private let simulatedStep = Nanoseconds.microseconds(10)
 
-/// Measures elapsed time, because a wait for the disk or for a processor holds up the loop as much as work does. That
-/// decides only where a program runs, never whether it succeeds.
+/// The `ProgramThread` of programs that run on the event loop. It measures elapsed time, not CPU time, because a wait
+/// for the disk or for a processor holds up the loop as much as work does. The measurement decides only where a program
+/// runs, never whether it succeeds.
 final class LoopThread: ProgramThread {
     private let isSimulated = Host.virtual != nil
     private var simulatedTime = Nanoseconds.zero
@@ -47,7 +48,8 @@ final class WorkerEvaluation: ProgramThread, @unchecked Sendable {
     private var cpuTime = Nanoseconds.zero
     private var nextReading = Instant.origin
 
-    /// `makeView` must return a view that refers to nothing which the loop changes.
+    /// Prepares the evaluation of `program`. `enlarge` asks for the full memory limit, and returns whether it is
+    /// granted. `makeView` must return a view that refers to nothing which the event loop changes.
     init(
         _ program: Program, threadClock: @escaping @Sendable () -> Nanoseconds,
         enlarge: @escaping @Sendable () -> Bool,

@@ -21,10 +21,11 @@ final class ProgramWaits {
 
     private static let bytesMax = 64 << 20
     private static let heldMax = Nanoseconds.seconds(1)
-    /// Set in the numbers of held waits, which the leader chooses.
+    /// The bit that marks the number of a wait as chosen by the leader. Such a wait is *held*: its response is delayed.
+    /// Routers choose the numbers of registered waits.
     private static let heldFlag: UInt64 = 1 << 63
-    /// How long a cancellation is remembered at least, since it can overtake the request that it cancels. A request
-    /// may be queued for longer, but then `endIfCancelled` sees it many times a second.
+    /// The least time for which a cancellation is remembered, since it can overtake the request that it cancels. A
+    /// request may be queued for longer, but `endIfCancelled` checks queued requests many times a second.
     private static let cancellationLifetime = Nanoseconds.seconds(10)
 
     private static let tooMany = DatabaseError(
@@ -41,7 +42,8 @@ final class ProgramWaits {
     private var isWatchingTurns = false
     /// The keys for which `checkTypeLater` has a timer pending.
     private var retypedKeys: Set<HashedBytes> = []
-    /// While it is not empty, a timer is pending that checks it.
+    /// The awaited keys that will expire, with their expiry times. While there are any, a timer is pending that checks
+    /// them.
     private var expiries = AwaitedExpiries()
 
     init(_ raft: RaftDriver, intake: RequestIntake) {
@@ -53,6 +55,7 @@ final class ProgramWaits {
     // MARK: Waiting
 
     /// Handles a trial run of a blocking command. If it found nothing, the command waits for a write to its keys.
+    /// Otherwise its router gets a response at once.
     func block(_ job: ProgramJob, _ output: ProgramRunner.Output, in owned: OwnedShard) {
         let (program, waiter) = (job.program, job.waiter)
         guard let wait = output.wait, let blocking = program.blocking,
@@ -90,7 +93,7 @@ final class ProgramWaits {
         expiries.add(keys, at: wait.expiry)
     }
 
-    /// Responds to a `wait` that its router has cancelled, and returns whether the job is one.
+    /// Responds to a `wait` job and returns true if its router has cancelled it. Otherwise returns false.
     func endIfCancelled(_ job: ProgramJob) -> Bool {
         guard let number = job.program.registration else { return false }
         let id = ID(router: job.waiter.generation, number: number & ~Self.heldFlag)
@@ -130,14 +133,15 @@ final class ProgramWaits {
 
     // MARK: Waking
 
-    /// Wakes the commands that wait for the storage key of an effect that will be logged. Unless `isFinal`, the effect
-    /// may still be aborted when it is applied.
+    /// Wakes the commands that are blocked on the storage key `key`, which a program's effect is about to change.
+    /// `isFinal` is false if the effect may still be aborted when it is applied.
     func wake(for effect: ProgramEffect, at key: UnsafeRawBufferPointer, isFinal: Bool) {
         guard raft.store.awaitedKeys.contains(stableHash(key)) else { return }
         didWrite(HashedBytes(Bytes(key)), leaving: effect.value?.kind, isFinal: isFinal)
     }
 
-    /// Call after each applied batch. With `changedState`, shards may have left or been flushed, so all waits lapse.
+    /// Wakes the commands that are blocked on keys which an applied batch has written. Call it after each batch. With
+    /// `changedState`, shards may have left or been flushed, so all waits end and their routers retry.
     func didApply(changedState: Bool) {
         for (key, kind) in raft.store.awaitedKeys.takeWrites() {
             didWrite(key, leaving: kind, isFinal: false)
@@ -151,8 +155,9 @@ final class ProgramWaits {
         checkTypeLater(of: key)
     }
 
-    /// Has the registered pops on a key of another type renewed after a second, as held ones are. They then fail,
-    /// unless the key is gone again.
+    /// After a second, tells the routers of the registered pops that are blocked on `key` to retry them. Called when
+    /// the key gets a value of a type that cannot be popped, so the retries fail unless the key is gone again. Held
+    /// waits need no notice, since they end within a second anyway.
     private func checkTypeLater(of key: HashedBytes) {
         guard retypedKeys.insert(key).inserted else { return }
         context.loop.schedule(after: Self.heldMax) { [weak self] in
@@ -216,19 +221,21 @@ final class ProgramWaits {
 
     // MARK: Telling routers
 
-    /// Sends a notice in order with the responses, so that it cannot overtake that of the registration.
+    /// Sends a notice about a registered wait to its router. It is sent in order with the responses, so that it cannot
+    /// overtake the response to the registration.
     private func notify(_ id: ID, _ cause: WaitNotice.Cause) {
         intake.sessions.session(of: entries[id]!.waiter)?.respond(as: .waitNotices) {
             WaitNotice(number: id.number, cause: cause).encode(into: &$0)
         }
     }
 
-    /// Answers a held wait, unless that has been done.
+    /// Sends the delayed response of an unregistered (held) wait, unless it was already sent.
     private func release(_ id: ID, _ ending: ProgramResult.Ending) {
         if let waiter = takeHeldWaiter(of: id) { respond(to: waiter, ending) }
     }
 
-    /// Resets the waiter's arrival time, so that the time spent blocked does not count as latency.
+    /// Marks a held wait as answered and returns its waiter, or nil if it is unknown or already answered. The waiter's
+    /// arrival time is reset, so that the time spent blocked does not count as latency.
     private func takeHeldWaiter(of id: ID) -> Waiter? {
         guard let entry = entries[id], !entry.isAnswered else { return nil }
         entries[id]!.isAnswered = true

@@ -4,16 +4,17 @@ import Metrics
 import Synchronization
 import Threads
 
-/// What the leaders of a node share for their programs: the loop's interpreter and time, the limits, and the worker
-/// threads for programs that outlast their slice of the loop.
+/// Holds the resources that all leaders of a node share to evaluate programs: the event loop's Lua interpreter and time
+/// shares, the program limits, and the worker threads for programs that exceed their budget on the loop.
 final class ProgramWorkers {
-    /// A claim to a worker thread and its memory. It lasts until `release`.
+    /// A program's request for a worker thread and its memory, and once granted their reservation. It lasts until
+    /// `release`.
     final class Ticket {
         fileprivate let request: WorkerSchedule.Request
         fileprivate let notify: () -> Void
         fileprivate var evaluation: WorkerEvaluation?
         fileprivate var isReleased = false
-        /// How long it has occupied a thread.
+        /// How long the ticket's evaluation occupied a thread; zero until it has ended.
         fileprivate var time = Nanoseconds.zero
         fileprivate(set) var isGranted = false
         fileprivate(set) var outcome: WorkerEvaluation.Outcome?
@@ -40,9 +41,10 @@ final class ProgramWorkers {
         init(_ value: Value) { self.value = Mutex(value) }
     }
 
-    /// The memory of a program that is not large.
+    /// The memory allowed to a program on a worker thread unless it is admitted as large, in bytes.
     private static let smallBytes = 32 << 20
-    /// Routers of older format versions give up on a request after their usual deadline.
+    /// The cap on program limits below `FormatVersion.longPrograms`, where routers give up on a request after their
+    /// usual deadline.
     private static let legacyLimits = ProgramLimits(cpuTime: .seconds(1), memoryBytes: 256 << 20)
 
     /// The interpreter of the event loop, which is created for the first program.
@@ -74,7 +76,8 @@ final class ProgramWorkers {
             ? configured : configured.capped(at: Self.legacyLimits)
     }
 
-    /// Adopts the cluster's settings, or the defaults for nil, unless a controller of a later term was already heard.
+    /// Adopts the cluster's program limits, or the defaults if `limits` is nil. Ignores them if a controller with a
+    /// term above `term` was already heard.
     func configure(_ limits: ProgramLimits?, term: Term) {
         guard term >= controllerTerm else { return }
         (configured, controllerTerm) = (limits ?? .standard, term)
@@ -86,7 +89,8 @@ final class ProgramWorkers {
 
     // MARK: Tickets
 
-    /// Queues for a worker. `notify` is called when the ticket is granted, and when it has an outcome.
+    /// Queues a request for a worker thread, and returns its ticket. `notify` is called when the ticket is granted, and
+    /// again when it has an outcome.
     func request(for flow: ProgramFlow, isLarge: Bool, notify: @escaping () -> Void) -> Ticket {
         lastID += 1
         let request = WorkerSchedule.Request(id: lastID, flow: flow, isLarge: isLarge)
@@ -97,7 +101,8 @@ final class ProgramWorkers {
         return ticket
     }
 
-    /// Evaluates a program with a granted ticket. Throws if there is no view or no thread for it.
+    /// Starts to evaluate `program` on a worker thread, for a granted ticket. Throws if the engine view or the thread
+    /// cannot be created.
     func start(
         _ ticket: Ticket, _ program: Program,
         makeView: (ProgramBudget) throws(DatabaseError) -> ShardView
@@ -131,7 +136,8 @@ final class ProgramWorkers {
         }
     }
 
-    /// Ends a ticket. If its program is running, that is cancelled, and its thread becomes free a little later.
+    /// Gives up a ticket's worker or its place in the queue. A running evaluation is cancelled, and its thread becomes
+    /// free a little later.
     func release(_ ticket: Ticket) {
         ticket.isReleased = true
         if let evaluation = ticket.evaluation { return evaluation.cancel() }

@@ -6,7 +6,7 @@ struct RecordMisses {
     /// The most bytes of the keys that one evaluation asks for.
     private static let keyBytesMax = 1 << 20
     private static let keyOverheadBytes = 48
-    /// What a lookup costs beside the record's bytes.
+    /// The bytes added to `readBytes` for each lookup, besides the size of the record.
     private static let lookupBytes = 1_024
 
     /// Routed keys that the shard's former owner must be asked about.
@@ -39,12 +39,13 @@ struct RecordMisses {
 struct PageReadAheadBudget {
     private static let bytesRange = (64 << 10)...(8 << 20)
 
-    /// The read-ahead bytes left. They suffice for the largest range; for scattered reads, more would only fill the
-    /// cache.
+    /// The read-ahead bytes that the program has left. The initial amount covers the largest range that it may read;
+    /// for scattered reads, more would only fill the cache.
     private var remaining = FormerRecords.programBytesMax
     private var lastReadBytes = 0
 
-    /// The bytes to read ahead in each direction.
+    /// Returns the bytes to read ahead in each direction after an evaluation with these misses, and deducts them from
+    /// the budget.
     mutating func take(after misses: RecordMisses) -> Int {
         // An evaluation that gets much less far than the last one has lost its records from the cache.
         if misses.readBytes < lastReadBytes / 2 { remaining = FormerRecords.programBytesMax }

@@ -13,20 +13,22 @@ struct ShardHolds {
 
     private struct Hold {
         var holders = 0
-        /// The requests that have waited for the shard's former owner, and so arrived before `others` on their keys.
+        /// The requests that have already waited for a record from the shard's former owner. They arrived before any of
+        /// `others` on the same keys, so they are admitted first.
         var imported: [Request] = []
         var others: [Request] = []
         var byteCounts = FairShares<UserTag>()
     }
 
-    /// The most bytes that wait for one shard, which users share. A router leaves four times as much unanswered at a
-    /// node, so it can still reach other shards.
+    /// The most bytes of requests that may wait for one shard, shared fairly among users. A router leaves up to four
+    /// times as much unanswered at a node, so it can still reach other shards.
     static let waitingBytesMax = 16 << 20
     private static let overheadBytes = 64
 
-    /// A shard stays here after its last holder until its requests are taken, so that no later request overtakes them.
+    /// The hold count and waiting requests of each shard. An entry remains after its last hold ends until its requests
+    /// are taken, so that no later request overtakes them.
     private var holds: [ShardID: Hold] = [:]
-    /// Whether `takeReleased` may have requests.
+    /// Whether a hold has ended since the last call of `takeReleased`, which may therefore have requests to return.
     private(set) var hasReleased = false
 
     var isEmpty: Bool { holds.isEmpty }
@@ -52,7 +54,8 @@ struct ShardHolds {
         hasReleased = true
     }
 
-    /// Keeps the request and returns true if it uses a delayed shard. Throws if too many wait, or it is malformed.
+    /// Queues the request and returns true if it uses a shard that is held or still has waiting requests. Otherwise
+    /// returns false. Throws if too many requests wait, or if the request is malformed.
     mutating func keep(_ operation: ClientOperation, _ waiter: Waiter) throws(DatabaseError) -> Bool
     {
         guard let shard = try Self.shards(of: operation).first(where: delays) else { return false }
@@ -108,7 +111,7 @@ struct ShardHolds {
 }
 
 extension Transaction {
-    /// The shards that it watches, reads or writes, with repetitions.
+    /// The shards that the transaction watches, reads or writes. A shard may occur more than once.
     var shards: [ShardID] {
         watched.map(\.shard) + operations.map(\.shard) + (program.map { [$0.shard] } ?? [])
     }

@@ -21,16 +21,18 @@ struct ShardKeys {
 
     let engine: any EngineReader
     let store: StoreID
-    /// A shard of a RANGE table, so that keys and routed keys are the same.
+    /// The shard to list. It belongs to a RANGE table, so its keys and routed keys are the same.
     let owned: OwnedShard
-    /// In the order of their keys.
+    /// The changes that earlier programs have made but that are not applied yet, sorted by key.
     let unapplied: [Change]
     let former: FormerKeys
-    /// Whether a table was dropped, although a record may still reserve its name.
+    /// Returns whether a table was dropped. A record may still reserve such a table's name, and is then left out of the
+    /// listing.
     let isDropped: (TableID) -> Bool
 
-    /// Reads the first keys of `wanted`, as `ProgramHost.keys` does. Each step may move the end of the page forward,
-    /// to where its own source stops being known.
+    /// Returns a page of the first keys in `wanted`, as `ProgramHost.keys` does, or the range that must first be
+    /// fetched from the former owner. The page ends where any of its three sources stops being known, or has supplied
+    /// `limit` keys.
     func page(of wanted: KeyRange, limit: Int) throws(DatabaseError) -> Outcome {
         var range = wanted
         func end(at key: Bytes) { range = range.intersection(KeyRange(start: [], end: key)) }
@@ -72,7 +74,8 @@ struct ShardKeys {
         return page(merged.compactMap(\.entry))
     }
 
-    /// The engine's first records in `range`, including tombstones, and the key from which it has not been read.
+    /// Returns the keys and versions of up to `limit` of the engine's first records in `range`, including tombstones.
+    /// `next` is the key at which to continue, or nil if the range is exhausted.
     private func versions(in range: KeyRange, limit: Int) throws(DatabaseError)
         -> (versions: [KeyVersion], next: Bytes?)
     {

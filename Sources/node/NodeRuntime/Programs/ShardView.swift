@@ -6,9 +6,9 @@ import StorageAPI
 import Threads
 import ValueCore
 
-/// What one evaluation of a program has yielded and learned.
+/// The result of one evaluation of a program: its output, or what it lacked to produce one.
 struct ProgramAttempt: Sendable {
-    /// Nil if the program must be evaluated again.
+    /// The program's replies and effects; nil if it must be evaluated again.
     var output: ProgramRunner.Output?
     var summary: ProgramSummary?
     /// The hashes of the storage keys that were read. Pages are left out: only programs write them.
@@ -16,23 +16,26 @@ struct ProgramAttempt: Sendable {
     /// Whether a key that was read has an ordinary write that is not applied yet, so that its value is unknown.
     var hasPendingWrite = false
     var misses = RecordMisses()
-    /// Whether it lists keys while the shard may have unapplied ordinary writes.
+    /// Whether the program tried to list keys while the shard may have unapplied ordinary writes, and must wait for
+    /// those.
     var needsDrain = false
-    /// The keys that a listing needs from the shard's former owner.
+    /// The key range that a listing must first fetch from the shard's former owner; nil if there is none.
     var missingKeys: KeyRange?
-    /// Whether it lacked nothing but more time or memory than its thread allowed.
+    /// Whether the evaluation stopped only because it needed more time or memory than its thread allowed.
     var needsMore = false
     /// The highest sequencer that a worker has issued.
     var lastSequencer = Sequencer.zero
 }
 
-/// A shard as a program on the leader reads it, for one evaluation. On the loop it reads the replica, which does not
-/// change meanwhile. For a worker it has a view of the engine and copies of all else.
+/// Gives one evaluation of a program on the leader read access to its shard. On the event loop it reads the replica
+/// directly, which does not change meanwhile. On a worker thread it reads a view of the engine, and copies of the other
+/// state.
 final class ShardView: ProgramHost {
     enum Basis {
-        /// The engine alone: for reads under the lease.
+        /// The program reads only the applied state in the engine. Used for queries under the leader's lease.
         case applied
-        /// The end of the log: the engine and the effects of earlier programs.
+        /// The program reads the state at the end of the log: the engine, plus the unapplied effects of earlier
+        /// programs.
         case logged
     }
 
@@ -43,7 +46,8 @@ final class ShardView: ProgramHost {
         let listings: KeyListings
     }
 
-    /// How long an evaluation that lacks a record goes on, to find the others that it lacks.
+    /// How long an evaluation continues after it first misses a record of the shard's former owner, to discover the
+    /// other records that it needs.
     private static let discoveryTime = Nanoseconds.milliseconds(100)
 
     let now: Timestamp
@@ -53,12 +57,15 @@ final class ShardView: ProgramHost {
     let allowsLargeEffects: Bool
     let lackOfSpace: DatabaseError?
     let budget: ProgramBudget
-    /// The number under which the node holds replies that exceed a frame; nil if the program returns none.
+    /// The transfer ID under which the node keeps the program's replies if they exceed a frame; nil if the program may
+    /// not return such replies.
     let replyID: UInt64?
-    /// Whether a successor must have such replies too, because the program cannot be repeated.
+    /// Whether replies that exceed a frame are logged with the effects, so that the next leader has them too. That is
+    /// needed for a program that writes, which cannot be repeated.
     let logsReplies: Bool
 
-    /// Nil for a worker, whose shard has no unapplied writes that concern the program.
+    /// The replica's pending writes and effects. Nil on a worker thread, where the shard has no unapplied writes that
+    /// concern the program.
     private let replica: Replica?
     private let engine: any EngineReader
     private let store: StoreID
@@ -70,7 +77,8 @@ final class ShardView: ProgramHost {
     private let wallClock: UInt64
     private var former: FormerRecords?
     private let allowsListing: Bool
-    /// A worker gets it at the start. On the loop, the first listing makes it.
+    /// The source of key listings. On a worker thread it is created with the view, and on the event loop by the first
+    /// listing.
     private var shardKeys: ShardKeys?
     private var clock: SequencerClock
     private var generator: SeededRandom
@@ -78,10 +86,12 @@ final class ShardView: ProgramHost {
     /// What the loop knows about each watched key: whether an unapplied effect changes it, and otherwise whether it has
     /// been missing since WATCH.
     private var watches: [Bytes: (isChanged: Bool, isAbsent: Bool)] = [:]
-    /// For a worker: the slots of `attempt.keyHashes`, which needs only one hash for each.
+    /// On a worker thread, the `RequestQueue` hash slots of the keys read so far. `attempt.keyHashes` needs only one
+    /// hash per slot.
     private var keySlots: Set<Int> = []
 
-    /// Throws if the engine has no view left for a worker.
+    /// Prepares one evaluation of `job`. With `isForWorker` it takes a view of the engine, and throws if none is
+    /// available.
     init(
         for job: ProgramJob, in owned: OwnedShard, _ basis: Basis, isForWorker: Bool,
         of raft: RaftDriver, _ writes: WritePipeline, _ programs: ProgramQueue, wallClock: UInt64,
@@ -221,7 +231,9 @@ final class ShardView: ProgramHost {
         }
     }
 
-    /// The record under `key`: the newer of this group's and, during a move, the former owner's.
+    /// Returns the record at the storage key in `key`: this group's or, during a move, the former owner's if that is
+    /// newer. Returns nil if there is no record, or if the former owner's must first be fetched, which it notes in
+    /// `attempt.misses`.
     private func stored() throws(DatabaseError) -> (value: NewValue, sequencer: Sequencer)? {
         var version: RecordVersion?
         var value: NewValue?

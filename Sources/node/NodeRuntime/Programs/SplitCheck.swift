@@ -18,8 +18,9 @@ final class SplitCheck {
 
     func didStagePage(in shard: ShardID) { search.didStagePage(in: shard) }
 
-    /// Throws if the shard has or may get pages. `unapplied` holds programs' unapplied effects, or is nil if they are
-    /// unknown.
+    /// Throws if the shard must not be split because it has or may get pages of collections, or if that is not known
+    /// yet. Only a RANGE shard that covers its whole table is checked. `unapplied` holds programs' unapplied effects,
+    /// or is nil if they are unknown.
     func check(_ shard: ShardID, of replica: RaftDriver, unapplied: UnappliedEffects?)
         throws(DatabaseError)
     {

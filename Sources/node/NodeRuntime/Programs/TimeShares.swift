@@ -1,6 +1,6 @@
 import KVBase
 
-/// One user's programs on one shard: the unit between which a node shares its time.
+/// Identifies one user's programs on one shard. A node divides its time for programs fairly among such flows.
 struct ProgramFlow: Hashable {
     /// A hash of the user's name.
     let user: UInt64

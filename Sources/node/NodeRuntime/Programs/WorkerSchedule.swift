@@ -1,9 +1,11 @@
 import KVBase
 
-/// Decides which long programs of a node get a worker thread, which bounds their threads and memory. The others wait.
+/// Decides which of a node's long programs get a worker thread, and so bounds their threads and memory. The others
+/// wait.
 ///
-/// Each shard runs one at a time. Of those that can start, the first is that of the user, and then of the flow, that has
-/// had the least time. Most programs need little memory, so only a few at a time are *large*: allowed all of the limit.
+/// Each shard runs one program at a time. The next to start belongs to the user that has had the least time, and among
+/// that user's programs to the flow that has had the least. Most programs need little memory, so only a few at a time
+/// are *large*, which means that they may use the full memory limit.
 struct WorkerSchedule {
     struct Request {
         let id: UInt64
@@ -12,18 +14,19 @@ struct WorkerSchedule {
     }
 
     static let threadsMax = 8
-    /// One user leaves threads for the others.
+    /// The most worker threads that one user may occupy, so that some are left for other users.
     static let userThreadsMax = 6
 
     var largeMax = 1
     private var waiting: [Request] = []
     private var running: [Request] = []
-    /// The time that users and flows have had since they last had no request.
+    /// The worker time that each user has had, tracked only while the user has a request. `flowTimes` is the same for
+    /// each flow.
     private var userTimes: [UInt64: Nanoseconds] = [:]
     private var flowTimes: [ProgramFlow: Nanoseconds] = [:]
 
-    /// Queues a request. A newcomer starts level with the least served, so that it neither waits for them nor starves
-    /// them.
+    /// Queues a request. A user or flow that had no request starts with the time of the least served one, so that it
+    /// neither waits for the others nor starves them.
     mutating func add(_ request: Request) {
         let flow = request.flow
         if userTimes[flow.user] == nil { userTimes[flow.user] = userTimes.values.min() ?? .zero }
@@ -44,7 +47,8 @@ struct WorkerSchedule {
         return running.last!.id
     }
 
-    /// Makes a running request large, if there is room.
+    /// Allows the running request `id` the full memory limit. Returns false if `largeMax` requests already have that,
+    /// or the request is not running.
     mutating func enlarge(_ id: UInt64) -> Bool {
         guard hasRoomForLarge, let index = running.firstIndex(where: { $0.id == id }) else {
             return false

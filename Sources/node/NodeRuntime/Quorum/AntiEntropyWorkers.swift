@@ -18,7 +18,8 @@ final class AntiEntropyWorkers {
         /// Whether the scheduler has granted a step. The grant is kept until the worker sends something that is
         /// charged.
         var hasGrant = false
-        /// Whether the controller has paused the copy to a new owner. The worker has no other job meanwhile.
+        /// Whether the controller has paused the copy of the shard to a new owner. The anti-entropy worker has no other
+        /// job meanwhile.
         var isPaused = false
         /// The sequencer of the shard's newest delete, cached because not every tick looks it up.
         var newestDelete = Sequencer.zero
@@ -36,7 +37,7 @@ final class AntiEntropyWorkers {
     /// A request is forgotten after this long without a response.
     private static let responseTime = Nanoseconds.seconds(60)
 
-    /// Delivers a request to a replica on this node or on the given one.
+    /// Sends a request to the replica that it names: directly if that is on this node, and otherwise to the given node.
     var send: (QuorumRequest, NodeID?) -> Void = { _, _ in }
     private let context: NodeContext
     private let replicas: GroupReplicas
@@ -45,13 +46,14 @@ final class AntiEntropyWorkers {
     /// The requests in flight, by their unique number on the wire.
     private var sent: [UInt64: Sent] = [:]
     private var lastNumber: UInt64 = 0
-    /// The reports of all shards that this node has a replica of, as the controllers hear of them.
+    /// The latest report for the controllers on each quorum shard that this node has a replica of.
     private var reports = SortedRecords<ShardID, (replica: ReplicaID, report: RangeReport)>()
     /// The shards whose reports have changed since the last heartbeats.
     private var changed: [ShardID] = []
     /// The bytes of the hints that are kept for other replicas, as counted last.
     private(set) var hintBytes: UInt64 = 0
-    /// When another node's worker last asked for each shard, or when this node first held it.
+    /// When another node's anti-entropy worker last sent a request for each shard, or else when this node began to
+    /// watch for such requests.
     private var heardAt: [ShardID: Instant] = [:]
     /// The nodes whose connections broke since the last tick. They may be back by now.
     private var lost: Set<NodeID> = []
@@ -93,7 +95,8 @@ final class AntiEntropyWorkers {
 
     func isAssigned(_ shard: ShardID) -> Bool { kept[shard] != nil }
 
-    /// Records that another node's worker is serving the shard.
+    /// Records that the anti-entropy worker of `peer` is active on the shard, so that this node does not take over.
+    /// Ignored if this node runs a worker for the shard that need not yield to the peer's.
     func didHear(of held: HeldRange, from peer: NodeID) {
         if isAssigned(held.shard.id),
             let rival = held.placement.owners.first(where: { node(of: $0, held) == peer }),
@@ -106,7 +109,8 @@ final class AntiEntropyWorkers {
 
     func didLose(_ peer: NodeID) { lost.insert(peer) }
 
-    /// Records a new connection. Workers must learn that the peer was away before it responds to them again.
+    /// Handles a new connection to `peer`. If its last one broke, the assignments are reviewed at once, because workers
+    /// must learn that the peer was away before it responds to them again.
     func didReach(_ peer: NodeID) {
         if lost.contains(peer) { review() }
     }
@@ -230,7 +234,8 @@ final class AntiEntropyWorkers {
             kept.update(shard) { $0.hasGrant = true }
             guard let entry = kept[shard] else { return }
             tick(entry)
-            // It may be waiting for an answer, which must not hold up the next in line.
+            // End the grant now: the worker may be waiting for a response, which must not hold up the scheduler's next
+            // request.
             entry.scheduler.charge(.move, bytes: 0)
         }
         kept.update(shard) { $0.request = request }
@@ -252,7 +257,8 @@ final class AntiEntropyWorkers {
         changed.append(shard)
     }
 
-    /// The changed reports of a replica's shards, or `all` of them for a controller that has none yet.
+    /// Returns the reports of the replica's shards that have changed since the last heartbeats. With `all`, it returns
+    /// every report, for a controller that has none yet.
     func reports(of replica: ReplicaID, all: Bool) -> [RangeReport] {
         guard all else {
             return changed.compactMap { reports[$0] }.filter { $0.replica == replica }
@@ -261,10 +267,11 @@ final class AntiEntropyWorkers {
         return reports.elements.filter { $0.replica == replica }.map(\.report)
     }
 
-    /// Call after heartbeats have carried the changed reports.
+    /// Clears the list of changed reports. Call it after heartbeats have carried them.
     func forgetChanges() { changed.removeAll(keepingCapacity: true) }
 
-    /// Whether no owner that precedes this node's is up, as far as this node knows.
+    /// Whether this node's replica should run the shard's anti-entropy, because no owner with precedence over it is
+    /// reachable from here.
     private func isFirst(_ held: HeldRange) -> Bool {
         held.placement.runsAntiEntropy(held.core.id, at: context.formatVersion) {
             node(of: $0, held).map(context.peers.isOpen) ?? false
@@ -283,8 +290,8 @@ final class AntiEntropyWorkers {
 }
 
 extension QuorumRequest.Content {
-    /// The bytes that the request counts for against the copy rate, or nil for none. Many small ones cost more than their
-    /// bytes.
+    /// The bytes to charge against the copy rate for this request, or nil if it is not charged. They include a fixed
+    /// overhead, because many small requests cost more than their bytes.
     fileprivate var copiedBytes: Int? {
         switch self {
         case .key(_, .store(let record, _)):

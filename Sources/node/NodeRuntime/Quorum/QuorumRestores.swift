@@ -28,14 +28,16 @@ final class QuorumRestores {
 
     /// Request numbers start here. Those of anti-entropy stay below it.
     private static let firstNumber: UInt64 = 1 << 63
-    /// The most bytes of a page, so that it has no more records than one that anti-entropy sends to a new owner.
+    /// The size limit of one page of restored records, in bytes. It keeps a page from having more records than the
+    /// pages that anti-entropy sends to a new owner.
     private static let pageBytesMax: UInt32 = 96 << 10
     /// A request is forgotten after this long without a response.
     private static let responseTime = Nanoseconds.seconds(60)
-    /// An owner that keeps a shard waiting for this long is named in the report.
+    /// If a shard's restore makes no progress for this long, its report names the owners that have not stored the
+    /// current page.
     private static let silenceMax = Nanoseconds.seconds(5)
 
-    /// Delivers a request to a replica on this node or on the given one.
+    /// Sends a request to the replica that it names: directly if that is on this node, and otherwise to the given node.
     var sendRequest: (QuorumRequest, NodeID?) -> Void = { _, _ in }
     private let context: NodeContext
     private let replicas: GroupReplicas
@@ -49,8 +51,9 @@ final class QuorumRestores {
         (self.context, self.replicas, self.archiveReads) = (context, replicas, archiveReads)
     }
 
-    /// Starts or continues the restore of a shard on the controller's command. Each page waits for the `awaited`
-    /// owners.
+    /// Starts or continues the restore of a shard, on the controller's command. Each page of records waits until a
+    /// quorum and all `awaited` owners have stored it. Returns an error if `replica` does not hold the shard, and
+    /// otherwise nil.
     func advance(
         with shard: ShardID, _ replica: ReplicaID, from records: ArchivedRecords,
         awaited: [ReplicaID]
@@ -74,7 +77,7 @@ final class QuorumRestores {
         let now = context.now
         sent = sent.filter { now - $0.value.at < Self.responseTime }
         for work in works.elements {
-            // One that is paused keeps its place.
+            // A paused restore is kept, so that it continues at its cursor.
             if holding(work) == nil || work.refill.cursor == nil && now >= work.until {
                 works.remove(work.shard)
             }
@@ -105,7 +108,8 @@ final class QuorumRestores {
         stepAll()
     }
 
-    /// Handles a response, or returns false if it belongs to an anti-entropy worker.
+    /// Handles an owner's response to a page of restored records. Returns false if the response is for an anti-entropy
+    /// worker instead.
     func receive(_ response: QuorumReply) -> Bool {
         guard response.number > Self.firstNumber else { return false }
         guard let asked = sent.removeValue(forKey: response.number) else { return true }
@@ -200,7 +204,8 @@ final class QuorumRestores {
 
     // MARK: Reports
 
-    /// Describes an invalid record in the backup of the shard.
+    /// Returns a description of the invalid record that the restore found in the shard's backup, or nil if it found
+    /// none.
     func damage(of shard: ShardID) -> String? {
         works[shard].flatMap { $0.damage.isEmpty ? nil : $0.damage }
     }

@@ -8,7 +8,7 @@ import ShardCore
 import StorageAPI
 import WireProtocol
 
-/// The origin of a request.
+/// The sender of a request to a replica of a quorum table, to which the response goes.
 enum RangeRequester {
     /// A router, identified by the connection of the request.
     case router(Waiter)
@@ -33,7 +33,7 @@ final class QuorumService {
     /// The requests that are in a log or on their way there, by the token of their waiter.
     private var waiting: [UInt64: (requester: RangeRequester, number: UInt64)] = [:]
     private var lastToken: UInt64 = 0
-    /// The comparisons that are being computed off the loop.
+    /// The anti-entropy comparisons whose checksums are being computed off the event loop.
     private var counts: Set<Count> = []
     /// Responses to this node's own requests, which are delivered in the next turn.
     private var ownResponses: [QuorumReply] = []
@@ -96,8 +96,9 @@ final class QuorumService {
         }
     }
 
-    /// The reply if the disk lacks space for a request. A record that another owner already has may use more of the disk than a
-    /// new write, or it could not be read.
+    /// Returns the reply that refuses the request if the disk or the hint limit lacks space for it, or nil if it may
+    /// proceed. A record that another owner already has may use more of the disk than a new write, because it could not
+    /// be read otherwise.
     private func lackOfSpace(for request: QuorumRequest, in replica: GroupReplica) -> KeyReply? {
         guard request.content.needsSpace else { return nil }
         if replica.store.ranges?[request.shard]?.isHintReplica == true {
@@ -148,20 +149,21 @@ final class QuorumService {
         }
     }
 
-    /// Whether the requester is a router that has too many unsent responses.
+    /// Whether the requester is a router that has disconnected, or to which too many responses are still unsent.
     private func isBusy(_ requester: RangeRequester) -> Bool {
         guard case .router(let waiter) = requester else { return false }
         return sessions[waiter]?.isBusy(for: .max) ?? true
     }
 
-    /// Responds to a comparison that needs finer sums than the stored ones.
+    /// Responds to an anti-entropy comparison that needs finer checksums than the stored ones, by scanning the records
+    /// off the event loop. Ignores the request while an identical one is being computed.
     private func count(
         _ request: QuorumRequest, in replica: GroupReplica, for requester: RangeRequester
     ) {
         guard case .compare(let compared) = request.content,
             let held = replica.store.ranges?[request.shard]
         else { return }
-        // It is asked again each second until one is answered: a scan for each would never catch up.
+        // The requester repeats the comparison each second until it is answered: a scan for each would never catch up.
         let question = Count(replica: replica.id, shard: request.shard, compared: compared)
         guard counts.insert(question).inserted else { return }
         count(compared, of: held, in: replica) { [unowned self] parts in
@@ -170,7 +172,8 @@ final class QuorumService {
         }
     }
 
-    /// Computes the checksums and record counts of a range's parts off the loop. Passes nil if a record cannot be read.
+    /// Computes the checksums and record counts of the parts of `compared` off the event loop, and passes them to
+    /// `finish`. Passes nil if a record cannot be read.
     private func count(
         _ compared: ComparedRange, of held: HeldRange, in replica: GroupReplica,
         then finish: @escaping ([KeyPart]?) -> Void
@@ -243,7 +246,8 @@ final class QuorumService {
         respond(requester, number, made.epoch, made.content)
     }
 
-    /// Fails a request. If it may have been logged, no response is sent, and its sender counts it as lost.
+    /// Responds to a quorum request that failed with `notTaken`. If the request may have been logged
+    /// (`.unknownOutcome`), no response is sent, and its sender counts it as lost.
     func respondToRangeRequest(_ waiter: Waiter, error: DatabaseError) {
         guard let (requester, number) = removeWaiting(waiter), error.code != .unknownOutcome else {
             return
@@ -281,7 +285,7 @@ final class QuorumService {
         waiter.slot == Waiter.rangeSlot ? waiting.removeValue(forKey: waiter.token) : nil
     }
 
-    /// Handles the response to a request of this node.
+    /// Passes a response to the restore or anti-entropy worker on this node that sent the request.
     func receive(_ response: QuorumReply) {
         if !restores.receive(response) { antiEntropy.receive(response) }
     }
@@ -319,7 +323,7 @@ final class QuorumService {
         guard let (shard, range) = replica.store.ranges?.nextCount(),
             let held = replica.store.ranges?[shard]
         else { return }
-        // All of it in one part.
+        // Count the whole range as one part.
         count(ComparedRange(range: range, bits: 65), of: held, in: replica) { parts in
             guard let parts, !replica.isFailed else { return }
             do throws(DatabaseError) {

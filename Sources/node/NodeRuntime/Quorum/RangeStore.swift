@@ -1,5 +1,5 @@
-// What a replica that follows no leader knows of its shards besides their records: their placements and floors, sums, and
-// which deletes are still to be forgotten.
+// The metadata that a replica of a quorum table keeps for its shards: their placements, floors and anti-entropy
+// checksums, and the deletes that are still to be purged.
 
 import KVBase
 import NodeCore
@@ -7,8 +7,8 @@ import QuorumCore
 import ShardCore
 import StorageAPI
 
-/// The shard metadata of a quorum replica's store. In memory it reflects the open batch, and it is written with that batch. If
-/// the write fails, it is read again.
+/// The shard metadata of a quorum replica's store. The copy in memory includes the open batch's changes, which are
+/// written with that batch. If the write fails, the metadata is loaded from the engine again.
 final class RangeStore {
     /// Identifies a key range of a shard that has its own anti-entropy checksum.
     private struct PartID: Hashable {
@@ -25,12 +25,14 @@ final class RangeStore {
     private var sums: [ShardID: KeySums] = [:]
     /// The shards with deletes that can be purged, as far as is known.
     private(set) var clearable: [ShardID] = []
-    /// For each shard the oldest delete that is kept, unless it has to be looked up, and the newest that there ever was.
+    /// The sequencer of each shard's oldest retained delete; missing if it must be looked up. `newestDeletes` has the
+    /// highest sequencer of each shard's deletes, which may have been purged since.
     private var oldestDeletes: [ShardID: Sequencer] = [:]
     private var newestDeletes: [ShardID: Sequencer] = [:]
-    /// Each shard's lowest sequencer of a recorded delete. Scans start there, since skipping purged ones is slow.
+    /// A lower bound on the sequencers in each shard's list of deletes. Scans of the list start there, since skipping
+    /// purged entries is slow.
     private var listStarts: [ShardID: Sequencer] = [:]
-    /// The shards whose new parts are being counted.
+    /// The shards in which a checksum range is being split, while the records of the new range are being counted.
     private var counting: [ShardID] = []
 
     // These describe the batch under construction.
@@ -116,7 +118,8 @@ final class RangeStore {
         isChanged = false
     }
 
-    /// Call before each change to the metadata.
+    /// Marks the open batch as changing the metadata, after reloading the metadata if the previous batch failed. Call
+    /// it before each change.
     func beginChange() throws(DatabaseError) {
         if isAhead { try load() }
         isChanged = true
@@ -132,7 +135,8 @@ final class RangeStore {
         changedRanges.insert(id)
     }
 
-    /// Clears a shard's metadata, because its records are deleted. If `isKept`, the placement that says so stays.
+    /// Deletes a shard's checksums and list of deletes, because its records are deleted. If `isKept`, the shard's
+    /// placement stays, to record that this replica is no longer a member. Otherwise it is deleted too.
     func clear(_ shard: ShardID, isKept: Bool, in batch: inout EngineBatch) {
         let key = StorageLayout.rangeKey(store, shard)
         batch.delete(KeyRange(start: key + [1], end: key + [3]))
@@ -172,7 +176,7 @@ final class RangeStore {
         changedParts.insert(PartID(shard: shard, start: sums[shard]!.leaf(holding: key).start))
     }
 
-    /// Adds what changed to the batch, which is about to be written.
+    /// Adds the changed placements and checksums to `batch`, which is about to be written.
     func endBatch(_ batch: inout EngineBatch) {
         for shard in changedRanges.sorted() {
             guard let range = ranges[shard] else { continue }
@@ -196,7 +200,8 @@ final class RangeStore {
 
     // MARK: Deletes
 
-    /// Records that all owners of the shard were proven equal up to a higher floor.
+    /// Queues the shard for purging deletes. Call it when the shard's agreed floor has risen, up to which all owners
+    /// were proven equal.
     func didAgree(_ shard: ShardID) {
         if !clearable.contains(shard) { clearable.append(shard) }
     }
@@ -206,7 +211,8 @@ final class RangeStore {
     /// The sequencer of the shard's newest delete, or `.zero` if it has none.
     func newestDelete(in shard: ShardID) -> Sequencer { newestDeletes[shard] ?? .zero }
 
-    /// The sequencer of the shard's oldest retained delete. Call it only between two batches.
+    /// Returns the sequencer of the shard's oldest retained delete, or nil if it has none. Call it only between two
+    /// batches.
     func oldestDelete(in shard: ShardID) -> Sequencer? {
         guard newestDeletes[shard] != nil else { return nil }
         if let known = oldestDeletes[shard] { return known }
@@ -236,7 +242,8 @@ final class RangeStore {
 
     // MARK: New parts
 
-    /// Begins counting a checksum range that is being split off, and returns its shard and keys; nil if there is none.
+    /// Finds a checksum range that is due to be split off, and marks it as being counted. Returns its shard and key
+    /// range, whose records the caller must count, or nil if none is due.
     func nextCount() -> (shard: ShardID, range: KeyRange)? {
         for range in ranges.elements {
             let id = range.shard.id

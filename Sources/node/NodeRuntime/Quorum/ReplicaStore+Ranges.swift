@@ -1,4 +1,4 @@
-// What requests do to the records of a shard without a leader, and what they are answered from.
+// Applies and answers the requests to the shards of quorum tables.
 
 import BackupCore
 import KVBase
@@ -50,7 +50,7 @@ extension ReplicaStore {
     ) throws(DatabaseError) {
         guard let ranges else { return }
         let known = ranges[owned.shard.id]
-        // Told again, or late.
+        // The command is a repetition, or outdated.
         if let known, placement.epoch <= known.core.epoch { return }
         var core = QuorumReplica(
             id: replica, epoch: placement.epoch, isFirst: isFirst && known == nil)
@@ -168,7 +168,7 @@ extension ReplicaStore {
 
     // MARK: Deletes that are over
 
-    /// Purges some deletes that no replica needs any more.
+    /// Purges up to `count` tombstones that no replica needs any more, from the first quorum shard that may have some.
     func forgetDeletes(count: Int) throws(DatabaseError) {
         guard let ranges, let shard = ranges.clearable.first else { return }
         guard let held = ranges[shard], held.isMember else { return ranges.didClear(shard) }
@@ -199,7 +199,8 @@ extension ReplicaStore {
 
     // MARK: Answers that change nothing
 
-    /// Responds to a read from the applied state, which is durable. Returns nil if its sums must be counted from the records.
+    /// Returns the response to a read-only quorum request, from the applied state, which is durable. Returns nil for a
+    /// comparison whose checksums are not stored and must be computed from the records.
     func respond(to request: QuorumRequest) throws(DatabaseError) -> QuorumReply.Content? {
         guard let held = ranges?[request.shard], held.isMember, held.core.epoch == request.epoch
         else { return .key(.notTaken) }
@@ -251,7 +252,7 @@ extension ReplicaStore {
         return try QuorumRecord(stored, conflicts)
     }
 
-    /// What one answer may read on the loop, in bytes.
+    /// The most bytes of values that building one page may read on the event loop.
     private static let readMax = 8 << 20
 
     func page(
@@ -268,7 +269,7 @@ extension ReplicaStore {
         let countMax = max(1, min(request.count, QuorumReply.hintsMax))
         let bytesMax = min(request.bytes, Limits.pieceBytesMax)
         var bytes = 0
-        // Values are read also where they are not asked for.
+        // Values are read even if the request does not ask for them.
         var readBytes = 0
         var failure: DatabaseError?
         let stored = StorageLayout.range(id, held.shard.table, range)

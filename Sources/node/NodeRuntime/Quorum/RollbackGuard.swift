@@ -8,8 +8,9 @@ import ReplicatedLog
 import ReplicationCore
 import SystemdSupport
 
-/// Detects a quorum replica whose disk was rolled back. No leader resends what it has lost, and it may hold records whose
-/// tombstones are purged elsewhere, so it stops and repair replaces it. A marker file keeps it stopped across restarts.
+/// Detects a quorum replica whose disk was rolled back, and stops it so that repair replaces it. No leader would resend
+/// the writes that it has lost, and it may hold records whose tombstones are purged elsewhere. A marker file keeps it
+/// stopped across restarts.
 struct RollbackGuard {
     private var check = RollbackCheck()
 
@@ -30,7 +31,8 @@ struct RollbackGuard {
         Self.writeMarker(replica)
     }
 
-    /// Writes the marker on the loop, because the controller forgets the evidence with the next heartbeat.
+    /// Durably writes the file that keeps a rolled-back replica stopped, and retries every 10 seconds on failure. It
+    /// blocks the event loop, because the controller forgets the evidence of the rollback with the next heartbeat.
     private static func writeMarker(_ replica: GroupReplica) {
         do throws(DatabaseError) {
             try DurableFile.replace(markerPath(replica), with: [])

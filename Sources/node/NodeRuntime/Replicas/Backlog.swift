@@ -1,4 +1,4 @@
-// What is committed and not applied yet.
+// The log entries of a replica that are committed but not applied yet.
 
 import KVBase
 import NodeCore
@@ -57,7 +57,8 @@ struct Backlog {
 
     // MARK: Turns
 
-    /// Defers the entries to a later turn. Read-ahead starts over, since the engine will have read for others by then.
+    /// Defers applying the entries until `resume`. Read-ahead starts over, since the engine will have read for other
+    /// replicas by then.
     mutating func postpone() { (isPostponed, readAheadThrough) = (true, LogIndex(0)) }
 
     /// Defers the entries, because as much was applied as one turn allows.
@@ -68,7 +69,8 @@ struct Backlog {
 
     mutating func resume() { isPostponed = false }
 
-    /// Returns true once, when a replay of several turns is complete.
+    /// Returns true if a replay of the log that took several turns has just emptied the backlog. It does so at most
+    /// once; otherwise it returns false.
     mutating func endReplay() -> Bool {
         guard entries.isEmpty, replay == .underWay else { return false }
         replay = .done

@@ -5,10 +5,12 @@ import NodeCore
 import ShardCore
 import StorageAPI
 
-/// Answers a `ListRequest` with `isRoutedCount`. The page is of one moment: it must be read from a view that is taken
-/// before the store's next batch.
+/// Computes one page of an exact record count, for a `ListRequest` with `isRoutedCount`. It adds up the known counts of
+/// unchanged key ranges, and scans the others. To be consistent, it must read a view that is taken before the store's
+/// next batch.
 struct CountPage: Sendable {
-    /// Leaves room in the 32 bits of `ListPage.count` for the records that are read.
+    /// The most records that a page adds up from known counts. It leaves room in the 32 bits of `ListPage.count` for
+    /// the records that are scanned.
     private static let knownRecordsMax: UInt64 = 1 << 31
     /// A count may read this many bytes on the event loop, which is no more than a scan page does.
     private static let smallBytes = 128 << 10
@@ -29,7 +31,8 @@ struct CountPage: Sendable {
     /// The routed key at which the next page begins, or nil if this one reaches the end of the last shard.
     private var end: Bytes?
 
-    /// The shards that a count from the routed key has still to visit, in key order.
+    /// Returns the shards of `parts` that end above the routed key `from`, in key order: those that the count has still
+    /// to visit.
     static func remaining(_ parts: [OwnedShard], from: Bytes) -> [OwnedShard] {
         parts.filter { !KeyRange(start: from, end: $0.shard.range.end).isEmpty }
             .sorted { compareBytes($0.shard.range.start, $1.shard.range.start) < 0 }
@@ -67,7 +70,8 @@ struct CountPage: Sendable {
 
     var readsRecords: Bool { !steps.isEmpty }
 
-    /// Runs the count and returns its result if it is small enough for the event loop, and otherwise returns nil.
+    /// Runs the count and returns the same result as `run`, if it reads few enough bytes for the event loop. Otherwise
+    /// returns nil.
     func runIfSmall(_ view: any EngineReader) throws(DatabaseError) -> (
         ListMerge.Outcome, [SegmentScan]
     )? {

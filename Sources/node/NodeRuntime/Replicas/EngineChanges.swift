@@ -17,9 +17,10 @@ final class EngineChanges {
         var sequencer: Sequencer
         /// The response of an update or a transaction.
         var response: Bytes
-        /// When the entry with it was proposed.
+        /// When the operation's log entry was proposed.
         var proposed: Instant
-        /// The number of a write that a former leader had logged, whose router may ask here.
+        /// The request number, if a former leader logged the write. Its router may then ask this replica for the
+        /// outcome.
         var inherited: RequestNumber?
         var previous: SettledWrites.PreviousRecord?
     }
@@ -48,13 +49,14 @@ final class EngineChanges {
         var sequencer: Sequencer
     }
 
-    /// The storage key of the record at hand.
+    /// A reused buffer with the storage key of the record that is being processed.
     let key = StorageKey()
     var batch = EngineBatch()
-    /// What the store is once the batch is written.
+    /// The state that the store will have once the batch is written.
     @exclusivity(unchecked) var contents = StoreContents(
         id: StoreID(0), state: GroupState(membership: .empty))
-    /// Whether the batch changes the store's garbage, or the group's state other than what `encodeCursors` writes.
+    /// Whether the batch changes the store's garbage list or the group's state, apart from import cursors and the
+    /// progress of large commits, which `movedCursor` covers.
     var changedState = false
     var movedCursor = false
     var changedSweeps = false
@@ -62,21 +64,24 @@ final class EngineChanges {
     var ingested: [KeyRange] = []
     /// Whether the batch adds the store to the engine's catalog.
     var entersCatalog = false
-    /// The disk's format version lets fences mark their shards for a handover.
+    /// Whether the format version on disk allows handovers. If so, applying a fence also marks its shard as ready for
+    /// one.
     var allowsHandovers = false
     /// The handover marks to write, which stay out of the change journal. A nil value deletes one.
     var marks: [(key: Bytes, value: Bytes?)] = []
     /// A handover's swap of a key range between two stores. It takes effect after the batch, which must end here.
     @exclusivity(unchecked) var exchange: RemappedEngine.Exchange?
 
-    /// When the entry at hand was proposed here, if it was.
+    /// When the entry that is being applied was proposed, or `.origin` if this replica did not propose it.
     @exclusivity(unchecked) var proposed = Instant.origin
     @exclusivity(unchecked) var outcomes: [Outcome] = []
-    /// The bytes that the operations of `outcomes` have written beyond their own, which quotas charge.
+    /// The bytes that writes in `outcomes` have rewritten beyond their own size, such as by appending to a large
+    /// string. Quotas are charged for them.
     @exclusivity(unchecked) var rewrites: [(waiter: Waiter, table: TableID, bytes: Int)] = []
     /// The total bytes of the previous records kept in `outcomes`.
     var previousBytes = 0
-    /// Numbered writes that took effect, or whose condition did not hold.
+    /// The request numbers of the batch's writes that have a final outcome: they took effect, or their condition did
+    /// not hold.
     @exclusivity(unchecked) var settled: [RequestNumber] = []
     var commands: [Applied] = []
     @exclusivity(unchecked) var endedCommits: [EndedCommit] = []
@@ -89,22 +94,24 @@ final class EngineChanges {
     @exclusivity(unchecked) var recordsChanges = false
     /// The recorded changes, in order. Records that are copied from another group do not count.
     private(set) var recorded: [RecordedChange] = []
-    /// The changed floors of quorum shards, in order, if `recordsChanges`.
+    /// The records of the agreed floors that the batch has raised in quorum shards, in order. Empty unless
+    /// `recordsChanges`.
     var recordedFloors: [RecordChange] = []
-    /// The sequencer to record changes with when records have their own: in a quorum replica, and when an inline hash is
-    /// converted.
+    /// If set, the sequencer that `recorded` uses in place of each record's own. It is set where records do not get the
+    /// log operation's sequencer: in a quorum replica, and when an inline hash is converted to a table.
     var stepSequencer: Sequencer?
-    /// What happened to key ranges, if `recordsChanges`.
+    /// The batch's events on whole key ranges, such as changes of ownership and flushes, for the data backup. Empty
+    /// unless `recordsChanges`.
     var events: [RangeEvent] = []
     /// Whether the batch has a command, even a refused one, that adds, removes or flushes a shard
     /// (`LogCommand.endsSpan`), or writes records of a large commit.
     var endsSpan = false
-    /// The highest sequencer that the entries were logged with.
+    /// The highest sequencer of the log entries in the batch.
     var mark = Sequencer.zero
 
     /// The records prefetched for a large transaction, while that is applied as the first entry of its batch.
     @exclusivity(unchecked) var fetched: FetchedRecords?
-    /// The bytes of the values that were looked at.
+    /// The total size of the stored values that the batch's operations have read, in bytes.
     @exclusivity(unchecked) private var readBytes = 0
     @exclusivity(unchecked) private var touched = TouchedKeys()
     /// Ranges that the batch deletes before it writes to them.
@@ -138,7 +145,7 @@ final class EngineChanges {
     /// The bytes that the batch has read and written. All replicas count the same for an entry if they read the same records.
     var workBytes: Int { readBytes + batch.byteCount }
 
-    /// Runs `body` atomically: its changes to records are undone if it returns an error.
+    /// Runs `body` atomically, and returns its result. If `body` returns an error, its changes to records are undone.
     func together(
         _ body: () throws(DatabaseError) -> DatabaseError?
     ) throws(DatabaseError) -> DatabaseError? {
@@ -157,7 +164,8 @@ final class EngineChanges {
         return error
     }
 
-    /// Runs `body` without recording its changes, since copied records were backed up where they were written.
+    /// Runs `body` with `recordsChanges` off, for writes that the backup does not need, such as copied records, which
+    /// were backed up where they were first written.
     func importing(_ body: () -> Void) {
         let notesBefore = recordsChanges
         recordsChanges = false
@@ -170,7 +178,8 @@ final class EngineChanges {
         recorded.append(RecordedChange(index: index, sequencer: stepSequencer ?? sequencer))
     }
 
-    /// Adds a write to `rewrites`, if this replica responds to it.
+    /// Adds to `rewrites` the bytes that a write has rewritten beyond its own size, if any. Does nothing unless this
+    /// replica responds to the write (`waiter` is set).
     func countRewrite(
         _ decision: WriteDecision, by operation: ClientOperation, in owned: OwnedShard,
         for waiter: Waiter?
@@ -182,7 +191,8 @@ final class EngineChanges {
 
     // MARK: Records
 
-    /// Adds a record: header and value are put together in the batch, without a copy in between.
+    /// Adds a record to the batch. Its header and value are assembled in the batch's buffer, without an intermediate
+    /// copy.
     func put(
         _ key: UnsafeRawBufferPointer, hash: UInt64, _ sequencer: Sequencer,
         _ value: UnsafeRawBufferPointer, flags: UInt8 = 0
@@ -232,14 +242,16 @@ final class EngineChanges {
         touched.record(key, hash: hash, .deleted)
     }
 
-    /// Deletes what lies in the range, in the engine and in the batch so far.
+    /// Adds the deletion of `range` to the batch. It covers the engine's records, and those that the batch has written
+    /// so far.
     func clear(_ range: KeyRange) {
         batch.delete(range)
         touched.recordDeletion(of: range)
         cleared.append(range)
     }
 
-    /// Calls `body` with the key's record as the batch leaves it so far. Throws when that is damaged.
+    /// Calls `body` with the key's record, including the batch's changes so far, or with nil if there is none. Throws
+    /// if the record is damaged.
     func withRecord<R>(
         of key: UnsafeRawBufferPointer, hash: UInt64, in engine: any StorageEngine,
         _ body: (StoredRecord?) -> R
@@ -247,7 +259,7 @@ final class EngineChanges {
         func read(_ bytes: UnsafeRawBufferPointer?) -> R? {
             guard let bytes else { return body(nil) }
             guard let record = StoredRecord(bytes) else { return nil }
-            // A tombstone may be here and on no other replica.
+            // Count only the content, since a tombstone may exist here and on no other replica.
             readBytes += record.value.content.count
             return body(record)
         }

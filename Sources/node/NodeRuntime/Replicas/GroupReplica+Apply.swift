@@ -7,8 +7,9 @@ import NodeCore
 import ReplicationCore
 
 extension GroupReplica {
-    /// Writes the committed entries to the engine, as a rule in one atomic batch, and responds. What exceeds `applyBytesMax`
-    /// or `engineShare`, as after a restart, waits for the next turn. `others` apply after this replica in this turn.
+    /// Writes the committed entries to the engine, usually in one atomic batch, and responds to their requests. Work
+    /// beyond `applyBytesMax` or `engineShare`, as after a restart, waits for the next turn. `others` are the replicas
+    /// that apply after this one in this turn, for read-ahead.
     func applyCommitted(before others: ArraySlice<GroupReplica>) {
         var budget = context.limits.applyBytesMax
         while raft.backlog.isDue, !isFailed, !isInstallingSnapshot {
@@ -30,7 +31,8 @@ extension GroupReplica {
         if !isFailed, raft.backlog.endReplay() { services.diskSupervisor.checkpoint(disk) }
     }
 
-    /// Pauses applying. The default suits a disk that lacks space, or a process that lacks descriptors.
+    /// Pauses applying committed entries, and resumes after `delay`. The default suits a disk that lacks space, or a
+    /// process that lacks file descriptors.
     func applyLater(after delay: Nanoseconds = .milliseconds(100)) {
         raft.backlog.postpone()
         context.loop.schedule(after: delay) { [weak self] in self?.resumeApplying() }
@@ -90,7 +92,9 @@ extension GroupReplica {
         return true
     }
 
-    /// Handles an error in a batch of `count` entries. A storage fault is retried, and any other error stops the replica.
+    /// Handles an error in a batch of `count` entries: fails its requests with an unknown outcome. After a storage
+    /// fault a leader steps down, and the batch is retried unless the disk has failed. Any other error stops the
+    /// replica.
     private func failBatch(of count: Int, _ error: DatabaseError) {
         for outcome in store.changes.outcomes {
             services.intake.responder.reply(outcome.waiter, error: error.asUnknownOutcome)

@@ -8,11 +8,12 @@ import ShardCore
 extension GroupReplica {
     private var responder: Responder { services.intake.responder }
 
-    /// Admits an operation. Writes are logged with this turn's entry. Reads get their response now, or in order with the
-    /// pending writes of their key. Returns false if the operation must be retried, because too many responses wait.
+    /// Admits or refuses an operation. Writes are logged with this turn's entry. Reads get their response now, or in
+    /// order with the pending writes of their key. Returns false if the operation must be retried, because too many
+    /// responses wait.
     ///
-    /// A stale request is refused here, so that it costs no log entry. Applying checks again, since the group's state
-    /// may change in between.
+    /// A request for an outdated shard epoch is refused here, so that it costs no log entry. Applying checks again,
+    /// since the group's state may change in between.
     func admit(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
         guard isRaftGroup else {
             responder.reply(
@@ -39,7 +40,8 @@ extension GroupReplica {
         return admitInOrder(operation, waiter)
     }
 
-    /// Keeps or refuses a request for a shard that a program holds. Returns false for any other.
+    /// Queues a request whose shard a program holds, or refuses it if it cannot be queued, and returns true. Returns
+    /// false if the request need not wait, as for any stale read.
     private func waitsForHold(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
         guard isLeader, !operation.flags.contains(.stale) else { return false }
         do throws(DatabaseError) { return try writes.holds.keep(operation, waiter) } catch {
@@ -48,7 +50,8 @@ extension GroupReplica {
         }
     }
 
-    /// Admits the requests whose shards are no longer held. Those for which the turn has no time are postponed.
+    /// Admits the waiting requests of the shards that programs no longer hold. Requests that do not fit in this turn's
+    /// time are postponed.
     func admitReleased() {
         let requests = writes.holds.takeReleased()
         let (intake, end) = (services.intake, context.now + TurnShares.engineShare)
@@ -73,7 +76,8 @@ extension GroupReplica {
         return true
     }
 
-    /// How reads are served at this time. Any thread may call this while the loop changes nothing.
+    /// Returns the `ReadAdmission` that decides how this replica serves reads at `now`, given its role and lease. Any
+    /// thread may call this while the event loop changes nothing.
     func readAdmission(at now: Instant) -> ReadAdmission {
         let role: ReadAdmission.Role =
             if !isRaftGroup || isFailed || context.refusesRequests {
@@ -173,7 +177,8 @@ extension GroupReplica {
         return isAdmitted
     }
 
-    /// Queues an operation on one record behind those that came before it. Precondition: `store.key` holds its key.
+    /// Queues an operation on one record, in order with the earlier operations on its key. Returns false if it must be
+    /// retried. Precondition: `store.key` holds its storage key.
     private func enqueue(_ operation: ClientOperation, _ owned: OwnedShard, _ waiter: Waiter)
         throws(DatabaseError) -> Bool
     {

@@ -8,8 +8,8 @@ import SystemdSupport
 /// In a turn, requests collect in `writes`, `propose` gives them to `raft` as entries, and `applyCommitted` has `applier`
 /// write the committed ones to the engine in one batch.
 final class GroupReplica: HandoverReplica, ImportingReplica {
-    /// `tick` has nothing to do before this time. It is the first property, beside the reference count, so that skipping an
-    /// idle replica touches one cache line.
+    /// The time before which `tick` has nothing to do. It is the first property, beside the reference count, so that
+    /// skipping an idle replica touches one cache line.
     @exclusivity(unchecked) private(set) var restsUntil = Instant.origin {
         didSet { if restsUntil < oldValue { services.ticker.expectWork(at: restsUntil) } }
     }
@@ -87,7 +87,8 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
         try writes.logExpiry(of: routedKey, hash, in: owned, recordBytes: recordBytes)
     }
 
-    /// The part that serves a kind of transfer; nil once the replica has stopped.
+    /// Returns the component that handles transfers of this kind, shard copies or snapshots; nil once the replica has
+    /// stopped.
     func endpoint(_ kind: TransferKind) -> (any TransferEndpoint)? {
         guard !isFailed else { return nil }
         switch kind {
@@ -147,7 +148,8 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
         restsUntil = nextWork
     }
 
-    /// When `tick` is next needed. It is at once while there is a backlog, since applying it may begin an import.
+    /// The time at which `tick` is next needed, or `.origin` for every tick. That is the case during imports and legacy
+    /// transfers, and while there is a backlog, since applying it may begin an import.
     private var nextWork: Instant {
         guard !isFailed else { return .distantFuture }
         let isBusy =
@@ -172,7 +174,8 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
         if case .snapshotInstalled = message { context.reportSoon() }
     }
 
-    /// Returns the part of a message that the core may see now.
+    /// Returns the part of a message that the Raft core may process now, or nil if there is none. Appends are withheld
+    /// while their copied records are not ingested, or while a snapshot that resynchronizes this replica is under way.
     private func admit(_ message: Message, from leader: ReplicaID) -> Message? {
         guard case .append(let term, _, _, _) = message else { return message }
         // An accepted append would make the leader end the snapshot.
@@ -181,7 +184,7 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
             message, from: leader, term: raft.core.term, last: raft.core.lastPosition)
     }
 
-    /// Passes a response of a shard's former owner to the part that asked for it.
+    /// Passes records from a shard's former owner to the shard copy, program, request or list that asked for them.
     func receive(_ response: ShardRecords) {
         if legacy.receive(response) || programs.receive(response) { return }
         if let page = importer.receive(response) { lists.finish(page) }
@@ -195,7 +198,7 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
         shardTransfers.poll()
     }
 
-    /// Evaluates the waiting programs, and gives the turn's batches to the core.
+    /// Evaluates the waiting programs, and proposes the turn's queued writes to the Raft core as log entries.
     func propose() {
         defer { writes.counter.unchargedWrites.removeAll() }
         if writes.holds.hasReleased { admitReleased() }
@@ -220,8 +223,8 @@ final class GroupReplica: HandoverReplica, ImportingReplica {
         context.reportSoon()
     }
 
-    /// Stops a replica that its group has left behind. Its log may then be discarded when the disk's log grows long,
-    /// because every acknowledged write is in the engine of the former leader.
+    /// Stops a replica that is no longer a member of its group. Its log may then be discarded when the disk's log grows
+    /// long, because every acknowledged write is in the engine of the former leader.
     func setAside() {
         raft.committedElsewhere = raft.core.lastPosition.index
         end(

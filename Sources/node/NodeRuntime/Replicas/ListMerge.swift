@@ -16,7 +16,8 @@ struct ListMerge: Sendable {
 
     enum Outcome: Sendable {
         case page(ListPage)
-        /// A record has expired by the leader's clock alone, so its expiry must be logged first.
+        /// The record at `routedKey` has expired by the leader's clock, but not yet by the log's time. Its expiry must
+        /// be logged before the page can be read.
         case ending(OwnedShard, routedKey: Bytes)
         case damaged
     }
@@ -31,8 +32,8 @@ struct ListMerge: Sendable {
         /// The former owner's records in the range, for a shard that is being copied. For each key the higher sequencer
         /// wins, even that of a tombstone.
         var overlay: ArraySlice<ShardRecords.Record> = []
-        /// The last key up to which the range is fully known, or nil for all. Beyond it the former owner has not responded, or
-        /// deleted records stopped the scan.
+        /// The last key up to which the range is fully known, or nil if all of it is. Beyond that key the former owner
+        /// has not sent its records, or too many deleted records stopped the scan.
         var barrier: Bytes?
 
         /// The key that comes next; nil at the end.
@@ -50,17 +51,20 @@ struct ListMerge: Sendable {
     private var readBytes = 0
     /// The cursors, in the order of their ranges.
     private var cursors: [Cursor] = []
-    /// The cursors that are not at their end, the one with the lowest key last.
+    /// The next key and the index in `cursors` of each cursor that is not at its end, sorted by descending key.
     private var order: [(key: Bytes, position: Int)] = []
-    /// The engine has no key between the end of the last range whose scan was begun and this key.
+    /// The storage key up to which the engine is known to have no keys after the last range whose scan was begun.
+    /// Ranges that end by then need no seek.
     private var emptyUpTo: Bytes = []
     private let chunkRecords: Int
-    /// The most bytes of a page. `chunkBytes` limits the read-ahead of one range. One record may exceed either.
+    /// The most bytes of records in a page. `chunkBytes` limits the read-ahead of one range. A single record may exceed
+    /// either.
     private let pageBytes: Int
     private let chunkBytes: Int
 
-    /// With `withoutValue`, records are returned as `readRecord` returns them without a value. `overlays` holds former
-    /// owners' records, keyed by the start of their range in `ranges`.
+    /// Prepares one page of `request` over the shards in `parts`. With `withoutValue`, each record has the payload of a
+    /// `readRecord` that omits the value. `overlays` holds former owners' records, keyed by the start of their range in
+    /// `ranges`.
     init(
         engine: any EngineReader, store: StoreID, parts: [OwnedShard], request: ListRequest,
         withoutValue: Bool, time: ReadTime, overlays: [Bytes: ShardRecords] = [:]
@@ -82,8 +86,8 @@ struct ListMerge: Sendable {
                 if let overlay = overlays[range.start] {
                     cursor.overlay = overlay.records[...]
                     if let to = overlay.to {
-                        // Without a record it was given up for deleted ones; the last of them is in front
-                        // of `to`.
+                        // A response without records was cut short by deleted ones, the last of which is just before
+                        // `to`.
                         let last = overlay.records.last?.routedKey ?? Bytes(to.dropLast())
                         cursor.barrier = Bytes(last.dropFirst(prefixCount))
                         cursor.range.end = StorageLayout.key(store, owned.shard.table, last + [0])
@@ -103,7 +107,7 @@ struct ListMerge: Sendable {
         }
     }
 
-    /// The routed ranges that a page reads of a shard.
+    /// Returns the ranges of routed keys in the shard that can hold the keys that `request` asks for.
     static func ranges(of owned: OwnedShard, _ request: ListRequest) -> [KeyRange] {
         keyRanges(of: owned, request).map { $0.0 }
     }
@@ -227,7 +231,7 @@ struct ListMerge: Sendable {
                 let order = former.routedKey.withUnsafeBytes { compareBytes($0, routedKey) }
                 if order > 0 { break }
                 overlay.removeFirst()
-                // For one key the newer record counts, be it deleted or over.
+                // For one key the newer record wins, even if it is deleted or expired.
                 if order == 0, former.sequencer <= record.sequencer { break }
                 guard add(former) else { return false }
                 if order == 0 { return true }

@@ -38,8 +38,8 @@ final class ListServer {
         (self.records, self.importer, self.intake) = (records, importer, intake)
     }
 
-    /// Serves a page of a list, or returns false if it must be retried. For shards that are still being copied here,
-    /// `overlays` has the records read from their former owners; with it, the result is always true.
+    /// Serves one page of a list, or returns false if the request must be retried. `overlays` has the records that were
+    /// read from the former owners of shards that are still being copied here. With `overlays`, it never returns false.
     func serveList(
         _ operation: ClientOperation, overlays: [Bytes: ShardRecords]? = nil, waiter: Waiter
     ) throws(DatabaseError) -> Bool {
@@ -162,16 +162,16 @@ final class ListServer {
         try reply(outcome, of: parts, Bytes(operation.bytes), waiter, timer)
     }
 
-    /// The time for a list's expiry checks: its arrival. With the current time, records that keep expiring would make
-    /// the list restart forever.
+    /// Returns the time against which a list checks expiry: the time at which the request arrived. With the current
+    /// time, records that keep expiring would make the list restart forever.
     private func listTime(for waiter: Waiter) -> ReadTime {
         let clock = context.versionTime
         let arrival = clock - min(clock, waiter.age(at: context.now).count)
         return ReadTime(floor: store.state.floor, clock: arrival)
     }
 
-    /// Reads a page on the disk's list thread. The view was made under the lease, so the page is valid even if the
-    /// leadership ends meanwhile.
+    /// Runs `read` on the disk's list thread, and then responds with its page. `view` was taken under the lease, so the
+    /// page is valid even if the leadership ends meanwhile.
     private func runOffLoop(
         _ view: any EngineSnapshot, _ parts: [OwnedShard], _ list: Bytes, _ waiter: Waiter,
         read: @escaping @Sendable () throws(DatabaseError) -> (ListMerge.Outcome, [SegmentScan])

@@ -7,7 +7,8 @@ import StorageAPI
 /// Applies a replica's committed entries (its backlog) to its store in batches, and serves the reads that are queued
 /// between their operations. Every replica gets the same outcomes, but only the leader responds.
 final class LogApplier {
-    /// The highest sequencer of the applied entries. After a restart or a snapshot it is `.zero` until one is applied.
+    /// The highest sequencer of the applied entries. After a restart or a snapshot it is `.zero` until the next entry
+    /// with operations is applied.
     @exclusivity(unchecked) var mark = Sequencer.zero
 
     private let raft: RaftDriver
@@ -22,12 +23,12 @@ final class LogApplier {
         (self.writes, self.records, self.intake) = (writes, records, intake)
     }
 
-    /// Adds committed entries to the store's open batch, and counts them in `count`, including one that throws.
+    /// Adds committed entries to the store's open batch, and counts them in `count`, including an entry that throws.
     ///
     /// The batch ends at the time `end`, or when it has used `budget`: bytes of entries or, if more, of the records
     /// that they read and write. It also ends after an entry that asks for digests, so that a view of the engine holds
-    /// nothing later. A large transaction begins a batch. So does a step of a handover, which also ends it if it takes
-    /// records.
+    /// nothing later. A large transaction or a step of a handover must be the first entry of its batch. A handover step
+    /// that takes over records also ends the batch.
     func applyEntries(
         _ count: inout Int, within budget: inout Int, until end: Instant, handovers: Handovers,
         readAhead: (_ index: Int) -> Void
@@ -66,8 +67,9 @@ final class LogApplier {
         }
     }
 
-    /// Applies the operations of an entry and serves the reads between them. Returns its highest sequencer.
-    /// `isInherited` means that a former leader logged it, so its routers may ask this one for the outcomes.
+    /// Applies the operations of a log entry, and serves the reads queued between them. Returns the entry's highest
+    /// sequencer. `isInherited` means that a former leader logged the entry, so routers may ask this replica for the
+    /// outcomes.
     private func apply(
         _ payload: Bytes, _ requests: RequestQueue.Batch?, isInherited: Bool, _ handovers: Handovers
     ) throws(DatabaseError) -> Sequencer {
@@ -182,8 +184,9 @@ final class LogApplier {
             && !store.engine.isStalled
     }
 
-    /// Looks up the records of a large transaction at the head of the backlog, and returns false if the turn ends first.
-    /// A transaction is applied in one go, and thousands of slow lookups would stall every replica for longer than a lease.
+    /// Prefetches the records of a large transaction at the head of the backlog. Returns true if the first entry can be
+    /// applied now, and false if the turn's time ended first. A transaction is applied in one go, and thousands of slow
+    /// lookups would stall every replica for longer than a lease.
     func fetchRecords() -> Bool {
         if raft.backlog.fetched == nil {
             let entry = raft.backlog.entries[0]

@@ -23,7 +23,8 @@ final class RaftDriver {
     @exclusivity(unchecked) var isDirty = false
     /// Why the replica has stopped for good, such as a failed disk or an unknown entry. Nil while it runs.
     @exclusivity(unchecked) var failure: DatabaseError?
-    /// The highest commit index that leaders have reported since the replica stopped.
+    /// The highest log index known to be committed by the rest of the group since this replica stopped. It comes from
+    /// leaders' heartbeats, or from `setAside`.
     var committedElsewhere = LogIndex.none
 
     private let responder: Responder
@@ -75,8 +76,9 @@ final class RaftDriver {
     /// Passes an event to the Raft core. The caller must then call `persistAndSend` and `finishEffects`.
     func step(_ event: Event, at now: Instant) { core.step(event, now: now, into: &effects) }
 
-    /// Stages the log records, sends the messages, and queues the committed entries for applying. They are applied in
-    /// this turn if a request may wait for them (`isAwaited`) or `followerBatchBytes` have accumulated.
+    /// Stages the Raft core's log records on the disk, sends its messages, and adds its committed entries to `backlog`.
+    /// Those entries are applied in this turn if a request may wait for them (`isAwaited`) or `followerBatchBytes` have
+    /// accumulated.
     func persistAndSend(isAwaited: Bool) {
         for persist in effects.persists { disk.stage(persist, of: store.replica, in: store.group) }
         for (to, message) in effects.messages {
@@ -89,7 +91,8 @@ final class RaftDriver {
     }
 
     /// Clears `effects`, and responds to the reads and membership changes that the step has decided. `onRefusal` runs
-    /// first if the core has refused a proposal. Returns what is left for the caller to do.
+    /// first if the core has refused a proposal. Returns the followers that need a snapshot, and whether this replica's
+    /// role has changed, both for the caller to handle.
     func finishEffects(onRefusal: () -> Void) -> (snapshotsNeeded: [ReplicaID], roleChanged: Bool) {
         let (isRefused, ready, refused) = (
             effects.proposalsRefused, effects.readsReady, effects.readsRefused
@@ -215,7 +218,8 @@ final class RaftDriver {
 
     // MARK: Followers
 
-    /// The followers that have not responded to this leader for a second. It sends each 20 heartbeats a second.
+    /// Returns the followers that have not responded to this leader for a second, although each gets 20 heartbeats a
+    /// second. Returns none unless this replica leads.
     func silentFollowers(now: Instant) -> [ReplicaID] {
         guard isLeader else { return [] }
         return core.progress.filter { follower in

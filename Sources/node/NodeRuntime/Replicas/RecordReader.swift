@@ -18,12 +18,12 @@ final class RecordReader {
         case damaged
     }
 
-    /// The error that makes the router repeat a multi-key read as a transaction, which can wait for a shard's former
-    /// owner, expire records and spread slow lookups over several turns.
+    /// The error that makes the router repeat a multi-key read as a transaction. Unlike the read, a transaction can
+    /// wait for a shard's former owner, expire records, and spread slow lookups over several turns.
     private static let needsLog = DatabaseError(
         .refused, "this multi-key read must be retried as a transaction to be consistent")
 
-    /// Stops the replica. It is called when the engine holds something that is not a record.
+    /// Called when the engine holds a value that cannot be decoded as a record. `GroupReplica` then stops the replica.
     var didFindDamage: () -> Void = {}
 
     private let raft: RaftDriver
@@ -55,7 +55,8 @@ final class RecordReader {
     // MARK: One key
 
     /// Responds to a read of one key, or returns false if it must be retried. If `isOrdered`, it first waits for the
-    /// pending writes of the key. Precondition: `store.key` holds the operation's storage key.
+    /// pending writes of the key. Reading a record that has just expired may log its expiry. Precondition: `store.key`
+    /// holds the operation's storage key.
     func read(
         _ operation: ClientOperation, _ owned: OwnedShard, _ waiter: Waiter, isOrdered: Bool
     ) throws(DatabaseError) -> Bool {
@@ -97,7 +98,8 @@ final class RecordReader {
         }
     }
 
-    /// Queues the read of an expired record behind an entry whose time has passed the record's deadline.
+    /// Queues the read of an expired record behind a write to its key, and logs the expiry first if no write is
+    /// pending. Returns false if the read was not queued and must be retried.
     private func orderBehindExpiry(
         _ operation: ClientOperation, _ owned: OwnedShard, _ waiter: Waiter, _ recordBytes: Int
     ) throws(DatabaseError) -> Bool {
@@ -154,7 +156,9 @@ final class RecordReader {
 
     // MARK: Several keys
 
-    /// Responds to a `readRecords` at one position of the log: now, or behind the last pending write to any of its keys.
+    /// Responds to a multi-key read (`readRecords`) at one position of the log: now, or behind the last pending write
+    /// to any of its keys. Returns false if it must be retried. Throws `needsLog` if it must be repeated as a
+    /// transaction.
     func readMany(_ operation: ClientOperation, _ waiter: Waiter) throws(DatabaseError)
         -> Bool
     {

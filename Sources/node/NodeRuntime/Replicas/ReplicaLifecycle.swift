@@ -250,8 +250,8 @@ final class ReplicaLifecycle {
         }
     }
 
-    /// Brings back every replica that both the log and an engine's catalog know. A replica known to
-    /// one alone was being created or removed when the node died; the controller repeats that.
+    /// Recovers, at startup, every replica that both the log and an engine's catalog know. A replica that only one of
+    /// them knows was being created or removed when the node died, and the controller repeats that command.
     func recoverReplicas() throws(DatabaseError) {
         var found: [(replica: any HostedReplica, source: SpanSource)] = []
         for disk in disks {
@@ -265,8 +265,8 @@ final class ReplicaLifecycle {
         backup.recover(found.filter { $0.replica.disk.failure == nil })
     }
 
-    /// Gives each replica the log position that the controller remembers of it. A replica that lacks entries records that
-    /// durably.
+    /// Compares each replica's log with the position that the controller remembers for it, to detect a disk that was
+    /// rolled back. A Raft replica that lacks entries records that durably, and a quorum replica stops.
     func remindReplicas(_ reminders: Reminders) {
         for replica in replicas.owners { rollbackGuard.verify(replica, with: reminders) }
         for replica in replicas.elements where replica.isRaftGroup {

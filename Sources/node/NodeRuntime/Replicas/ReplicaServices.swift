@@ -2,7 +2,8 @@ import KVBase
 import NodeCore
 import ShardCore
 
-/// The parts that all replicas of a node share. A `GroupReplica` hands each of its own parts the few that it needs.
+/// The components that all replicas of a node share. A `GroupReplica` passes each of its own components the few that it
+/// needs.
 struct ReplicaServices {
     let context: NodeContext
     let replicas: GroupReplicas
@@ -20,7 +21,8 @@ struct ReplicaServices {
     let programWorkers: ProgramWorkers
     let observer: (any NodeObserver)?
 
-    /// Updates the node's load figures, sizes and backup pages for what a command has done to a shard.
+    /// Updates the node's load figures, size reports and backup pages after an applied command has changed a shard, and
+    /// reclaims the disk space of a flushed shard.
     func didApply(_ applied: EngineChanges.Applied, at replica: GroupReplica) {
         let (group, store) = (replica.group, replica.store)
         if applied.changedCount, case .shard(let command) = applied.command {

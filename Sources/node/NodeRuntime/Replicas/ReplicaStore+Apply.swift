@@ -28,7 +28,8 @@ extension ReplicaStore {
         try apply(operation, in: owned, sequencer, waiter, inherited: inherited)
     }
 
-    /// Applies a write of one record of `owned`. Precondition: `self.key` holds its key.
+    /// Applies a write of one record of the shard `owned` to the open batch. Precondition: `self.key` holds the
+    /// record's storage key.
     @inline(__always)
     func apply(
         _ operation: ClientOperation, in owned: OwnedShard, _ sequencer: Sequencer,
@@ -153,8 +154,8 @@ extension ReplicaStore {
         try changes.withRecord(of: key.bytes, hash: hash, in: engine) { $0?.version }
     }
 
-    /// Copies the record at `self.key` before a write, so that a router can still ask for it after a leader change. Nil
-    /// once the batch's copies exceed their size limit.
+    /// Returns a copy of the record at `self.key` before a write, so that a router can still ask for it after a leader
+    /// change. A missing record yields an empty copy. Returns nil once the batch's copies exceed their size limit.
     private func previousRecord(
         _ hash: UInt64, at time: Timestamp
     ) throws(DatabaseError) -> SettledWrites.PreviousRecord? {
@@ -217,7 +218,8 @@ extension ReplicaStore {
         }
     }
 
-    /// Records a numbered write that has a final outcome, so that it is not repeated.
+    /// Adds the operation's request number to `changes.settled` if its outcome is final, so that the write is not
+    /// repeated. `error` is nil for success. Does nothing for an operation without a number.
     func settle(_ operation: ClientOperation, _ error: DatabaseError?) {
         guard let number = operation.number, (error?.code).settlesWrite else { return }
         changes.settled.append(number)

@@ -25,7 +25,7 @@ extension ReplicaStore {
         case .stage(let part, let content):
             changes.movedCursor = true
             StorageLayout.partKey(id, step.shard, ofCommit: part).withUnsafeBytes { key in
-                // Backups get the records that the part becomes.
+                // Keep the stored part out of the backup, which gets its records when they are applied.
                 changes.importing { changes.put(key, hash: stableHash(key), sequencer, content) }
             }
         case .apply(let part):
@@ -53,7 +53,8 @@ extension ReplicaStore {
         }
     }
 
-    /// Deletes a stored part, and returns its content.
+    /// Deletes a stored part of the shard's large commit in the open batch, and returns its content. Throws if the part
+    /// is missing.
     private func takePart(_ part: UInt32, of shard: ShardID) throws(DatabaseError) -> Bytes {
         try StorageLayout.partKey(id, shard, ofCommit: part).withRawBytes {
             (key) throws(DatabaseError) in

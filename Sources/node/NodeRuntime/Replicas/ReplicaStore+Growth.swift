@@ -7,8 +7,9 @@ import ShardCore
 import ValueCore
 
 extension ReplicaStore {
-    /// If `claim`, a table's reservation of a name, finds an inline hash there, moves its fields into the table and
-    /// updates `decision`. `self.key` must hold the hash's storage key in `owned`, and does so again afterwards.
+    /// Converts the inline hash at `self.key`, if there is one, to a table: writes its fields as the table's records,
+    /// and changes `decision` so that the table's name replaces the hash. `claim` is the operation that reserves that
+    /// name. `self.key` must hold the hash's storage key in `owned`, and does so again afterwards.
     func grow(
         _ claim: ClientOperation, in owned: OwnedShard, _ sequencer: Sequencer, _ hash: UInt64,
         _ decision: inout WriteDecision

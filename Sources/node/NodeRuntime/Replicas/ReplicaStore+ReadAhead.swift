@@ -10,7 +10,8 @@ import ShardCore
 import StorageAPI
 
 extension ReplicaStore {
-    /// Adds the keys that admitting the operation reads. Puts and deletes read only when they are applied.
+    /// Adds to `wanted` the storage keys that admitting the operation reads. Puts and deletes add none, since they read
+    /// only when they are applied.
     func addKeysRead(taking operation: ClientOperation, to wanted: inout WantedKeys) {
         switch operation.code {
         case .get, .readRecord, .update, .updateKey: addKey(of: operation, to: &wanted)
@@ -62,7 +63,8 @@ extension ReplicaStore {
             .flatMap(keys(of:))
     }
 
-    /// The storage keys whose versions decide whether the transaction takes effect. They count toward no size limit.
+    /// The storage keys whose record versions decide whether the transaction takes effect: its watched keys, and its
+    /// keys in importing shards. These reads count toward no size limit.
     private func versionsRead(by transaction: Transaction) -> [Bytes] {
         transaction.operations.filter { imports.contains($0.shard) }.flatMap(keys(of:))
             + transaction.watched.flatMap { keys($0.shard, $0.epoch, $0.key) }

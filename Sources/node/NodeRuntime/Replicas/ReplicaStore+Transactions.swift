@@ -17,7 +17,8 @@ extension ReplicaStore {
         "transaction too large: the responses to the transaction would have more than"
             + " \(Limits.atomicBytesMax) bytes")
 
-    /// Applies a transaction atomically. Every replica reads all that decides its outcome, whether or not it responds.
+    /// Applies a `transact` operation to the open batch: all of its writes, or none. Every replica reads all records
+    /// that decide the outcome, whether or not it responds.
     func applyTogether(
         _ operation: ClientOperation, _ sequencer: Sequencer, _ waiter: Waiter?,
         inherited: RequestNumber?
@@ -70,8 +71,9 @@ extension ReplicaStore {
         return nil
     }
 
-    /// Executes the transaction and writes its responses. After an error the caller must undo it: it was too large, or it read
-    /// fields of an inline hash that has become a table.
+    /// Executes the transaction's operations, and writes their responses. Returns nil on success, or the error that
+    /// aborts the transaction, such as exceeding a size limit or using fields of an inline hash that has become a
+    /// table. The caller must then undo its changes.
     private func carryOut(
         _ transaction: Transaction, _ whole: ClientOperation, _ sequencer: Sequencer,
         _ waiter: Waiter?, into responses: inout ByteWriter
@@ -133,7 +135,7 @@ extension ReplicaStore {
         guard operation.code.isWrite else {
             var (claimant, isPaged) = (TableID?.none, false)
             try read(operation, sequencer) { record, excerpt in
-                // An empty list of fields asks for the deadline alone, which a table's name has as others.
+                // An empty list of fields asks only for the deadline, which a table's name has like any other key.
                 if operation.value.count > 4 { claimant = try? record?.value.table() }
                 isPaged = record?.value.kind == .pagedHash
                 responses.writeReply(to: operation, record, excerpt)
