@@ -26,7 +26,8 @@ public struct CollectionCheck: Sendable {
         if traversal == nil { verdict = .damaged(.invalidRecord) }
     }
 
-    /// Runs a whole check. Nil if the collection is intact.
+    /// Runs a whole check of the collection `value`, and returns the first damage found; nil if the collection is
+    /// intact.
     public static func damage(of value: NewValue, key: Bytes, reading read: PageReader)
         throws(DatabaseError) -> CollectionDamage?
     {
@@ -71,7 +72,7 @@ private struct Traversal: Sendable {
     private var visited = VisitedPages()
     private var pageCount: Int
     private var isInPrimary = true
-    /// The key of the latest element in this tree.
+    /// The key of the last element visited in the current tree.
     private var lastKey: ByteSlice?
     /// The most recent branch separator key, below which no later element's key may sort.
     private var lowerBound: ByteSlice = []
@@ -86,7 +87,7 @@ private struct Traversal: Sendable {
         if header.owner != 0 { pending.append(.keyPage) }
     }
 
-    /// The page whose content `advance` needs.
+    /// The page whose content the next `advance` needs; nil if that step reads no page.
     var nextPage: PageID? {
         guard header.owner != 0 else { return nil }
         return switch pending.last {
@@ -96,7 +97,8 @@ private struct Traversal: Sendable {
         }
     }
 
-    /// Checks the page that `nextPage` named. Returns false once everything is checked.
+    /// Performs the next step of the check. `content` is the content of `nextPage`, or nil if the page is missing or
+    /// none is needed. Returns false once everything is checked.
     mutating func advance(with content: Bytes?, key: Bytes) throws(CollectionDamage) -> Bool {
         switch pending.popLast() {
         case .keyPage:
@@ -168,13 +170,14 @@ private struct Traversal: Sendable {
         lastKey = entry.key
     }
 
-    /// Whether a key or separator may come after the elements so far.
+    /// Whether `key`, an element's key or a branch separator, sorts after the elements visited so far. In a list, all
+    /// keys must be empty instead.
     private func mayFollow(_ key: ByteSlice) -> Bool {
         header.kind == .list ? key.isEmpty : lastKey?.sorts(before: key) ?? true
     }
 }
 
-/// What the type of a collection requires of its elements, apart from their order.
+/// Checks the rules that a collection's type imposes on its elements, apart from their order.
 private struct ElementCheck: Sendable {
     /// A checksum of keys that does not depend on their order.
     private struct KeySum: Equatable, Sendable {
@@ -206,7 +209,7 @@ private struct ElementCheck: Sendable {
         }
     }
 
-    /// Checks an entry of the first tree. Returns false if it is invalid.
+    /// Checks an entry of the primary tree. Returns false if it is invalid.
     mutating func addPrimary(_ entry: CountedTree.Entry) -> Bool {
         switch CollectionElement(entry, of: header.kind) {
         case nil: return false
@@ -225,14 +228,15 @@ private struct ElementCheck: Sendable {
         return true
     }
 
-    /// Checks an entry of the second tree. Returns false if it is invalid.
+    /// Checks an entry of the secondary tree. Returns false if it is invalid.
     mutating func addSecondary(_ entry: CountedTree.Entry) -> Bool {
         guard header.kind != .stream else { return addGroupRecord(entry) }
         secondKeys.add(entry.key)
         return entry.value.isEmpty
     }
 
-    /// The second tree of a stream has both the pending entries and their index by consumer.
+    /// Checks an entry of a stream's secondary tree, which holds both the pending entries and their index by consumer.
+    /// Returns false if the entry is invalid.
     private mutating func addGroupRecord(_ entry: CountedTree.Entry) -> Bool {
         guard let record = try? GroupRecord(entry) else { return false }
         groups.add(record)

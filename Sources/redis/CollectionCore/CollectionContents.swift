@@ -1,7 +1,8 @@
 import KVBase
 import ValueCore
 
-/// An iterator over a collection of any type. It holds one leaf at a time, and the branches above those read.
+/// An iterator over a collection of any type. It keeps one leaf page in memory at a time, plus the branch pages above
+/// the leaves that it has read.
 public enum CollectionContents {
     case list(Elements<ByteSlice>)
     /// The members, in the order of their hashes.
@@ -11,7 +12,8 @@ public enum CollectionContents {
     case hash(Elements<HashField>)
     case stream(Elements<StreamEntry>, StoredStream.History, StreamGroups)
 
-    /// Opens the collection `value`, which is stored at `key`; only its pages are read. Nil if it is not a collection.
+    /// Opens the collection `value`, which is stored at `key`. Only its pages are read from `store`, not the key's
+    /// record. Nil if `value` is not a paged collection; an inline hash also gives nil.
     public init?(_ value: NewValue, key: Bytes, in store: any RecordStore) throws(DatabaseError) {
         func record() throws(DatabaseError) -> CollectionRecord {
             try CollectionRecord(value, key: key, in: store)

@@ -3,11 +3,13 @@
 public enum CollectionDamage: Error, Hashable, Sendable, CustomStringConvertible {
     case invalidRecord
     case missingKeyPage
-    /// The page that should name the collection's key names another, so the orphan sweep may delete the pages.
+    /// The page that should name the collection's key names another key, so the sweep of orphaned pages may delete the
+    /// collection's pages.
     case wrongKeyPage
     case missingPage(UInt32)
     case invalidPage(UInt32?)
-    /// The collection has not allocated this number yet, so a write would overwrite the page.
+    /// A referenced page has a number that the collection has not allocated yet, so a later write would overwrite the
+    /// page.
     case unallocatedPage(UInt32)
     case sharedPage(UInt32)
     case wrongLevel(UInt32)

@@ -10,7 +10,7 @@ public enum CollectionElement: Hashable, Sendable {
     /// A hash field, which may have expired.
     case field(HashField)
     case streamEntry(StreamEntry)
-    /// A part of a consumer group, from the second tree of a stream.
+    /// A record of a consumer group, from the secondary tree of a stream.
     case groupRecord(GroupRecord)
 
     /// Decodes a leaf entry of the primary tree of a collection of `kind`. Nil if it is not valid for that kind.
@@ -42,7 +42,8 @@ public typealias PageReader = (PageID) throws(DatabaseError) -> Bytes?
 
 /// The page numbers that one traversal has visited, as a sparse bitmap of at most about 8 MiB.
 ///
-/// Once that is full, after 262,144 to 16 million pages, a page is recorded only if its 64-bit word already exists.
+/// Once the bitmap is full, after 262,144 to 16 million pages, a page is recorded only if its 64-bit word already
+/// exists.
 struct VisitedPages: Sendable {
     private static let wordsMax = 1 << 18
 

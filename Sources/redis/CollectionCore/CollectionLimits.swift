@@ -3,13 +3,14 @@
 import KVBase
 
 public enum CollectionLimits {
-    /// The size limit of a member or field name. It may become a key in a branch page, which must hold several.
+    /// The most bytes in a member or field name. It may become a key in a branch page, which must hold several keys.
     public static let memberBytesMax = 256 << 10
-    /// The size limit of a list element or a stream entry, which must fit into one page.
+    /// The most bytes in a list element or a stream entry, which must fit into one page.
     public static let elementBytesMax = 1_000_000
-    /// The size limit of a field with its value. Before format version 7 it is `elementBytesMax`.
+    /// The most bytes in a hash field's name and value together. Before format version 7 the limit is
+    /// `elementBytesMax`.
     public static let fieldBytesMax = Limits.valueBytesMax + (60 << 10)
-    /// The size limit of the name of a consumer group or consumer, which each pending entry repeats.
+    /// The most bytes in the name of a consumer group or consumer. Each pending entry repeats these names.
     public static let groupNameBytesMax = 1 << 10
     /// The most elements in a collection, since a branch counts them in 4 bytes.
     public static let elementsMax = Int(UInt32.max)
@@ -17,7 +18,7 @@ public enum CollectionLimits {
     public static let inlineHashBytesMax = 4 << 10
     /// The most fields that one page of an ordered scan visits. Each costs a lookup on the leader's event loop.
     public static let orderedPageFieldsMax = 1_000
-    /// A scan returns a collection of at most this many elements in one call.
+    /// A collection with at most this many elements is returned whole by a single scan call.
     public static let wholeScanElementsMax = 128
 
     public static func check(member count: Int) throws(DatabaseError) {

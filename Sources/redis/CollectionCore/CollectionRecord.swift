@@ -58,7 +58,7 @@ final class CollectionRecord {
     private static let pagesFreedAtOnceMax = 256
 
     let pages: PageCache
-    /// The tree that has every element.
+    /// The primary tree, which holds every element of the collection.
     let primary: CountedTree
     /// Metadata whose meaning depends on the collection's type.
     var attributes: ByteSlice = [] { didSet { hasNewAttributes = true } }
@@ -74,7 +74,8 @@ final class CollectionRecord {
     private var isDiscarded = false
     private var isReplacement = false
 
-    /// An empty collection. With `replacing`, saving it deletes the key even if it stays empty.
+    /// Creates an empty collection. With `replacing`, saving it replaces the key's existing value, and deletes the key
+    /// if the collection stays empty and is not a stream.
     init(_ kind: ValueKind, key: Bytes, in store: any RecordStore, replacing: Bool) {
         self.kind = kind
         pages = PageCache(store, key: key)
@@ -110,7 +111,7 @@ final class CollectionRecord {
         return try CollectionRecord(value, key: key, in: store)
     }
 
-    /// An empty collection that replaces whatever the key has, including its TTL.
+    /// Returns an empty collection that, when saved, replaces any value at `key`, including its TTL.
     static func replacing(_ kind: ValueKind, key: Bytes, in store: any RecordStore)
         throws(DatabaseError) -> CollectionRecord
     {
@@ -119,8 +120,8 @@ final class CollectionRecord {
 
     var store: any RecordStore { pages.store }
 
-    /// The secondary tree: a sorted set's members by score, a hash's fields by expiry and, if versioned, name, or a
-    /// stream's consumer groups.
+    /// The secondary tree, created empty on first use. It indexes a sorted set's members by score, or a hash's fields
+    /// by expiry time (and by name, if the hash is versioned), or holds a stream's consumer groups.
     var secondary: CountedTree {
         if let secondTree { return secondTree }
         let tree = CountedTree(pages)
@@ -130,8 +131,8 @@ final class CollectionRecord {
 
     var secondaryCount: Int { secondTree?.count ?? 0 }
 
-    /// If removing `count` elements would empty a collection of many pages, makes `save` delete just the key and
-    /// returns true. Only `save` may then follow.
+    /// Returns true, and makes `save` delete just the key, if removing `count` elements would empty a collection with
+    /// more than `pagesFreedAtOnceMax` pages. After a true result, only `save` may be called.
     func discardsWhole(removing count: Int) -> Bool {
         if count == primary.count, pages.count > Self.pagesFreedAtOnceMax { discard() }
         return isDiscarded

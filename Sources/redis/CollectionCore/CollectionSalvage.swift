@@ -6,13 +6,14 @@
 import KVBase
 import ValueCore
 
-/// Yields the readable elements of a damaged collection: those of its primary tree, and then those of a sorted set's
-/// tree by score, or a stream's consumer groups. The pages may be of different ages, so the result need not be a state
-/// that the collection ever had.
+/// Yields the readable elements of a damaged collection: first from its primary tree, and then from the secondary tree
+/// of a sorted set (members by score) or stream (consumer groups). The pages may be of different ages, so the result
+/// need not be a state that the collection ever had.
 public struct CollectionSalvage {
     public struct Finding: Hashable, Sendable {
         public var element: CollectionElement
-        /// The element is where a lookup would not find it, so any other copy of the same member or ID takes precedence.
+        /// Whether the element was found outside its proper place in the tree, or only in a sorted set's score index.
+        /// If so, any other copy of the same member or ID takes precedence.
         public var isFallback: Bool
     }
 
@@ -34,8 +35,8 @@ public struct CollectionSalvage {
     private var resumedIndexes: [Int]
     private var visited = VisitedPages()
 
-    /// Starts reading `value`, which must be a collection, or resumes at the `position` of an earlier salvage of it.
-    /// Throws if the record itself is invalid.
+    /// Starts reading `value`, which must be a collection, or resumes at the `position` of an earlier salvage of the
+    /// same value. Throws if the key's record itself is invalid.
     public init(_ value: NewValue, from position: [UInt32] = []) throws(DatabaseError) {
         header = try CollectionHeader(value)
         let second = value.kind == .sortedSet || value.kind == .stream ? header.secondary : nil
@@ -44,13 +45,15 @@ public struct CollectionSalvage {
         resumedIndexes = position.dropFirst().reversed().map(Int.init)
     }
 
-    /// Where to continue: the tree, and the index of a child on each level. Nil at the end.
+    /// The position at which a later salvage can resume: the index of the tree, then the index of a child on each
+    /// level. Nil once all trees are read.
     public var position: [UInt32]? {
         guard treeIndex < roots.count else { return nil }
         return ([treeIndex] + path.map(\.index) + resumedIndexes.reversed()).map(UInt32.init)
     }
 
-    /// Reads at most one page, and returns its elements if it is a leaf. Nil at the end.
+    /// Reads at most one page, and returns its elements if it is a leaf, and otherwise an empty array. Returns nil once
+    /// all trees are read.
     public mutating func step(reading read: PageReader) throws(DatabaseError) -> [Finding]? {
         guard treeIndex < roots.count else { return nil }
         guard let parent = path.last else {

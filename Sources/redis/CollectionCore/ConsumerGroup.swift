@@ -1,7 +1,7 @@
 import KVBase
 
 /// One consumer group of a stream: its consumers and pending entries. Changes take effect when the stream is saved.
-/// Each lookup, count and change costs a few descents, however many entries are pending.
+/// Each lookup, count and change costs a few B+ tree descents, however many entries are pending.
 public struct ConsumerGroup {
     public let name: ByteSlice
     public private(set) var progress: GroupProgress
@@ -20,7 +20,8 @@ public struct ConsumerGroup {
         try tree.put(progress.stored, at: keys.group)
     }
 
-    /// Removes the group with its consumers and pending entries, whose leaves are freed unread.
+    /// Removes the group with its consumers and pending entries. Leaf pages that hold nothing else are freed without
+    /// being read.
     func remove() throws(DatabaseError) {
         try tree.remove(positions(from: .consumers, to: .end))
         try tree.remove(existing: keys.group)
@@ -53,7 +54,8 @@ public struct ConsumerGroup {
         try tree.put(ByteSlice(ordered: time.milliseconds), at: keys.consumer(name))
     }
 
-    /// Removes a consumer with its pending entries, and returns their number.
+    /// Removes a consumer with its pending entries. Returns the number of pending entries removed; 0 if there is no
+    /// such consumer.
     public func remove(consumer name: ByteSlice) throws(DatabaseError) -> Int {
         guard try hasConsumer(name) else { return 0 }
         let assigned = try positions(of: .min ... .max, assignedTo: name)
@@ -114,7 +116,7 @@ public struct ConsumerGroup {
         try setPending(entry)
     }
 
-    /// Returns false if the entry was not pending.
+    /// Removes the pending entry `id` and its entry in the index by consumer. Returns false if `id` was not pending.
     @discardableResult
     public func removePending(_ id: StreamID) throws(DatabaseError) -> Bool {
         let cursor = try tree.seek(keys.pending(id))
@@ -152,7 +154,8 @@ public struct ConsumerGroup {
         try positions(from: keys.start(of: first), through: keys.start(of: end), isInclusive: false)
     }
 
-    /// The positions of the pending entries with these IDs, or of their index entries if a consumer is given.
+    /// Returns the positions in the tree of the pending entries with these IDs or, if `consumer` is given, of that
+    /// consumer's index entries for them.
     private func positions(of ids: ClosedRange<StreamID>, assignedTo consumer: ByteSlice?)
         throws(DatabaseError) -> Range<Int>
     {
@@ -174,7 +177,8 @@ public struct ConsumerGroup {
 }
 
 extension CountedTree {
-    /// Sets the value of `key`, and returns the one that it had. An equal value changes no page.
+    /// Sets the value of `key`, and returns its previous value; nil if the key is new. Setting an equal value changes
+    /// no page.
     @discardableResult
     fileprivate func put(_ value: ByteSlice, at key: ByteSlice) throws(DatabaseError) -> ByteSlice?
     {

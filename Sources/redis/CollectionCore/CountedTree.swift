@@ -12,9 +12,9 @@ final class CountedTree {
     struct Cursor {
         fileprivate var leaf: Page
         fileprivate var offset: Int
-        /// The number of elements before it.
+        /// The number of elements in the whole tree that precede the cursor.
         fileprivate(set) var position: Int
-        /// The element here has the key that was sought.
+        /// Whether the element at the cursor has the key that was passed to `seek`.
         fileprivate(set) var isMatch = false
 
         func entry() throws(DatabaseError) -> Entry {
@@ -59,7 +59,8 @@ final class CountedTree {
         }
     }
 
-    /// The memory that a command may keep for each element that it visits, in order to sort or combine them.
+    /// The bytes of memory reserved for each element that a command visits, since it may keep the elements to sort or
+    /// combine them.
     private static let visitedElementBytes = 96
 
     let root: Page
@@ -87,7 +88,7 @@ final class CountedTree {
 
     // MARK: Reading
 
-    /// The first element whose key is not below `key`, or the place to insert it.
+    /// Returns a cursor at the first element whose key is not below `key`, which is also where `key` would be inserted.
     func seek(_ key: ByteSlice) throws(DatabaseError) -> Cursor {
         try pages.store.checkTime()
         var (page, position) = (root, 0)
@@ -163,7 +164,8 @@ final class CountedTree {
         try PageSplitter(pages, .inside).splitUpwards(from: cursor.leaf)
     }
 
-    /// Removes the elements at these positions, all in `0..<count`. Leaves wholly in the range are freed unread.
+    /// Removes the elements at the positions in `range`, which must lie within `0..<count`. Leaves that are wholly in
+    /// the range are freed without being read.
     func remove(_ range: Range<Int>) throws(DatabaseError) {
         guard !range.isEmpty else { return }
         try pages.store.checkTime()
@@ -176,7 +178,8 @@ final class CountedTree {
 
     func remove(at position: Int) throws(DatabaseError) { try remove(position..<position + 1) }
 
-    /// Removes a key that must exist, because the collection's other tree refers to it.
+    /// Removes `key`, which must exist because another entry of the collection refers to it. Throws a corruption error
+    /// if it is missing.
     func remove(existing key: ByteSlice) throws(DatabaseError) {
         try remove(at: position(ofExisting: key))
     }

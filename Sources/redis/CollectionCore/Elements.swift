@@ -1,12 +1,12 @@
 import KVBase
 
-/// A lazy sequence of a collection's elements. The collection must not change meanwhile.
+/// A lazy sequence of a collection's elements. The collection must not change while the sequence is read.
 public struct Elements<Element> {
     private let read: () throws(DatabaseError) -> Element?
 
     init(_ read: @escaping () throws(DatabaseError) -> Element?) { self.read = read }
 
-    /// Skips the entries for which `decode` returns nil.
+    /// Creates a sequence that decodes `entries` lazily, and skips those for which `decode` returns nil.
     init(
         _ entries: CountedTree.Entries,
         _ decode: @escaping (CountedTree.Entry) throws(DatabaseError) -> Element?

@@ -1,12 +1,13 @@
 import KVBase
 
-/// Checks that each entry in the tree of a stream's consumer groups has its group and consumer. These precede it in key
-/// order, so one pass suffices.
+/// Checks that the group and consumer to which each entry of a stream's consumer-group tree refers exist. Groups and
+/// consumers precede their entries in key order, so one pass suffices.
 struct GroupCheck: Sendable {
-    /// Bounds the memory to about 8 MiB. Beyond this many groups and consumers, a missing one goes unnoticed.
+    /// The most groups and consumers remembered, which bounds the memory to about 8 MiB. Beyond this many, a missing
+    /// one goes unnoticed.
     private static let ownersMax = 1 << 19
 
-    /// The hashes of the keys of the groups and consumers so far.
+    /// The hashes of the keys of the groups and consumers seen so far.
     private var owners: Set<UInt64> = []
     /// Whether the group or consumer of some entry is missing.
     private(set) var hasOrphan = false

@@ -14,7 +14,8 @@ import KVBase
 /// How far a consumer group has read its stream.
 public struct GroupProgress: Hashable, Sendable {
     public var lastDeliveredID: StreamID
-    /// The number of entries ever added up to `lastDeliveredID`, which is not negative. Nil if it is unknown.
+    /// The number of entries ever added to the stream up to `lastDeliveredID`. The count is never negative; nil if it
+    /// is unknown.
     public var entriesRead: Int64?
 
     public init(lastDeliveredID: StreamID, entriesRead: Int64?) {
@@ -25,7 +26,7 @@ public struct GroupProgress: Hashable, Sendable {
 
 public struct StreamConsumer: Hashable, Sendable {
     public var name: ByteSlice
-    /// When it last read or claimed entries.
+    /// When the consumer last read or claimed entries.
     public var seenTime: Timestamp
 
     public init(name: ByteSlice, seenTime: Timestamp) {
@@ -34,7 +35,8 @@ public struct StreamConsumer: Hashable, Sendable {
     }
 }
 
-/// The delivery of a stream entry that is not acknowledged yet. The entry itself may have been deleted.
+/// The record that a stream entry was delivered to a consumer and is not acknowledged yet. The stream entry itself may
+/// have been deleted.
 public struct PendingEntry: Hashable, Sendable {
     public var id: StreamID
     public var consumer: ByteSlice
@@ -55,7 +57,7 @@ public struct GroupRecord: Hashable, Sendable {
         case progress(GroupProgress)
         case consumer(StreamConsumer)
         case pending(PendingEntry)
-        /// The index entry of a consumer's pending entry.
+        /// An entry of the index by consumer, which says that the pending entry with this ID belongs to `consumer`.
         case assignment(consumer: ByteSlice, StreamID)
     }
 
@@ -115,7 +117,7 @@ struct GroupKeys {
     static let groupsTag: UInt8 = 0
     static let membersTag: UInt8 = 1
 
-    /// The key of the group's progress.
+    /// The key of the entry that holds the group's `GroupProgress`.
     let group: ByteSlice
     private let prefix: ByteSlice
 

@@ -1,7 +1,8 @@
 import KVBase
 import ValueCore
 
-/// A key's value and pages, for copying it between leaders. The encoding is never stored.
+/// A key's value and collection pages, in the form in which one group's leader copies them to another. The encoding is
+/// never stored.
 public struct KeyImage {
     public let value: NewValue
     /// The collection's pages, except page 0, which only holds the name of its key.

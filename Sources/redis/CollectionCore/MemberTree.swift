@@ -1,13 +1,13 @@
 // The primary tree of a set, sorted set or hash. Key: hash of the member 4, big-endian | member.
 //
-// In this order a number can stand for a position, as the cursors of SSCAN require.
+// Ordering by hash lets a number identify a position in the tree, as the cursors of SSCAN require.
 
 import KVBase
 
 /// What one call of SSCAN, HSCAN or ZSCAN found.
 public struct ScanPage<Element> {
     public var elements: [Element] = []
-    /// The cursor of the next page; 0 at the end.
+    /// The cursor to pass to the next call; 0 if the scan is complete.
     public var cursor: UInt64 = 0
 }
 
@@ -25,8 +25,9 @@ struct MemberTree<Element> {
 
     func all() -> Elements<Element> { Elements(record.primary.entries(), decode) }
 
-    /// Returns about `count` elements from the member hash `cursor` on, or all of a small collection. A page never
-    /// separates members with equal hashes, so an element that stays is returned exactly once.
+    /// Returns about `count` elements, starting at the member hash `cursor`, or all elements of a small collection. A
+    /// result never separates members with equal hashes, so an element that exists throughout a scan is returned
+    /// exactly once.
     func scan(from cursor: UInt64, count: Int) throws(DatabaseError) -> ScanPage<Element> {
         let tree = record.primary
         guard record.pages.count > 0, tree.count > CollectionLimits.wholeScanElementsMax else {

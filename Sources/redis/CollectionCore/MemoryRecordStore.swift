@@ -17,7 +17,7 @@ public final class MemoryRecordStore: RecordStore {
     /// The values by key, including expired ones.
     public private(set) var values: [Bytes: NewValue] = [:]
     public private(set) var pages: [PageID: Bytes] = [:]
-    /// The work done since the start of the latest `atomically`.
+    /// The page reads and the writes since the latest call of `atomically` began.
     public private(set) var usage = Usage()
 
     private var generator: SeededRandom

@@ -10,7 +10,7 @@ import KVBase
 public typealias ByteSlice = ArraySlice<UInt8>
 
 final class Page {
-    /// Where an entry lies in its page.
+    /// The byte offsets of one entry within its page.
     struct Slot {
         var start: Int
         var keyStart: Int
@@ -26,7 +26,7 @@ final class Page {
         var count: Int
     }
 
-    /// A page splits above this size, unless it has too few entries.
+    /// The size in bytes above which a page is split, unless it has too few entries.
     static let bytesMax = 1_024
     static let firstOffset = 1
 
@@ -34,7 +34,7 @@ final class Page {
     let number: UInt32?
     /// The encoded page, which is never empty.
     private(set) var bytes: Bytes
-    /// The page differs from its stored version.
+    /// Whether the page differs from its stored version.
     private(set) var isChanged = false
     /// The parent through which this page was last reached. `offsetInParent` is the offset of this page's entry in it.
     var parent: Page?
@@ -52,7 +52,7 @@ final class Page {
         bytes.reserveCapacity(entries.count + 64)
         bytes.append(level)
         bytes += entries
-        // An empty root stands for nothing stored.
+        // A new, empty root needs no write.
         isChanged = number != nil
     }
 
@@ -84,7 +84,7 @@ final class Page {
         return slots
     }
 
-    /// The offset that lies `count` entries after `offset`.
+    /// Returns the byte offset of the entry that is `count` entries after the one at `offset`.
     func skip(_ count: Int, from offset: Int = firstOffset) throws(DatabaseError) -> Int {
         try Self.valid(
             bytes.withUnsafeBytes { bytes -> Int? in
@@ -97,7 +97,8 @@ final class Page {
             })
     }
 
-    /// In a leaf: the first entry whose key is not below `key`, or the end.
+    /// Finds the first entry of this leaf whose key is not below `key`, or else the end of the page. Returns its byte
+    /// offset, its index, and whether its key equals `key`.
     func entry(notBelow key: ByteSlice) throws(DatabaseError) -> (
         offset: Int, index: Int, isMatch: Bool
     ) {
@@ -114,7 +115,8 @@ final class Page {
             })
     }
 
-    /// In a branch: the child that covers `key`, and the number of elements before it.
+    /// Returns the slot of the child of this branch that covers `key`, and the number of elements in the preceding
+    /// children.
     func child(covering key: ByteSlice) throws(DatabaseError) -> (slot: Slot, before: Int) {
         try Self.valid(
             withBytes(and: key) { bytes, key -> (Slot, Int)? in
@@ -131,7 +133,8 @@ final class Page {
             })
     }
 
-    /// In a branch: the child that has the element at `position`, or else the last one.
+    /// Returns the slot of the child of this branch that holds the element at `position`, or else of the last child,
+    /// and the number of elements in the preceding children.
     func child(holding position: Int) throws(DatabaseError) -> (slot: Slot, before: Int) {
         try Self.valid(
             bytes.withUnsafeBytes { bytes -> (Slot, Int)? in
@@ -164,7 +167,7 @@ final class Page {
         isChanged = true
     }
 
-    /// Changes the element count of the child whose entry is at `offset`.
+    /// Adds `change` to the element count of the child whose entry is at the byte offset `offset`.
     func addToCount(at offset: Int, _ change: Int) throws(DatabaseError) {
         let slot = try slot(at: offset)
         let count = try Self.valid(UInt32(exactly: child(slot).count + change))
@@ -239,7 +242,7 @@ final class Page {
     private static func compare(
         _ slot: Slot, in bytes: UnsafeRawBufferPointer, to key: UnsafeRawBufferPointer
     ) -> Int {
-        // Most keys differ within 4 bytes, which saves the call.
+        // Most keys differ within their first 4 bytes, which saves the call to `compareBytes`.
         if slot.valueStart - slot.keyStart >= 4, key.count >= 4 {
             let own = bytes.loadUnaligned(fromByteOffset: slot.keyStart, as: UInt32.self).bigEndian
             let other = key.loadUnaligned(as: UInt32.self).bigEndian

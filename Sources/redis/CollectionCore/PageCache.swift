@@ -5,11 +5,12 @@ import KVBase
 final class PageCache {
     let store: any RecordStore
     let key: Bytes
-    /// Whether pages may be written. This is always true for a collection that already has some.
+    /// Whether the collection may be split into pages, instead of staying in its key's record. Always true for a
+    /// collection that already has pages.
     let allowsPages: Bool
     /// The collection's ID in the keys of its pages; 0 while no page is stored.
     private(set) var owner: UInt64
-    /// The number of pages, not counting the key page.
+    /// The number of the collection's pages, not counting page 0, which holds its key.
     private(set) var count: Int
     /// The number of page allocations so far, including freed pages. Its low 32 bits are the latest page number.
     private(set) var allocations: Int
@@ -33,8 +34,9 @@ final class PageCache {
 
     var hasChanges: Bool { !freed.isEmpty || used.contains { $0.isChanged } }
 
-    /// Returns the child page that `slot` of `parent` refers to. Throws unless its level is one lower, so a descent
-    /// ends even if pages are damaged. With `keepsLeaf` false, a leaf is not cached and must not be changed.
+    /// Returns the child page that `slot` of `parent` refers to. Throws unless the child's level is one below the
+    /// parent's, so that a descent ends even if pages are damaged. With `keepsLeaf` false, a leaf is not cached and
+    /// must not be changed.
     func child(_ slot: Page.Slot, of parent: Page, keepsLeaf: Bool = true) throws(DatabaseError)
         -> Page
     {
@@ -99,7 +101,8 @@ final class PageCache {
         return bytes
     }
 
-    /// Whether a page number is in use, which is possible once a busy queue has used up all 2^32 numbers.
+    /// Whether a page number is still in use. That is only possible after the 32-bit numbers have wrapped around, as in
+    /// a list used as a busy queue.
     private func isTaken(_ number: UInt32) throws(DatabaseError) -> Bool {
         guard allocations > UInt32.max else { return false }
         if number == PageID.keyPageNumber || pages[number] != nil { return true }

@@ -4,8 +4,8 @@ import KVBase
 import ValueCore
 
 public enum SizeSampling {
-    /// The number of elements that MEMORY USAGE samples by default. Tools send that for every key, so this count also
-    /// selects a much smaller work budget.
+    /// The number of elements that MEMORY USAGE samples by default. Tools run the default command for every key, so
+    /// this count also selects a much smaller work budget.
     public static let defaultCount = 64
 }
 
@@ -15,12 +15,14 @@ struct PageSizer {
     /// The work budgets, in bytes, for reading all pages, and for sampling one of two trees.
     private static let walkBudget = 12 << 20
     private static let sampleBudget = 6 << 20
-    /// The work budget in bytes, in place of the other two, for the default sample count. It takes about a millisecond.
+    /// The work budget in bytes that replaces `walkBudget` and `sampleBudget` at the default sample count. That much
+    /// work takes about a millisecond.
     private static let defaultBudget = 384 << 10
     /// The step between sampled positions: 2^32 divided by the golden ratio. Any number of its multiples is spread
     /// evenly, so sampling can end at any time.
     private static let sampleStep: UInt32 = 0x9E37_79B9
-    /// With at least this many samples, one that outweighs all others together is counted once instead of extrapolated.
+    /// The fewest samples with which outliers are detected. A sample that outweighs all others together is then counted
+    /// once instead of extrapolated.
     private static let outlierSamplesMin = 32
 
     private let pages: PageCache
@@ -63,7 +65,8 @@ struct PageSizer {
         return total
     }
 
-    /// Extrapolates the size of a tree from samples. Each sampled element bears an equal share of every page on its path.
+    /// Estimates the bytes in a tree's pages from up to `samples` elements, within the work budget. Each sampled
+    /// element is charged, for every page on its path, the page's size divided by the number of elements below it.
     private func estimate(_ tree: CountedTree, samples: Int, budget: Int) throws(DatabaseError)
         -> Int
     {

@@ -3,7 +3,8 @@
 import KVBase
 
 struct PageSplitter {
-    /// Where the tree grew. Growth at an end is likely to continue there, so it leaves full pages behind.
+    /// Where in the tree an element was added. Growth at an end is likely to continue there, so such a split fills the
+    /// other pages completely instead of dividing evenly.
     enum Growth { case atStart, inside, atEnd }
 
     private let pages: PageCache
@@ -63,7 +64,8 @@ struct PageSplitter {
         parent.replace(slot.range, with: entries[...])
     }
 
-    /// The indexes of the entries that begin a new page, rising.
+    /// Returns, in ascending order, the indexes of the entries that begin a new page when a page of `size` bytes is
+    /// split.
     private func cuts(_ slots: [Page.Slot], entriesMin: Int, size: Int) -> [Int] {
         let pieceCount = (size + Page.bytesMax - 1) / Page.bytesMax
         let target = growth == .inside ? size / pieceCount + 1 : Page.bytesMax

@@ -5,8 +5,8 @@ import KVBase
 struct PageTrimmer {
     /// A page below this size in bytes is merged with a neighbor, if both fit into one.
     private static let underfullBytes = Page.bytesMax / 4
-    /// A root's only child replaces the root if it has at most this many bytes. The margin to `Page.bytesMax` keeps
-    /// alternating pushes and pops from moving it back and forth.
+    /// A root's only child replaces the root if it has at most this many bytes. The margin below `Page.bytesMax` keeps
+    /// alternating pushes and pops from moving the entries between root and child each time.
     private static let liftedBytesMax = Page.bytesMax * 3 / 4
 
     private let pages: PageCache
@@ -37,7 +37,7 @@ struct PageTrimmer {
             return page.replace(start..<(try page.skip(range.count, from: start)), with: [])
         }
         var (slot, before) = try page.child(holding: range.lowerBound)
-        // The entries of the children that go whole; they are adjacent.
+        // The byte range of the entries of the children that are removed entirely; they are adjacent.
         var dropped: Range<Int>?
         var underfull: [UInt32] = []
         while true {

@@ -34,7 +34,8 @@ public struct HashField: Hashable, Sendable {
 
 /// A hash stored in pages. Changes take effect with `save`, which also removes expired fields.
 public struct PagedHash {
-    /// One write stops removing expired fields after about this many bytes, so that their size cannot make it fail.
+    /// The most bytes of expired fields, approximately, that one `save` removes, so that large expired fields cannot
+    /// make the write fail.
     private static let purgedBytesMax = 64 << 10
     private static let purgedFieldsMin = 8
     private static let deadlineFlag: UInt8 = 1
@@ -47,7 +48,8 @@ public struct PagedHash {
     public private(set) var baseSequencer: Sequencer?
     /// The sequencer of the fields that this command writes.
     private var newSequencer: Sequencer?
-    /// The number of TTLs that this command set. `save` removes more expired fields than this.
+    /// The number of field TTLs that this command has set. `save` may remove more expired fields than this, so that the
+    /// removal keeps up.
     private var deadlinesSet = 0
 
     /// Opens the hash `value`, which is stored at `key`. Precondition: it is a `.pagedHash`.
@@ -61,8 +63,8 @@ public struct PagedHash {
         }
     }
 
-    /// Converts an inline hash with its TTL, or creates an empty hash for nil. Returns nil if a field is too large for
-    /// a page. With `isVersioned`, each field has a sequencer, like a table's records.
+    /// Creates a paged hash from the inline hash `inline`, with its TTL, or an empty one if `inline` is nil. Fails with
+    /// nil if a field is too large for a page. With `isVersioned`, each field has a sequencer, like a table's records.
     public init?(
         converting inline: StoredValue?, key: Bytes, in store: any RecordStore,
         isVersioned: Bool = false
@@ -95,7 +97,7 @@ public struct PagedHash {
 
     public var isVersioned: Bool { baseSequencer != nil }
 
-    /// The hash's own expiry time, regardless of those of its fields.
+    /// The expiry time of the hash's key, regardless of the expiry times of its fields.
     public var deadline: Timestamp { record.deadline }
 
     public func count() throws(DatabaseError) -> Int { try record.primary.count - expiredCount() }
@@ -114,8 +116,9 @@ public struct PagedHash {
     /// Returns the fields in the order of their names' hashes.
     public func fields() -> Elements<HashField> { tree.all() }
 
-    /// Returns the fields in name order from `start` on. A versioned hash includes expired fields, so that the caller
-    /// can bound its work. Any other hash reads and sorts all fields first.
+    /// Returns the fields in name order, starting at `start`. A versioned hash (one whose fields have sequencers) has
+    /// an index by name, and includes expired fields so that the caller can bound its work. Any other hash reads and
+    /// sorts all fields first.
     public func fields(from start: ByteSlice) throws(DatabaseError) -> Elements<HashField> {
         guard isVersioned else {
             var rest = try fields().all().filter { !$0.name.sorts(before: start) }
@@ -143,7 +146,7 @@ public struct PagedHash {
             sequencer: isVersioned ? sequencerOfWrites() : nil)
     }
 
-    /// Sets a field and removes its TTL. Returns its new sequencer.
+    /// Sets the field `name` to `value` and removes the field's TTL. Returns the field's new sequencer.
     public mutating func put(_ value: UnsafeRawBufferPointer, as name: ByteSlice)
         throws(DatabaseError) -> Sequencer
     {
@@ -152,7 +155,7 @@ public struct PagedHash {
         return sequencer
     }
 
-    /// Writes the value and the TTL of a field of another hash.
+    /// Copies `field`, which comes from another hash, into this hash with its value and TTL.
     mutating func put(_ field: HashField) throws(DatabaseError) {
         let sequencer = isVersioned ? sequencerOfWrites() : nil
         try field.withStored { (value) throws(DatabaseError) in

@@ -12,7 +12,8 @@ extension RecordStore {
         }
     }
 
-    /// Renames the key `source`, whose value is `value`. The keys must differ, and keep their pages in one shard.
+    /// Renames the key `source`, whose value is `value`, to `destination`, replacing any value there. The keys must
+    /// differ, and the pages of both must belong to the same shard.
     public func move(_ value: NewValue, from source: Bytes, to destination: Bytes)
         throws(DatabaseError)
     {
@@ -25,7 +26,8 @@ extension RecordStore {
         try renewSequencers(of: value, at: destination)
     }
 
-    /// Gives a versioned hash new sequencers, so that a condition read before the key was replaced cannot hold again.
+    /// If `value` is a hash whose fields have sequencers, gives them all a new one. A conditional write that expects a
+    /// sequencer from before the key was replaced then cannot succeed.
     private func renewSequencers(of value: NewValue, at key: Bytes) throws(DatabaseError) {
         guard value.kind == .pagedHash else { return }
         var hash = try PagedHash(value, key: key, in: self)

@@ -11,9 +11,10 @@ public struct SalvageProgress: Hashable, Sendable {
 }
 
 extension RecordStore {
-    /// Copies the readable elements of the damaged collection `value`, stored at `source`, to the one at `destination`,
-    /// from `position` on. It stops after about `elementsMax` elements or `bytesMax` bytes of pages. The TTLs of fields
-    /// are copied, but not the key's. Precondition: `value.kind.isCollection`, and the keys differ.
+    /// Copies the readable elements of the damaged collection `value`, stored at `source`, to the collection at
+    /// `destination`, starting at `position`. Stops after about `elementsMax` elements or `bytesMax` bytes of pages.
+    /// The TTLs of hash fields are copied, but not the key's TTL. Precondition: `value.kind.isCollection`, and the keys
+    /// differ.
     public func salvage(
         _ value: NewValue, of source: Bytes, into destination: Bytes, from position: [UInt32],
         elementsMax: Int, bytesMax: Int
@@ -38,7 +39,8 @@ extension RecordStore {
     }
 }
 
-/// Adds elements salvaged from a damaged collection to the one at `key`. Each method returns its new count.
+/// Adds the elements salvaged from a damaged collection to the collection at `key`. The write methods return that
+/// collection's new element count.
 private struct SalvageWriter {
     let store: any RecordStore
     let key: Bytes
@@ -107,7 +109,8 @@ private struct SalvageWriter {
         return count
     }
 
-    /// Adds stream entries. `history` is that of the source, and keeps new entries from reusing the IDs of lost ones.
+    /// Adds the salvaged stream entries and consumer groups, and returns the new entry count. `history` is the damaged
+    /// stream's metadata, and keeps new entries from reusing the IDs of lost ones.
     private func writeStream(history: StoredStream.History?) throws(DatabaseError) -> Int {
         var stream = try StoredStream(key, in: store)
         for case .streamEntry(let entry) in findings.map(\.element)
@@ -123,8 +126,9 @@ private struct SalvageWriter {
         return stream.count
     }
 
-    /// Adds a part of a consumer group. What is lost is replaced so that entries are delivered again rather than never:
-    /// a group starts at the beginning, and a pending entry that only the index has is idle since 1970.
+    /// Adds one salvaged record of a consumer group. Lost state gets defaults that deliver entries again rather than
+    /// never: a group without its progress starts at the beginning, and a pending entry found only in the index counts
+    /// as idle since 1970.
     private func write(_ record: GroupRecord, isFallback: Bool, to groups: StreamGroups)
         throws(DatabaseError)
     {

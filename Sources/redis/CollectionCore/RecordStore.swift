@@ -6,7 +6,7 @@ import ValueCore
 ///
 /// Any call may throw because a limit is reached or a record is not available yet. Callers pass such errors on.
 public protocol RecordStore: AnyObject {
-    /// The time for expiry, which is constant during a command, transaction or script.
+    /// The current time for expiry checks. It is constant during a command, transaction or script.
     var now: Timestamp { get }
     /// Whether collections may have pages. If false, each must fit into the record of its key.
     var allowsPages: Bool { get }
@@ -21,23 +21,26 @@ public protocol RecordStore: AnyObject {
     /// that is replaced or deleted may be left behind: a background sweep removes them.
     func setValue(_ value: NewValue?, of key: Bytes) throws(DatabaseError)
 
-    /// Reads a page; nil if it is missing. `key` is that of the collection, and determines the shard.
+    /// Reads a page of the collection at `key`; nil if the page is missing. `key` determines the shard.
     func page(_ page: PageID, of key: Bytes) throws(DatabaseError) -> Bytes?
-    /// Writes a page of the collection at `key`, of at most `StoredValue.pageBytesMax` bytes, or deletes it for nil.
+    /// Writes a page of the collection at `key`, or deletes it if `content` is nil. `content` may have at most
+    /// `StoredValue.pageBytesMax` bytes.
     func setPage(_ page: PageID, of key: Bytes, to content: Bytes?) throws(DatabaseError)
 
-    /// Counts memory, besides records and pages, that the command may keep until it ends. Throws if the command is out
-    /// of memory or time. Each access to a record, a page or a tree checks both too, so a command needs this only for
-    /// memory or time that is out of proportion to those.
+    /// Charges `byteCount` bytes, which the command may keep until it ends, to its memory limit. Throws if the command
+    /// is out of memory or time. Each access to a record, page or tree also checks both limits, so call this only for
+    /// memory or time that is out of proportion to those accesses.
     func reserve(_ byteCount: Int) throws(DatabaseError)
-    /// Throws if writing `byteCount` bytes would exceed the command's limit, so that it need not prepare them first.
+    /// Throws if writing `byteCount` bytes would exceed the command's write limit. This lets a command fail before it
+    /// builds the data.
     func checkWrite(of byteCount: Int) throws(DatabaseError)
-    /// Returns a number from a seeded generator.
+    /// Returns a pseudorandom number from a seeded generator.
     func nextRandom() -> UInt64
-    /// Returns a sequencer higher than all that clients have seen, and lower than those of later writes.
+    /// Returns a sequencer that is higher than every sequencer that clients have seen, and lower than the sequencers of
+    /// later writes.
     func nextSequencer() -> Sequencer
-    /// Returns the record's sequencer, or a new one if its last write has none yet. Precondition:
-    /// the key has a value.
+    /// Returns the sequencer of the record at `key`, or a new one if the record's last write has not been given one
+    /// yet. Precondition: the key has a value.
     func sequencer(of key: Bytes) throws(DatabaseError) -> Sequencer
 }
 
@@ -54,8 +57,8 @@ extension RecordStore {
 }
 
 public struct PageID: Hashable, Sendable {
-    /// The number of the page that holds the name of the collection's key. The pages are live only while that key's
-    /// value has their `owner` as its `StoredValue.pageOwner`.
+    /// The number of the page that holds the name of the collection's key. A collection's pages are live only while the
+    /// value at that key has their `owner` ID as its `StoredValue.pageOwner`.
     public static let keyPageNumber: UInt32 = 0
 
     /// The collection's ID: random, and never 0.

@@ -1,13 +1,13 @@
 import KVBase
 
-/// The score of a sorted set's member: an IEEE double that is neither NaN nor negative zero. Only leaders compute with
-/// it; replicas store the resulting bytes.
+/// The score of a sorted set's member: an IEEE double that is neither NaN nor negative zero. Only leaders do arithmetic
+/// on scores; followers store the resulting bytes.
 public struct Score: Hashable, Comparable, Sendable {
     public static let zero = Score(integer: 0)
     public static let one = Score(integer: 1)
 
     private static let signBit: UInt64 = 1 << 63
-    /// Redis's limit for the text of a number.
+    /// The most bytes in the text of a number, as in Redis.
     private static let textBytesMax = 5 << 10
 
     private let number: Double

@@ -5,7 +5,7 @@ import KVBase
 extension ByteWriter {
     mutating func writeRaw(_ slice: ByteSlice) { slice.withUnsafeBytes { writeRaw($0) } }
 
-    /// A varint length, then the bytes.
+    /// Writes the length of `slice` as a varint, and then its bytes.
     mutating func write(counted slice: ByteSlice) {
         write(short: UInt64(slice.count))
         writeRaw(slice)
@@ -15,7 +15,8 @@ extension ByteWriter {
     mutating func write(ordered number: UInt64) { writeRaw(bytesOf: number.bigEndian) }
 }
 
-/// Each `take` removes what it returns from the front, and throws if that is not there.
+/// Helpers for parsing pages. Each `take` method removes a value from the front of the slice and returns it, and throws
+/// a corruption error if the slice is too short.
 extension ByteSlice {
     /// Builds a key from `number` in 8 big-endian bytes followed by `rest`, so that keys sort by the number first.
     init(ordered number: UInt64, _ rest: ByteSlice = []) {

@@ -42,7 +42,7 @@ public struct StoredList {
         try record.primary.remove(range)
     }
 
-    /// Removes the elements outside the range. Only `save` may follow.
+    /// Removes the elements whose positions are outside `range`. Afterwards only `save` may be called.
     public func keepOnly(_ range: Range<Int>) throws(DatabaseError) {
         guard !record.discardsWhole(removing: count - range.count) else { return }
         try remove(range.upperBound..<count)

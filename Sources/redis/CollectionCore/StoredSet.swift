@@ -31,7 +31,7 @@ public struct StoredSet {
 
     public func draws(repeats: Bool) -> Elements<ByteSlice> { tree.draws(repeats: repeats) }
 
-    /// Returns false if the member was already present.
+    /// Adds `member` to the set. Returns false if it was already present.
     @discardableResult
     public func insert(_ member: ByteSlice) throws(DatabaseError) -> Bool {
         try CollectionLimits.check(member: member.count)
@@ -41,7 +41,7 @@ public struct StoredSet {
         return !cursor.isMatch
     }
 
-    /// Returns false if the member was missing.
+    /// Removes `member` from the set. Returns false if it was missing.
     @discardableResult
     public func remove(_ member: ByteSlice) throws(DatabaseError) -> Bool {
         let cursor = try record.primary.seek(MemberKey.of(member))

@@ -54,7 +54,8 @@ public struct StoredSortedSet {
         try record.secondary.seek(ByteSlice(ordered: score.ordered + (orEqual ? 1 : 0))).position
     }
 
-    /// Counts the members that sort below `member` by their bytes. That is meaningful only if all scores are equal.
+    /// Counts the members that sort below `member` in byte order, including an equal one with `orEqual`. The result is
+    /// meaningful only if all scores are equal.
     public func count(belowMember member: ByteSlice, orEqual: Bool) throws(DatabaseError) -> Int {
         var (low, high) = (0, count)
         while low < high {
@@ -85,7 +86,8 @@ public struct StoredSortedSet {
 
     // MARK: Changing
 
-    /// Adds or rescores a member. `change` maps its score (nil if absent) to the new one, or to nil for no change.
+    /// Adds a member or changes its score. `change` maps the current score (nil if absent) to the new one, or to nil
+    /// for no change. Returns the previous score and the result of `change`.
     @discardableResult
     public func update(
         _ member: ByteSlice, _ change: (Score?) throws(DatabaseError) -> Score?
@@ -107,7 +109,7 @@ public struct StoredSortedSet {
         return (old, new)
     }
 
-    /// Returns false if the member was missing.
+    /// Removes `member` from the sorted set. Returns false if it was missing.
     public func remove(_ member: ByteSlice) throws(DatabaseError) -> Bool {
         let cursor = try record.primary.seek(MemberKey.of(member))
         guard cursor.isMatch else { return false }
@@ -117,7 +119,7 @@ public struct StoredSortedSet {
         return true
     }
 
-    /// Removes the members with these ranks. Only `save` may follow.
+    /// Removes the members with these ranks. Afterwards only `save` may be called.
     public func remove(ranks: Range<Int>) throws(DatabaseError) {
         guard !record.discardsWhole(removing: ranks.count) else { return }
         var entries = record.secondary.entries(ranks)

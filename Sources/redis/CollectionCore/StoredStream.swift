@@ -127,7 +127,7 @@ public struct StoredStream {
         history.entriesAdded &+= 1
     }
 
-    /// Returns false if the entry was missing.
+    /// Removes the entry `id`, and raises `history.greatestDeletedID` to it. Returns false if the entry was missing.
     public mutating func remove(_ id: StreamID) throws(DatabaseError) -> Bool {
         let cursor = try record.primary.seek(id.key)
         guard cursor.isMatch else { return false }

@@ -21,7 +21,8 @@ public struct StreamGroups {
         return cursor.isMatch ? try decode(cursor.entry()) : nil
     }
 
-    /// Adds a group without consumers. Precondition: the stream has none of this name.
+    /// Adds a consumer group without consumers. Throws below format version 7. Precondition: the stream has no group of
+    /// this name.
     @discardableResult
     public func create(_ name: ByteSlice, _ progress: GroupProgress) throws(DatabaseError)
         -> ConsumerGroup
@@ -38,7 +39,7 @@ public struct StreamGroups {
         return group
     }
 
-    /// Returns the group, which starts at the beginning of the stream if it was missing.
+    /// Returns the group `name`. If it is missing, creates it to read from the beginning of the stream.
     public func findOrCreate(_ name: ByteSlice) throws(DatabaseError) -> ConsumerGroup {
         if let group = try find(name) { return group }
         return try create(name, GroupProgress(lastDeliveredID: .min, entriesRead: nil))

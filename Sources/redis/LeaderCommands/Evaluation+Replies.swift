@@ -1,4 +1,4 @@
-// Replies that several commands share. Those that can repeat enforce the limit of a reply.
+// Replies that several commands share. The writers that a command may call repeatedly enforce the reply size limit.
 
 import CollectionCore
 import KVBase
@@ -13,9 +13,10 @@ extension Evaluation {
         try store.reserve(reply.count - exchange(&reservedReplyBytes, with: reply.count))
     }
 
-    /// Throws if a reply that gathers its elements first would have too many, before they are read.
+    /// Throws if `count` elements are too many for one reply. A command that collects its elements before writing them
+    /// calls this first, to avoid reading them in vain.
     static func checkReply(elements count: Int) throws(DatabaseError) {
-        // As many of the shortest bulk strings as fit a frame.
+        // The number of empty bulk strings, of 6 bytes each, that fit into `Limits.programBytesMax`.
         let countMax = Limits.programBytesMax / 6
         guard count <= countMax else {
             throw DatabaseError(
@@ -47,7 +48,7 @@ extension Evaluation {
         for element in elements { try write(element) }
     }
 
-    /// An array of the first `count` elements.
+    /// Writes an array reply of the first `count` of `elements`.
     func write(_ count: Int, of elements: Elements<ByteSlice>) throws(DatabaseError) {
         reply.array(count: count)
         for _ in 0..<count { try write(elements.next()) }
@@ -74,7 +75,8 @@ extension Evaluation {
         if withScore { write(element.score) }
     }
 
-    /// Makes a blocking pop that found nothing wait for a write to the keys at these positions.
+    /// Makes a blocking pop that found nothing wait for a write to any of the keys at the argument positions `keys`.
+    /// Also writes the null array that the client gets on a timeout.
     func block(on keys: Range<Int>, of command: ParsedCommand) {
         wait = Wait(keys: keys.map(command.bytes), consumes: true)
         reply.nullArray()

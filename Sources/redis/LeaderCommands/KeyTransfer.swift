@@ -5,15 +5,18 @@ import RedisCommands
 import SecurityCore
 import ValueCore
 
-/// The commands with which routers COPY a collection to another database: one leader dumps it, another restores it.
+/// The internal commands with which routers COPY a collection to another database: the source's leader dumps it, and
+/// the destination's leader restores it.
 public enum KeyTransfer {
     /// The most fields that `rebuild` accepts. Each takes about 10 microseconds of the leader's event loop.
     static let rebuiltFieldsMax = 20_000
 
-    /// Returns the command that reads a key as an array of parts, each small enough for an argument, or none if it is missing.
+    /// Returns the command that serializes `key`. Its reply is an array of parts, each small enough to be an argument
+    /// of `restore`, and is empty if the key is missing.
     public static func dump(_ key: Bytes) -> [Bytes] { [Bytes(dumping.spec.name.utf8), key] }
 
-    /// Returns the command that writes the parts to a key, and replies as COPY does.
+    /// Returns the command that writes the `parts` from `dump` to `key`, and replies as COPY does. An existing key is
+    /// overwritten only with `replaces`.
     public static func restore(_ parts: [Bytes], at key: Bytes, replaces: Bool) -> [Bytes] {
         [Bytes(restoring.spec.name.utf8), key, Bytes((replaces ? "REPLACE" : "NEW").utf8)] + parts
     }
@@ -52,7 +55,8 @@ public enum KeyTransfer {
         evaluation.write(true)
     }
 
-    /// Writes the hash field by field, because database 0 stores hashes in other forms than the source does.
+    /// Writes `hash` to `key` field by field, because database 0 stores hashes in a different form than the source
+    /// database.
     private static func rebuild(_ hash: PagedHash, at key: Bytes, _ evaluation: Evaluation)
         throws(DatabaseError)
     {

@@ -6,8 +6,8 @@ import RESP
 import RedisCommands
 
 public struct LeaderCommand: Sendable {
-    /// Evaluates a command whose argument count the arity accepts. After a throw, the caller discards the command's
-    /// writes and its partial reply.
+    /// Evaluates a command whose argument count has already been checked against its arity. After a throw, the caller
+    /// discards the command's writes and its partial reply.
     public typealias Body = @Sendable (ParsedCommand, Evaluation) throws(DatabaseError) -> Void
     /// How long the client may be blocked: nil if these arguments do not block, zero for no limit.
     public typealias Timeout = @Sendable (ParsedCommand) throws(DatabaseError) -> Nanoseconds?
@@ -24,7 +24,7 @@ public struct LeaderCommand: Sendable {
     }
 }
 
-/// What becomes of a hash that outgrows the inline form.
+/// How a hash is stored once it is too large to be inline, that is, in the record of its key.
 public enum LargeHashes: UInt8, Sendable {
     case paged
     /// The hash stays inline: routers read it as an `InlineHash`, and may convert it to a table.
@@ -33,22 +33,23 @@ public enum LargeHashes: UInt8, Sendable {
     case versioned
 }
 
-/// What a command reads from and writes to.
+/// The context in which a leader evaluates a command: the store that it accesses, the reply that it writes, and what it
+/// waits for if it blocks.
 public final class Evaluation {
     public let store: any RecordStore
     public let largeHashes: LargeHashes
     /// Whether the command is outside a transaction or script, so that its router can run it again in several parts.
     public let isDivisible: Bool
     public var reply: RESPWriter
-    /// Whether a script gets the replies, so that only memory limits their size.
+    /// Whether the replies go to a script instead of a client. If so, only the memory limit bounds their size.
     var repliesToScript = false
-    /// The limit on a reply that goes to a client.
+    /// The most bytes in a reply that goes to a client.
     var replyBytesMax = Limits.programBytesMax
-    /// How much of `reply` is counted as memory of the command.
+    /// The bytes of `reply` that have been charged to the command's memory limit so far.
     var reservedReplyBytes = 0
     /// The keys that a blocking command waits for, if it found nothing. `reply` then has the reply for a timeout.
     public var wait: Wait?
-    /// A hash command has outgrown the inline form.
+    /// Whether a command has converted a hash to pages, because it outgrew the inline form.
     public internal(set) var hasGrownHash = false
     /// The inline hash that the command has left large enough to become a table, if any.
     var largeHash: ProgramResult.LargeHash?
@@ -68,11 +69,12 @@ public final class Evaluation {
 public struct Wait: Sendable {
     /// The keys for which a write may unblock the command.
     public var keys: [Bytes]
-    /// The command removes what it finds, so a write needs to wake only one such waiter.
+    /// Whether the command removes what it finds, so that a write needs to wake only one such waiter.
     public var consumes: Bool
-    /// The consumer group in which the command consumes. The clients of each group take turns separately.
+    /// The consumer group from which XREADGROUP reads; nil for other commands. The waiting clients of each group take
+    /// turns separately.
     public var group: Bytes?
-    /// When the first of the keys expires, if that ends the wait.
+    /// The earliest expiry time of `keys`, if an expiry ends the wait; otherwise `.never`.
     public var expiry = Timestamp.never
     /// The arguments to retry with, if they differ: XREAD replaces `$` with the current ID.
     public var retry: [Bytes]?

@@ -4,7 +4,7 @@ import RESP
 import RedisCommands
 
 public enum LeaderCommands {
-    /// The commands that only leaders implement, such as those on lists. Routers add them to their command table.
+    /// The commands that only leaders implement, such as the list commands. Routers add them to their command table.
     public static let native: [LeaderCommand] = [
         ListCommands.all, ListPopCommands.all, SetCommands.all, SetAlgebraCommands.all,
         SortedSetCommands.all, SortedSetRangeCommands.all, SortedSetPopCommands.all,
@@ -14,7 +14,8 @@ public enum LeaderCommands {
         [CommonSubsequence.command, Salvage.command],
     ].flatMap { $0 }
 
-    /// The `DataCommand`s on keys and fields, except scans of all keys. Includes subcommands, such as `object|encoding`.
+    /// The routers' `DataCommand`s on keys and hash fields, wrapped so that a leader can evaluate them. Scans of all
+    /// keys are left out. Includes subcommands, such as `object|encoding`.
     public static let adapted: [LeaderCommand] = (DataCommand.topLevel + ObjectCommands.all)
         .filter { $0.target != .records && $0.spec.access != .allNames }
         .map(LeaderCommand.init(adapting:))
@@ -26,7 +27,8 @@ public enum LeaderCommands {
             RecordOperations.identity, KeySize.command,
         ] + KeyTransfer.commands)
 
-    /// Whether the command with this `CommandSpec.name` is of no use below `FormatVersion.consumerGroups`.
+    /// Whether the command with this `CommandSpec.name` works on consumer groups, and so is of no use below
+    /// `FormatVersion.consumerGroups`.
     public static func needsConsumerGroups(_ name: String) -> Bool {
         name.hasPrefix("xgroup") || groupCommands.contains { $0.spec.name == name }
     }
@@ -35,7 +37,8 @@ public enum LeaderCommands {
         [StreamGroupRead.command] + StreamGroupCommands.all + StreamPendingCommands.all
         + StreamClaim.commands
 
-    /// The name of a command that tells whether the parts of a long read have seen the same hash.
+    /// The name of an internal command whose reply changes when a hash is deleted or replaced. With it, a router that
+    /// reads a large hash in parts can tell whether all parts came from the same hash.
     public static let hashIdentity = "kv.identity"
 
     /// Like `find`, but also finds the record commands such as `KV.GET` and internal ones, which scripts cannot call.

@@ -7,23 +7,24 @@ import RESP
 public enum LuaOutcome: Equatable, Sendable {
     /// The script's reply, encoded in the requested RESP version. A runtime error is an error reply.
     case reply(Bytes)
-    /// The script does not compile. The text is one line, without the code `ERR`.
+    /// The script does not compile. The text is a one-line error message, without the `ERR` prefix.
     case invalid(String)
-    /// The script reached the limit that the text names. As in the following cases, its writes must be discarded.
+    /// The script reached the limit that the text describes. Its writes must be discarded, as also after `outOfTime`,
+    /// `outOfMemory` and `aborted`.
     case exceeded(String)
     case outOfTime
     case outOfMemory
-    /// One of the closures of `run` returned nil.
+    /// The `allowance` or `call` closure of `LuaInterpreter.run` returned nil.
     case aborted
 }
 
 /// Runs Lua scripts, on one thread at a time. They share a Lua state, but cannot affect each other.
 public final class LuaInterpreter {
-    /// Gets the bytes that the script uses, and returns its remaining CPU time and the most bytes that it may use, or
-    /// nil to abort it. It is called at the start, after each command and every few microseconds.
+    /// A callback that receives the bytes that the script uses, and returns its remaining CPU time and the most bytes
+    /// that it may use, or nil to abort it. It is called at the start, after each command and every few microseconds.
     public typealias Allowance = (_ usedBytes: Int) -> ProgramLimits?
 
-    /// What the callbacks of one run need.
+    /// The state that the C sandbox's callbacks need during one run of a script.
     private struct Host {
         let interpreter: LuaInterpreter
         let allowance: Allowance
@@ -37,7 +38,7 @@ public final class LuaInterpreter {
         }
     }
 
-    /// The size limit of a script's reply.
+    /// The most bytes in a script's reply.
     public var replyBytesMax = Limits.programBytesMax
 
     private let sandbox: OpaquePointer
@@ -56,22 +57,22 @@ public final class LuaInterpreter {
         (try? Shebang(of: source))?.declaresNoWrites ?? false
     }
 
-    /// Makes the running script and later ones end within milliseconds. Any thread may call it.
+    /// Makes the running script, and any later one, end within milliseconds. Any thread may call it.
     public func interrupt() { clua_interrupt(sandbox) }
 
     /// Frees the Lua state with its compiled scripts. The next run makes a new one.
     public func freeMemory() { clua_free_memory(sandbox) }
 
-    /// Compiles a script without running it. The reply is empty.
+    /// Compiles a script without running it. Returns an empty `.reply` if it compiles.
     public func compile(_ source: UnsafeRawBufferPointer, allowance: Allowance) -> LuaOutcome {
         var request = clua_request()
         request.compile_only = true
         return perform(source, request, allowance: allowance) { _, _ in nil }
     }
 
-    /// Runs a script. `call` executes each command that it issues: it gets a RESP array of bulk strings and the version
-    /// that `redis.setresp` chose, and returns the encoded reply, or nil to abort the script. `call` must not run a
-    /// script. It is never interrupted.
+    /// Runs a script. `call` executes each command that the script issues: it gets a RESP array of bulk strings and the
+    /// version that `redis.setresp` chose, and returns the encoded reply, or nil to abort the script. `call` is never
+    /// interrupted, and must not run a script.
     public func run(
         _ source: UnsafeRawBufferPointer, keys: [UnsafeRawBufferPointer],
         arguments: [UnsafeRawBufferPointer], version: RESPVersion, seed: UInt64,

@@ -37,6 +37,6 @@ struct Shebang {
         }
     }
 
-    /// The longest shebang line. It needs a limit of its own, because it is parsed outside the limits of a run.
+    /// The most bytes in a shebang line. It needs a limit of its own, because it is parsed outside the limits of a run.
     private static let bytesMax = 1024
 }

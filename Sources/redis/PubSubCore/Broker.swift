@@ -1,20 +1,23 @@
 import KVBase
 
-/// Executes the requests of routers at the hub: it keeps the cluster's subscriptions, and forwards messages.
+/// Executes routers' pub/sub requests at the hub, the one node that relays all messages. It keeps the cluster's
+/// subscriptions, and forwards published messages.
 struct Broker: Sendable {
     typealias RouterID = Hub.RouterID
 
-    /// The work after which the rest of a batch is left for the router to resend, so that the node's groups keep their
-    /// leader. A unit is one byte matched against one pattern, a few nanoseconds.
+    /// The most work spent on one batch, so that the event loop does not stall and the node's groups keep their leader.
+    /// The router resends the remaining requests. A unit is one byte matched against one pattern, a few nanoseconds.
     private static let workMax = 2 << 20
-    /// The work of touching one subscription or pattern.
+    /// The units of work (see `workMax`) charged for touching one subscription or pattern.
     private static let entryWork = 16
-    /// Unsent bytes up to this size are not attributed to users, so a router that keeps up costs nothing.
+    /// The most unsent bytes that a router's connection may have before they are attributed to users. A router that
+    /// keeps up thus needs no bookkeeping.
     private static let unattributedBytesMax = 1 << 20
 
-    /// A subscriber's ID has its router in the high 32 bits and its client number in the low 32.
+    /// All subscriptions. A subscriber's ID has its router in the high 32 bits and its client number in the low 32.
     private var subscriptions = SubscriptionBudget()
-    /// The routers that have attached as members, and whether each receives messages yet.
+    /// The routers that have attached with the handover protocol of format version 7, and whether each receives
+    /// messages yet.
     private var isStreaming: [RouterID: Bool] = [:]
     private var backlogs: [RouterID: UserBacklog] = [:]
     private(set) var cutOffCount: UInt64 = 0
@@ -22,7 +25,8 @@ struct Broker: Sendable {
     private var index: SubscriptionIndex { subscriptions.index }
     var subscriptionCount: Int { index.count }
 
-    /// The routers that have subscriptions without being members, sorted.
+    /// The routers that have subscriptions but have not attached with the handover protocol of format version 7,
+    /// sorted.
     var legacyRouters: [RouterID] {
         Set(index.unorderedSubscribers.lazy.map(Self.router)).filter { isStreaming[$0] == nil }
             .sorted()
@@ -30,7 +34,8 @@ struct Broker: Sendable {
 
     // MARK: Routers
 
-    /// Drops the router's subscriptions. Its new ones receive nothing until `startStream`.
+    /// Registers a router that begins to join, and drops its subscriptions. Its new subscriptions receive nothing until
+    /// `startStream`.
     mutating func attach(_ router: RouterID) {
         removeSubscriptions(of: router)
         isStreaming[router] = false
@@ -57,7 +62,8 @@ struct Broker: Sendable {
 
     // MARK: Requests
 
-    /// Executes the first requests, and returns their results. `backlog` is a router's unsent bytes.
+    /// Executes `requests` in order until `workMax` is reached, and returns the results of those executed. `backlog`
+    /// returns the unsent bytes of a router's connection.
     mutating func execute(
         _ requests: [HubRequest], from router: RouterID, users: [UInt32: String], term: HubTerm,
         backlog: (RouterID) -> Int, into output: inout Hub.Output
@@ -90,7 +96,8 @@ struct Broker: Sendable {
         }
     }
 
-    /// Like `execute`, for subscriptions that an earlier hub has confirmed.
+    /// Re-creates subscriptions that an earlier hub has confirmed, in order until `workMax` is reached, and returns the
+    /// results. Any other kind of request fails.
     mutating func restore(_ requests: [HubRequest], from router: RouterID, users: [UInt32: String])
         -> [HubResult]
     {
@@ -125,7 +132,8 @@ struct Broker: Sendable {
         return results
     }
 
-    /// Sends a message to the routers of its subscribers, and returns the number of receivers.
+    /// Sends a message to the routers of its subscribers, and returns the number of receivers. On a router with too
+    /// many unsent bytes, subscriptions may be dropped instead.
     private mutating func forward(
         _ publication: Publication, _ term: HubTerm, _ work: inout Int,
         _ backlog: (RouterID) -> Int, _ output: inout Hub.Output
@@ -164,8 +172,8 @@ struct Broker: Sendable {
         return total
     }
 
-    /// Charges a message for a slow router to the users of its `receivers` there. Drops the receivers whose user has
-    /// exceeded its share of the unsent bytes, and returns how many remain.
+    /// Charges a message for a slow router to the users of its `receivers`, the subscribers on that router.
+    /// Unsubscribes the receivers whose user has exceeded its share of the unsent bytes, and returns how many remain.
     private mutating func enforceShares(
         of router: RouterID, _ unsentBytes: Int, _ publication: Publication,
         to receivers: [SubscriptionIndex.Subscriber], _ output: inout Hub.Output

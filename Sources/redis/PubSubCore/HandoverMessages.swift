@@ -3,12 +3,14 @@
 
 import KVBase
 
-/// Names one run of a router, across connections and hubs.
+/// Identifies one run of a router process as a member of the pub/sub hub, across connections and changes of the hub.
 public typealias MemberID = UInt64
-/// Names the time for which one node is the hub in one `HubSeat`. It is random, and zero means none.
+/// Identifies a tenure: the period for which one node is the pub/sub hub in one `HubSeat`. It is random, and zero means
+/// none.
 public typealias TenureID = UInt64
 
-/// What makes a node the hub: it leads a group in this term, and the group owns the first shard at this epoch.
+/// The position that makes a node the pub/sub hub: it leads a group in `term`, and the group owns the first shard of
+/// `_keys` at `epoch`.
 public struct HubSeat: Hashable, Sendable, ByteCodable {
     public let term: HubTerm
     public let shard: ShardID
@@ -18,7 +20,8 @@ public struct HubSeat: Hashable, Sendable, ByteCodable {
         (self.term, self.shard, self.epoch) = (term, shard, epoch)
     }
 
-    /// The only seat that can follow this one with no other in between.
+    /// The seat of the next Raft term, with the same shard and epoch. No other hub can have served between this seat
+    /// and that one.
     var next: HubSeat {
         HubSeat(
             term: HubTerm(group: term.group, term: Term(term.term.rawValue &+ 1)), shard: shard,
@@ -38,23 +41,26 @@ public struct HubSeat: Hashable, Sendable, ByteCodable {
     }
 }
 
-/// A member's evidence of what it has received from its last hub.
+/// What a router reports to a new hub about the messages that it received from its last hub. The new hub decides from
+/// it whether the router may have missed any.
 public struct HandoverReport: Hashable, Sendable, ByteCodable {
-    /// The last tenure that the member joined.
+    /// The last tenure (one node's period as the hub) that the router joined; zero if none.
     var tenure: TenureID = 0
-    /// The member's lease was valid after the receiving tenure began. No tenure since `tenure` has then published.
+    /// Whether the router's lease was still valid after the new hub's tenure began. If so, no hub between `tenure` and
+    /// the new one has published a message.
     var hasLease = false
-    /// The member has received all events of the tenure, up to its end.
+    /// Whether the router has received all events of its last hub, up to the `HubEvent.sealed` that ends them.
     var isSealed = false
-    /// The tenure's seat, if its node has said that it will never serve in that term again.
+    /// The seat of the router's last hub, if that node has promised never to serve in that term again; otherwise nil.
     var finalSeat: HubSeat?
-    /// The member's position in the stream of messages that the hub sent to it.
+    /// The router's position in the stream of messages that its last hub sent to it.
     var position: UInt64 = 0
-    /// The last roster that the member received.
+    /// The last roster, the list of routers that may hold a lease, that this router received.
     var roster: [MemberID] = []
-    /// The positions that members must have reached to have all messages that the hub acknowledged to this one.
+    /// For each router, the stream position that it must have reached to have received all messages that the hub
+    /// acknowledged to the reporting router.
     var positions: [MemberID: UInt64] = [:]
-    /// The hub has not responded to a message whose publisher had already been told of its success.
+    /// Whether the hub has left a message unacknowledged whose publisher had already been told of its success.
     var hasDoubt = false
 
     public func encode(into writer: inout ByteWriter) {
@@ -84,24 +90,25 @@ extension HandoverReport {
 
 /// The steps by which a router joins a hub, in their order.
 public enum MemberStep: Hashable, Sendable {
-    /// Drops the router's subscriptions at the hub, and asks for the tenure. Has no requests.
+    /// Drops the router's subscriptions at the hub, and asks for the ID of the hub's current tenure. The batch has no
+    /// requests.
     case attach
-    /// Registers subscriptions that the router has confirmed earlier. They receive nothing yet.
+    /// Registers subscriptions that the router has already confirmed to its clients. They receive no messages yet.
     case restore
-    /// Asks to join, which the hub grants with `HubEvent.joined`. Has no requests.
+    /// Asks to join, which the hub grants with `HubEvent.joined`. The batch has no requests.
     case resume(HandoverReport)
-    /// The requests of clients. Without any, the batch only renews the lease and acknowledges the roster.
+    /// Carries the requests of clients. Without any, the batch only renews the lease and acknowledges the roster.
     case work
 }
 
-/// What a member adds to each batch.
+/// The header that a router adds to each batch of pub/sub requests, from format version 7.
 public struct MemberHeader: Hashable, Sendable {
     let member: MemberID
     let tenure: TenureID
-    /// The number of the last roster that the member has received in this tenure.
+    /// The number of the last roster that the router has received from the current hub.
     let rosterNumber: UInt64
     let step: MemberStep
-    /// The user of each client that subscribes in the batch.
+    /// The user name of each client that subscribes in the batch, by client number.
     let users: [UInt32: String]
 
     func encode(into writer: inout ByteWriter) {
@@ -142,26 +149,28 @@ extension MemberHeader {
     }
 }
 
-/// What the hub lets a member do.
+/// The hub's answer on whether a router may send the pub/sub requests of its clients.
 public enum MemberStanding: UInt8, Sendable {
-    /// The member must wait before it sends the requests of clients.
+    /// The router must wait before it sends the requests of clients.
     case waiting = 0
-    /// It must wait, but the hub has renewed its lease.
+    /// The router must wait before it sends the requests of clients, but the hub has renewed its lease.
     case reserved = 1
-    /// The hub executes its requests, and has renewed its lease.
+    /// The hub executes the router's requests, and has renewed its lease.
     case admitted = 2
-    /// The hub does not know the connection in that tenure, and the member must attach again.
+    /// The router's connection is not attached to the hub's current tenure, so the router must attach again.
     case detached = 3
 }
 
-/// The response to a member's batch.
+/// The hub's response to a router's batch of pub/sub requests, from format version 7.
 public struct HubReceipt: Hashable, Sendable {
     let serial: UInt64
     var tenure: TenureID
     var standing: MemberStanding
-    /// The results of the first requests. The others had no effect, and must be sent again.
+    /// The results of the requests that were executed, which are a prefix of the batch. The others had no effect, and
+    /// must be sent again.
     var results: [HubResult] = []
-    /// After a batch with publications, the members' positions that have changed since the last such receipt.
+    /// The routers' positions in their message streams that have changed since the last receipt that carried positions.
+    /// Empty unless the batch had publications.
     var positions: [MemberID: UInt64] = [:]
 
     func encode(into writer: inout ByteWriter) {
@@ -183,7 +192,7 @@ extension HubReceipt {
     }
 }
 
-/// The members that may hold a lease. The number increases with each change within a tenure.
+/// The routers that may hold a lease from the hub. `number` increases with each change within a tenure.
 public struct HubRoster: Hashable, Sendable {
     let number: UInt64
     let members: [MemberID]
@@ -201,13 +210,14 @@ extension HubRoster {
     }
 }
 
-/// Starts a member's stream of messages.
+/// The event with which the hub accepts a joining router, and starts its stream of messages.
 public struct HubWelcome: Hashable, Sendable {
     let tenure: TenureID
     let roster: HubRoster
-    /// The position in the stream. Each `HubEvent.message` and `HubEvent.dropped` adds one.
+    /// The router's starting position in the stream. Each `HubEvent.message` and `HubEvent.dropped` adds one.
     let position: UInt64
-    /// An empty message for each channel on which the member may have missed one. Nil if that can be any channel.
+    /// A placeholder publication for each channel on which the router may have missed a message. Nil if it may have
+    /// missed messages on any channel.
     let missed: [Publication]?
 
     func encode(into writer: inout ByteWriter) {

@@ -1,33 +1,35 @@
 import KVBase
 
-/// A node's part in pub/sub. It is empty unless the node leads the first shard of `_keys`. `Tenure` decides when a
-/// router's requests may run, and `Broker` executes them.
+/// The pub/sub hub, which relays messages among all routers. Every node has one, but it is empty unless the node leads
+/// the first shard of `_keys`. `Tenure` decides when a router's requests may run, and `Broker` executes them.
 public struct Hub: Sendable {
-    /// Names one connection of a router. A later connection has a higher number.
+    /// Identifies one connection of a router. A later connection has a higher number.
     public typealias RouterID = UInt32
     /// The events to send to routers, which must be sent in this order.
     public typealias Output = [(router: RouterID, event: HubEvent)]
 
     /// Whether the node is the hub that a batch is meant for.
     public enum Standing: Sendable {
-        /// The node owns the shard at `epoch` and has a lease in that term, so no other node is the hub. None has been
-        /// since `soleSince`, which is nil if none has ever been.
+        /// The node owns the shard at `epoch` and has a leader lease in the batch's term, so no other node is the hub.
+        /// No other node has been the hub since `soleSince`, which is nil if none ever has.
         case serving(epoch: Epoch, soleSince: Instant?)
         case notLeader
         case staleEpoch
     }
 
-    /// Whether any router may have finalized format version 7. Until then, the hub waits for no router.
+    /// Whether any router may already use format version 7, and so may hold a lease from an earlier hub. While false,
+    /// the hub serves at once instead of waiting for routers to report.
     public var expectsMembers = false
-    /// The seat in which the current subscriptions were made; nil while this node is not the hub.
+    /// The Raft term, shard and epoch under which this node is the hub and the current subscriptions were made; nil
+    /// while it is not the hub.
     public private(set) var seat: HubSeat?
     private var broker = Broker()
     private var tenure: Tenure?
-    /// The latest term of each group in which this node has begun a tenure.
+    /// The latest term of each group in which this node has begun a `Tenure` as the hub.
     private var tenureTerms: [GroupID: Term] = [:]
     private var generator: SeededRandom
 
-    /// `seed` must differ between nodes and between their runs.
+    /// Creates an empty hub. `seed` generates the tenure IDs, and must differ between nodes and between their runs.
     public init(seed: UInt64) { generator = SeededRandom(seed: seed) }
 
     public var subscriptionCount: Int { broker.subscriptionCount }
@@ -36,7 +38,8 @@ public struct Hub: Sendable {
 
     // MARK: Events
 
-    /// Handles a router's frame. `standing` judges a batch, and `backlog` is a router's unsent bytes.
+    /// Handles a frame from `router`, and appends the events to send to `output`. `standing` returns whether this node
+    /// is the hub for a batch, and `backlog` returns the unsent bytes of a router's connection.
     public mutating func receive(
         _ input: HubInput, from router: RouterID, now: Instant, standing: (HubBatch) -> Standing,
         backlog: (RouterID) -> Int, into output: inout Output
@@ -71,8 +74,8 @@ public struct Hub: Sendable {
         tenure?.linkDidClose(router, now: now)
     }
 
-    /// Drops all subscriptions and tells their routers. `isFinal` promises that the node will not serve in the seat's
-    /// term again.
+    /// Stops being the hub: drops all subscriptions and tells their routers. `isFinal` promises that the node will not
+    /// serve in the seat's term again.
     public mutating func resign(isFinal: Bool, into output: inout Output) {
         guard let seat = seat.take() else { return }
         for router in broker.legacyRouters { output.append((router, .ended(seat.term))) }
@@ -85,7 +88,8 @@ public struct Hub: Sendable {
 
     // MARK: Batches
 
-    /// Refuses the batch and returns false if the node is not the hub. Begins a tenure if its seat has changed.
+    /// Returns whether this node is the hub for `batch`, and refuses the batch if it is not. If the node's `HubSeat`
+    /// has changed, it drops the old subscriptions and, with `expectsMembers`, begins a new tenure.
     private mutating func takeSeat(
         for batch: HubBatch, _ standing: Standing, _ router: RouterID, _ now: Instant,
         _ output: inout Output

@@ -9,21 +9,21 @@ struct StoreContents {
     /// The store's id. A snapshot is received into a new store, which then replaces this one.
     var id: StoreID
     var state: GroupState
-    /// Ranges whose records are still to be deleted, oldest first.
+    /// The key ranges whose records are still to be deleted, oldest first.
     var garbage: [KeyRange] = []
     /// The key ranges whose tombstones, left by shard copies, are still to be deleted.
     var sweeps: [KeyRange] = []
     /// Whether the records may differ from those of the other replicas, after an unsafe quorum recovery.
     var isSuspect = false
-    /// Facts that let shard copies into this store skip work.
+    /// What is known about the shard copies into this store that lets them skip work.
     var importHints = ImportHints()
 }
 
 /// The records of one replica and the state of its group. No other type writes to them. Its properties reflect what the
 /// engine holds: changes collect in `changes`, and become visible with `commit`.
 ///
-/// It calls back only its `readers`, and returns outcomes to the caller. It is a class, because a read that lends the
-/// engine's bytes would otherwise copy all of it.
+/// The store makes callbacks only to `readers`; all other outcomes are returned to the caller. It is a class, because a
+/// read that lends the engine's bytes would otherwise copy the whole store value.
 final class ReplicaStore {
     let group: GroupID
     let replica: ReplicaID
@@ -37,7 +37,7 @@ final class ReplicaStore {
     private(set) var lockedShards: [ShardID]
     /// The cached value of `state.byteCount`.
     private(set) var stateBytes: Int
-    /// Nil unless the replica belongs to a quorum table.
+    /// The state of the replica's quorum table ranges; nil unless the replica belongs to a quorum table.
     let ranges: RangeStore?
     var readers = SnapshotReaders()
     /// The journal of changed keys, kept while another replica pulls a snapshot.
@@ -71,17 +71,19 @@ final class ReplicaStore {
     var garbage: [KeyRange] { contents.garbage }
     var sweeps: [KeyRange] { contents.sweeps }
     var isSuspect: Bool { contents.isSuspect }
-    /// False for a replica of quorum shards (`RangeStore`), which is the only member and the leader of its own log.
+    /// Whether the replica is a member of a Raft group. False for a replica of a quorum table (`RangeStore`), which is
+    /// the only member and the leader of its own log.
     var isRaftGroup: Bool { ranges == nil }
 
-    /// The size of its records in the engine's files, obsolete ones included; nil if the engine cannot tell.
+    /// The estimated bytes of the store's records in the engine's files, including obsolete records; nil if the engine
+    /// cannot tell.
     var estimatedDiskBytes: UInt64? {
         engine.estimatedBytes(in: [StorageLayout.records(id)])?.first
     }
 
     // MARK: Reading
 
-    /// A reused buffer with the storage key that was built last, as by `locate`.
+    /// A reused buffer that holds the storage key most recently built, for example by `locate`.
     var key: StorageKey { changes.key }
 
     /// Returns the shard that holds the operation's key, and sets `self.key` to its storage key.
@@ -109,7 +111,8 @@ final class ReplicaStore {
         ranges?.beginBatch()
     }
 
-    /// Writes the changes in one batch. When that fails everything is as before.
+    /// Writes `changes` to the engine in one batch, and updates the store's properties. If that fails, the store is
+    /// unchanged.
     func commit() throws(DatabaseError) {
         let next = changes.contents
         if let journal, next.state.applied != contents.state.applied, !changes.entersCatalog {
@@ -181,10 +184,10 @@ final class ReplicaStore {
         try commit()
     }
 
-    /// Switches to the store of a completely received snapshot. The old store's records become garbage, except those of
-    /// `frozen`, a shard that is being handed over.
+    /// Switches to the store of a completely received snapshot. The old store's records become garbage, except for the
+    /// records of `frozen`, a shard that is being handed over to another group.
     func install(_ snapshot: StoreContents, keeping frozen: Shard? = nil) throws(DatabaseError) {
-        // The snapshot skips writes.
+        // The snapshot may contain writes that the watches have not seen.
         absenceWatches = AbsenceWatches()
         begin()
         changes.contents = snapshot
@@ -204,8 +207,8 @@ final class ReplicaStore {
             StorageLayout.snapshotKey(changes.contents.id), StorageLayout.encode(snapshot))
     }
 
-    /// Schedules the deletion of the store `id`, which holds an unwanted snapshot. If the process ends before this is
-    /// written, the next start deletes the store, since no replica has it.
+    /// Schedules the deletion of the store `id`, which holds an unwanted snapshot. If the process ends before the
+    /// garbage list is written, the next start deletes the store, since it belongs to no replica.
     func discard(_ id: StoreID) { contents.garbage.append(StorageLayout.range(id)) }
 }
 
@@ -233,7 +236,8 @@ extension StorageKey {
 }
 
 extension Bytes {
-    /// Lends `body` the operation that these bytes encode. Throws if they are malformed.
+    /// Decodes these bytes as a `ClientOperation` and passes it to `body`, which must not keep it. Throws if the bytes
+    /// are malformed.
     func withOperation<Result>(_ body: (ClientOperation) throws(DatabaseError) -> Result)
         throws(DatabaseError) -> Result
     {

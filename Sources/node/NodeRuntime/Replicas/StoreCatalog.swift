@@ -7,7 +7,7 @@ import StorageAPI
 struct StoreCatalog {
     let engine: any StorageEngine
 
-    /// The replicas in the catalog; nil if an entry cannot be read.
+    /// Returns the replicas in the catalog with their stores; nil if any entry is malformed.
     func replicas() throws(DatabaseError) -> [(group: GroupID, replica: ReplicaID, store: StoreID)]?
     {
         var entries: [(GroupID, ReplicaID, StoreID)] = []
@@ -74,7 +74,8 @@ struct StoreCatalog {
     }
 }
 
-/// What is left of a replica: a tombstone, and records to delete.
+/// A replica that was removed from this node. It writes the replica's tombstone, and deletes its records piece by
+/// piece.
 final class RemovedReplica {
     let disk: Disk
     let group: GroupID
@@ -108,7 +109,8 @@ final class RemovedReplica {
         try engine.apply(batch)
     }
 
-    /// Deletes a bounded part of the first range in `garbage`. Returns that range once it is completely deleted.
+    /// Deletes the first range in `garbage`: all of it in the LSM engine, otherwise a bounded part. Returns the range
+    /// once it is completely deleted; nil if a part remains or there is no garbage.
     func collectGarbage() throws(DatabaseError) -> KeyRange? {
         guard let first = garbage.first else { return nil }
         let piece = engineKind == .lsm ? first : try engine.firstPiece(of: first)

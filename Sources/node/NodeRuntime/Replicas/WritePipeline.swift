@@ -6,11 +6,11 @@ import ShardCore
 import ValueCore
 import WireProtocol
 
-/// Collects a turn's writes into log entries, and responds to each when its entry is applied or can no longer be.
-/// Reads that must follow a pending write of their key wait in the same queue.
+/// Collects the writes of one event loop turn into log entries, and responds to each write when its entry is applied or
+/// can no longer be applied. Reads that must follow a pending write of their key wait in the same queue.
 final class WritePipeline {
-    /// How long a former leader keeps the requests that it logged. The next leader commits or replaces them within a
-    /// few round trips, and the routers' deadline is much longer.
+    /// How long a former leader waits to learn the outcome of the requests that it logged. The next leader commits or
+    /// replaces them within a few round trips, and the routers' deadline is much longer.
     private static let orphansKept = Nanoseconds.seconds(1)
     /// The error for requests whose entry was logged before a leader change, and may or may not be committed.
     private static let leadershipLost = DatabaseError(
@@ -18,7 +18,8 @@ final class WritePipeline {
 
     let counter: RequestCounter
     @exclusivity(unchecked) private(set) var requests = RequestQueue()
-    /// The keys for which programs wait. Writes of routers to them are postponed, so that programs do not starve.
+    /// The keys for which programs wait. Writes from routers to these keys are postponed, so that the programs do not
+    /// starve.
     @exclusivity(unchecked) var reservations = KeyReservations()
     @exclusivity(unchecked) var holds = ShardHolds()
     @exclusivity(unchecked) var settledWrites: SettledWrites
@@ -43,18 +44,20 @@ final class WritePipeline {
         clock.observe(store.state.floor)
     }
 
-    /// Whether a request may wait for committed entries to be applied here. Otherwise applying is batched lazily.
+    /// Whether a request may be waiting for this replica to apply committed entries: it leads, or still has logged
+    /// requests. If false, entries are applied lazily, in larger batches.
     var isAwaited: Bool { raft.isLeader || requests.hasLogged }
 
-    /// The index that the entry with the last queued write will have.
+    /// The log index that the entry containing the most recently queued write will have.
     var lastQueuedEntry: LogIndex {
         LogIndex(raft.core.lastPosition.index.rawValue + UInt64(requests.unlogged.count))
     }
 
     // MARK: Admitting
 
-    /// Whether the disk's log is too far behind for another write, which its router then retries. A group with an empty
-    /// queue always gets one write, and a write that has waited for a former owner was admitted before.
+    /// Whether the disk's log is too far behind to admit `operation`, which its router then retries. Always false if
+    /// the group's queue is empty, or if the write was admitted before and has waited for the former owner of a moving
+    /// shard.
     func isLogSaturated(_ operation: ClientOperation) -> Bool {
         !requests.isEmpty && !operation.flags.contains(.previousImported)
             && raft.disk.allowance.isUsedUp(unstaged: requests.unloggedBytes, at: context.now)
@@ -72,8 +75,9 @@ final class WritePipeline {
                 + "nothing was applied")
     }
 
-    /// Queues a put or a delete. Returns false if a program waits for the key, and the write must be retried.
-    /// Precondition: `store.key` holds its key.
+    /// Queues a put or a delete. Returns false if a program waits for the key, and the write must be retried. Throws if
+    /// the queue is full, or if the disk has no space for a put. Precondition: `store.key` holds the write's storage
+    /// key.
     func admitWrite(_ operation: ClientOperation, _ waiter: Waiter) throws(DatabaseError) -> Bool {
         if operation.code == .put, let lack = raft.disk.lackOfSpace { throw lack }
         let hash = stableHash(store.key.bytes)
@@ -89,7 +93,8 @@ final class WritePipeline {
         return try log(operation.bytes, [try subject(operation)], waiter)
     }
 
-    /// Decodes the transaction of a router. Throws if this group may not log it.
+    /// Decodes the transaction that a router sent in `operation`, and records which tables it uses. Throws if it is
+    /// malformed or carries a result, or if the cluster's format version is too low.
     func transaction(in operation: ClientOperation) throws(DatabaseError) -> Transaction {
         try checkFormatVersion()
         var reader = ByteReader(operation.value)
@@ -103,8 +108,9 @@ final class WritePipeline {
         return transaction
     }
 
-    /// Queues a transaction, or returns false if it must be retried. Records whose size is not looked up by the time
-    /// `end` count as the largest possible. `programKeys` are the keys used by the program that produced it, if any.
+    /// Queues a transaction, or returns false if it must be retried. The stored sizes of its records are looked up
+    /// until the time `end`; later records count as the largest possible. `programKeys` are the keys used by the
+    /// program that produced the transaction, if any.
     func log(
         _ operation: ClientOperation, _ transaction: Transaction, _ waiter: Waiter,
         lookingUntil end: Instant, programKeys: [RequestQueue.Subject] = []
@@ -157,8 +163,8 @@ final class WritePipeline {
         return writer.take()
     }
 
-    /// Throws below format version 2, whose log entries the first release cannot read. A router that sends such an
-    /// operation has already seen the upgrade, so a retry succeeds soon.
+    /// Throws if the cluster's format version is below 2, because the first release cannot read log entries with
+    /// updates or transactions. A router that sends one has already seen the upgrade, so a retry succeeds soon.
     private func checkFormatVersion() throws(DatabaseError) {
         guard context.formatVersion < .loggedUpdates else { return }
         throw DatabaseError(
@@ -210,7 +216,8 @@ final class WritePipeline {
         return true
     }
 
-    /// Queues a read behind the pending writes of its key, if there are any.
+    /// Queues a read behind the pending writes of its key, if there are any. The result says whether the read was
+    /// queued, can be served now or must be retried.
     func orderRead(
         _ operation: ClientOperation, keyHash: UInt64, presentBytes: Int, _ waiter: Waiter
     )
@@ -219,7 +226,8 @@ final class WritePipeline {
         requests.read(operation.bytes, keyHash: keyHash, presentBytes: presentBytes, waiter)
     }
 
-    /// Queues a read of several keys behind the last pending write to any of them, if there is one.
+    /// Queues a read of several keys behind the last pending write to any of them, if there is one. The result says
+    /// whether the read was queued, can be served now or must be retried.
     func orderRead(
         _ operation: ClientOperation, of subjects: [RequestQueue.Subject], _ waiter: Waiter
     )
@@ -250,7 +258,8 @@ final class WritePipeline {
         }
     }
 
-    /// Queues a command. Throws if the format version or the queue does not allow it.
+    /// Queues a control command, such as a shard change, for the log. Throws if the format version does not allow the
+    /// command or the queue is full.
     func enqueue(_ command: LogCommand, waiter: Waiter) throws(DatabaseError) {
         let isQueued = try command.encoded(for: store.group, at: context.formatVersion)
             .withUnsafeBytes {
@@ -263,7 +272,8 @@ final class WritePipeline {
         raft.markDirty()
     }
 
-    /// Queues a record that was read from the former owner of an importing shard.
+    /// Queues the write of a record that was read from the former owner of a shard that is being copied here. Throws if
+    /// the record is outside the shard's range or the queue is full.
     func enqueueImport(
         _ record: ShardRecords.Record, _ owned: OwnedShard
     ) throws(DatabaseError) {
@@ -292,7 +302,7 @@ final class WritePipeline {
 
     /// Queues the encoded command that records a copied slice of a shard as ingested, and returns its entry's index.
     func enqueueSlice(_ command: Bytes) throws(DatabaseError) -> LogIndex {
-        // Counting as a full entry keeps it alone in one, where followers look for it.
+        // Counting the command as a full entry gives it an entry of its own, which is where followers look for it.
         let isQueued = command.withUnsafeBytes {
             requests.write($0, keyHash: nil, .noOne, recordCount: RequestQueue.entryOperationsMax)
         }
@@ -301,7 +311,7 @@ final class WritePipeline {
         return lastQueuedEntry
     }
 
-    /// Starts a new entry for the effects of programs, and returns the index that it will have.
+    /// Starts a new log entry for the writes of programs, and returns the index that it will have.
     func beginEntry() -> LogIndex { requests.beginEntry(after: raft.core.lastPosition.index) }
 
     /// Adds an operation to the entry that `beginEntry` has started, whatever its size.
@@ -309,7 +319,8 @@ final class WritePipeline {
         operation.withUnsafeBytes { requests.extendEntry($0, waiter) }
     }
 
-    /// Makes this turn log an entry, even an empty one. `waiter` gets a response when that entry is committed.
+    /// Ensures that this turn logs an entry, an empty one if there are no writes. `waiter` gets a response when that
+    /// entry is committed.
     func logMark(_ waiter: Waiter? = nil) {
         requests.mark(waiter)
         raft.markDirty()
@@ -321,8 +332,9 @@ final class WritePipeline {
         return writer.take()
     }()
 
-    /// Logs the expiry of a record, or of fields of an inline hash, so that it holds for every later leader. `hash` is the
-    /// hash of the storage key. `recordBytes` is the size of an inline hash that may keep other fields.
+    /// Logs the expiry of a record, or of fields of an inline hash, so that every later leader also sees it as expired.
+    /// `hash` is the hash of the storage key. `recordBytes` is the size of an inline hash that may keep other fields.
+    /// Throws if a long-running program is using the shard or the queue is full.
     func logExpiry(
         of routedKey: Bytes, _ hash: UInt64, in owned: OwnedShard, recordBytes: Int = 0
     ) throws(DatabaseError) {
@@ -351,11 +363,11 @@ final class WritePipeline {
 
     // MARK: Proposing
 
-    /// The wall clock for this turn's entries. Each turn gets a timestamp of its own, also while the clock is behind:
-    /// a database is restored to the end of a timestamp, which then includes no later turn.
+    /// The timestamp for the sequencers of this turn's entries. Each turn gets a later one than the turn before, even
+    /// while the clock is behind, so that a database restored to a timestamp includes no later turn.
     var nextWallClock: UInt64 { max(context.versionTime, clock.floor.time + 1) }
 
-    /// Encodes the turn's batches as entries for the core. Their sequencers are issued here, in log order.
+    /// Encodes the turn's batches as entry payloads for the Raft core, and issues their sequencers in log order.
     func makePayloads(wallClock: UInt64) -> [Bytes] {
         var payloads: [Bytes] = []
         var writes = 0
@@ -395,8 +407,8 @@ final class WritePipeline {
 
     // MARK: Completing
 
-    /// Returns the requests in the entry that is about to be applied, if they were proposed here. Fails the requests
-    /// whose entries it has replaced.
+    /// Returns the requests in the entry at `position`, which is about to be applied; nil if another replica proposed
+    /// it. Fails the queued requests whose entries it has replaced or whose outcome is now unknown.
     func settle(_ position: LogPosition) -> RequestQueue.Batch? {
         let settlement = requests.settle(position)
         for batch in settlement.unknown { leaveUnknown(batch, Self.leadershipLost) }
@@ -411,7 +423,8 @@ final class WritePipeline {
         return applied
     }
 
-    /// Responds to the writes of the just committed batch, which was applied from time `applying` to `applied`.
+    /// Responds to the writes in `changes`, which were just written to the engine. `applying` and `applied` are the
+    /// times at which applying began and ended.
     func complete(_ changes: EngineChanges, applying: Instant, applied: Instant) {
         let slowBound = context.times.slowBound
         for outcome in changes.outcomes where outcome.waiter.slot >= 0 {
@@ -433,7 +446,8 @@ final class WritePipeline {
         for outcome in changes.outcomes { reply(outcome) }
     }
 
-    /// Responds with the outcome of an applied write, and remembers it if another replica logged the write.
+    /// Responds with the outcome of an applied write; an `ACKS ALL` response first waits for all voters. If a former
+    /// leader logged the write, the outcome is also remembered, since its router may ask for it here.
     func reply(_ outcome: EngineChanges.Outcome) {
         if let number = outcome.inherited, (outcome.error?.code).settlesWrite {
             settledWrites.record(
@@ -454,8 +468,9 @@ final class WritePipeline {
         }
     }
 
-    /// Responds to `ACKS LEADER` writes that are durable on this leader. It waits while the leader has no lease, since
-    /// a successor may lack them, and while reads await a majority, since those may precede them.
+    /// Responds to `ACKS LEADER` writes that are durable on this leader. Does nothing while the leader has no lease,
+    /// since a successor may lack the writes, or while reads await confirmation by a majority, since those reads may
+    /// precede the writes.
     func respondAlone() {
         guard requests.hasAlone else { return }
         let now = context.now
@@ -473,7 +488,8 @@ final class WritePipeline {
         }
     }
 
-    /// Holds the response to an applied write until every voter has it. Only a leader can find that out.
+    /// Delays the response to an applied `ACKS ALL` write until every voter has the write. A replica that no longer
+    /// leads cannot find that out, and responds at once without `.byAll`.
     private func holdForAll(_ outcome: EngineChanges.Outcome) {
         let response = PendingFullAcks.Outcome(
             waiter: outcome.waiter, found: outcome.found, sequencer: outcome.sequencer,
@@ -483,7 +499,8 @@ final class WritePipeline {
         raft.awaitAllVoters(through: store.state.applied.index)
     }
 
-    /// Sends the held responses whose writes every voter has, and all of them once the leadership is lost.
+    /// Sends the delayed `ACKS ALL` responses whose writes every voter has. After a loss of leadership it also sends
+    /// the rest, without `.byAll`.
     func respondForAll() {
         guard !fullAcks.isEmpty else { return }
         let stored = raft.isLeader ? raft.core.storedByAll : raft.core.lastStoredByAll
@@ -492,7 +509,8 @@ final class WritePipeline {
         for response in fullAcks.takeAll() { send(response, []) }
     }
 
-    /// Forgets old outcomes, and stops waiting for voters that are overdue. Call every second.
+    /// Forgets old write outcomes, and sends the `ACKS ALL` responses that have waited too long for a voter. Call it
+    /// every second.
     func expire() {
         settledWrites.age(at: context.now)
         for response in fullAcks.takeOverdue(at: context.now) { send(response, []) }
@@ -512,19 +530,21 @@ final class WritePipeline {
 
     // MARK: Failing
 
-    /// Refuses the writes that are not logged yet, which their routers may repeat.
+    /// Refuses the queued requests that are not logged yet with a not-leader error, so that their routers can retry
+    /// them.
     func refuseUnlogged() {
         counter.unchargedWrites.removeAll()
         for batch in requests.removeUnlogged() { refuse(batch) }
     }
 
-    /// Fails the logged requests with `error`, because the replica stops. Applied writes get their responses.
+    /// Fails the logged requests with `error`, because the replica is stopping. Applied `ACKS ALL` writes that still
+    /// wait for voters get their responses, without `.byAll`.
     func abandonLogged(_ error: DatabaseError) {
         for response in fullAcks.takeAll() { send(response, []) }
         failLogged(error)
     }
 
-    /// Fails the requests of a former leadership whose outcome no later entry has shown.
+    /// Fails, with an unknown outcome, the requests that this replica logged as leader and that are still unresolved.
     func failOrphans() { failLogged(Self.leadershipLost) }
 
     private func failLogged(_ error: DatabaseError) {
@@ -548,7 +568,8 @@ final class WritePipeline {
 }
 
 extension DatabaseError {
-    /// The response to a logged request whose replica stopped with this error. Its router must not repeat it.
+    /// This error, which stopped a replica, wrapped as the unknown-outcome error for a request that was already logged.
+    /// The router must not retry such a request.
     var asUnknownOutcome: DatabaseError {
         DatabaseError(
             .unknownOutcome, "the replica stopped before the request completed: \(message)")

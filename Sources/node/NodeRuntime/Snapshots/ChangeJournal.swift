@@ -11,7 +11,7 @@ import StorageAPI
 final class ChangeJournal {
     private let store: StoreID
     private let engine: any StorageEngine
-    /// The cumulative bytes of all batches (`JournalHeader.written`).
+    /// The total size of all batches recorded in this journal, including their values (`JournalHeader.written`).
     private var writtenBytes: UInt64 = 0
     private var trimmedBefore = LogIndex.none
     /// The bytes of the records that this process has added since the last trim.
@@ -57,7 +57,7 @@ final class ChangeJournal {
                 record.write(changedRange: StorageLayout.records(store))
             }
             var affected = applied.effect.garbage
-            // Records that were ingested ahead of a cursor take effect then.
+            // Records that were ingested ahead of the copy's cursor take effect with `adopt`.
             if case .shard(.adopt) = applied.command { affected = applied.effect.restored }
             guard let shard = affected?.shard else { continue }
             record.write(changedRange: StorageLayout.range(store, shard.table, shard.range))

@@ -4,14 +4,15 @@ import NodeCore
 import ReplicationCore
 import SystemdSupport
 
-/// What a leader does when it starts or ends a snapshot.
+/// The callbacks with which a leader's replica is told that a snapshot transfer to a follower has started or ended.
 protocol SnapshotSending: HostedReplica {
     func logSnapshotStart(to target: ReplicaID, at index: LogIndex)
     func snapshotEnded(
         to target: ReplicaID, at position: LogPosition, bytes: UInt64, failure: String?)
 }
 
-/// What a follower does with the store into which it has received a snapshot.
+/// The operations that a follower's replica offers for receiving a snapshot, and for installing or discarding the store
+/// that holds it.
 protocol SnapshotReceiving: HostedReplica {
     var needsResync: Bool { get }
     var pushedSnapshots: PushedSnapshots? { get }
@@ -67,7 +68,8 @@ extension GroupReplica: SnapshotSending, SnapshotReceiving {
     // MARK: Follower
 
     /// Whether a snapshot at `position` may be installed: it must advance the replica or resynchronize it. From format
-    /// version 6 the log must not reach beyond it, as those entries would stay and may rely on slices in the old store.
+    /// version 6 the replica's log must not extend past `position`, as the later entries would be kept and may rely on
+    /// slices ingested into the old store.
     func canInstallSnapshot(at position: LogPosition) -> Bool {
         let last = core.lastPosition
         if needsResync, position == last { return true }
@@ -83,7 +85,8 @@ extension GroupReplica: SnapshotSending, SnapshotReceiving {
         disk.reclaim(StorageLayout.range(id), of: store.engineKind, isAbandoned: true)
     }
 
-    /// Switches to the received store, makes it durable, then tells the core.
+    /// Switches to the store of a received snapshot. Once the switch is durable, tells the Raft core and calls
+    /// `completion`.
     func installSnapshot(
         _ contents: StoreContents, from leader: ReplicaID, then completion: @escaping () -> Void
     ) throws(DatabaseError) {
@@ -104,7 +107,8 @@ extension GroupReplica: SnapshotSending, SnapshotReceiving {
         services.backup.capture?.didInstallSnapshot(of: backedUpGroup, at: position)
     }
 
-    /// Switches to the empty store `id`, makes it durable, calls `completion`, then tells the core.
+    /// Drops the replica's records by switching to the empty store `id`. Once the switch is durable, calls `completion`
+    /// and tells the Raft core.
     func dropRecords(
         of membership: Membership, in id: StoreID, then completion: @escaping () -> Void
     ) throws(DatabaseError) {

@@ -5,7 +5,7 @@ import NodeCore
 import SystemdSupport
 
 final class ResyncProposer {
-    /// The interval at which `resync` is proposed again, since it may be lost. A duplicate only repeats work.
+    /// The interval at which `resync` is proposed again, since a proposal may be lost. A duplicate only repeats work.
     private static let retryInterval = Nanoseconds.seconds(5)
 
     private unowned let replica: any HostedReplica

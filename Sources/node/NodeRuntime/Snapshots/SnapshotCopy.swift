@@ -33,7 +33,7 @@ final class SnapshotCopy {
     private(set) var plan: SnapshotPlan<RecordBlock>
     private let context: NodeContext
     private let transfers: Transfers
-    /// The store that the replica uses until this one is installed.
+    /// The replica's existing store, which stays in use until the copied store is installed.
     private let current: ReplicaStore
     private let disk: Disk
     /// Returns the parameters for the next pull. Nil pauses the copy until `proceed` is called again.
@@ -45,7 +45,7 @@ final class SnapshotCopy {
     private var request: IORequest?
     private var pull: TransferTask?
     private var step: TransferTask?
-    /// `Allowance.term` at the last pull.
+    /// The leader's term at the time of the last pull.
     private var term = Term.none
     private var isStopped = false
     private var warningDue = Instant.origin
@@ -202,7 +202,8 @@ final class SnapshotCopy {
             )
             let slice = Slice(
                 prefix: StorageLayout.range(store).start, cleared: ranges, blocks: blocks)
-            // What a restart left in the missing ranges is not worth compacting the slices that follow.
+            // The first clearing deletes only what a restart left behind. Reclaiming that is not worth compacting the
+            // slices that follow.
             let freed = cleared == resumedWithout ? [] : ranges
             step = transfers.ingest(
                 slice, into: current.engine, on: disk,

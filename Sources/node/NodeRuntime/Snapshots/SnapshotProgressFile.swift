@@ -1,4 +1,4 @@
-// The durable progress of a snapshot transfer. As a record of the engine, it would make the files of slices overlap.
+// The progress is kept in a file, because as an engine record it would make the key ranges of ingested files overlap.
 //
 // Content: "RKFILL01" | store 4 | `SnapshotPullProgress` | CRC32C 4.
 
@@ -18,7 +18,7 @@ final class SnapshotProgressFile: Sendable {
 
     private let directory: String
     private let path: String
-    /// Whether `remove` was called. The mutex is held during a write, so that none can follow the removal.
+    /// Whether `remove` was called. The mutex is held during each write, so that no write can follow the removal.
     private let isRemoved = Mutex(false)
 
     init(_ group: GroupID, _ replica: ReplicaID, disk: String, engine: EngineKind) {

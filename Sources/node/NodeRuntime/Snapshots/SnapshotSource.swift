@@ -38,7 +38,8 @@ final class SnapshotSource {
     private let store: ReplicaStore
     private let disk: Disk
     private var readers = JournalReaders()
-    /// The engine view kept for each target that has finished its first scan, so that its transfer ends despite writes.
+    /// The engine view kept for each replica that pulls a snapshot from here and has finished its first scan. A fixed
+    /// view lets the transfer end while writes continue.
     private var kept: [ReplicaID: (view: StoreView, usedAt: Instant)] = [:]
     private var revocation = Revocation()
     private var checkpointAt = Instant.distantFuture
@@ -87,7 +88,7 @@ final class SnapshotSource {
         kept = kept.filter { now - $0.value.usedAt < SnapshotLease.duration }
         readers.expire(membership, now: now)
         guard let journal = store.journal else { return }
-        // Above what is written between two rounds of changes, unless the disk has no room even for that.
+        // The limit exceeds what is written between two pulls of changes, unless the disk has no room even for that.
         let share = disk.lackOfSpace == nil ? disk.size.totalBytes / 20 : 0
         let bytesMax: UInt64 = disk.isSpent ? 4 << 20 : max(64 << 20, share)
         let isTooLarge = journal.untrimmedBytes > bytesMax
@@ -109,7 +110,8 @@ final class SnapshotSource {
         }
         guard checkpointAt <= now else { return }
         checkpointAt = .distantFuture
-        // Its file, however small, could start a compaction on every replica while the group lacks one.
+        // The checkpoint's file, however small, could start a compaction on every replica while the group is a replica
+        // short.
         disk.expectSlices(in: store.engine)
         disk.checkpoint(store.engine, isAwaited: false) {}
     }

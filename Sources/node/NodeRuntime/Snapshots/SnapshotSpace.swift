@@ -1,4 +1,4 @@
-// Room for a snapshot transfer on the target's disk, if necessary at the cost of the replica's old records.
+// Reserves disk space for an incoming snapshot, if necessary by dropping the replica's old records.
 
 import KVBase
 import NodeCore
@@ -39,8 +39,8 @@ final class SnapshotSpace {
 
     func release() { (admission, measurement) = (SnapshotAdmission(), nil) }
 
-    /// Decides whether the copy has enough disk space, and frees some if it may. Call it for each received lease, so
-    /// that `lease.hasMajority` is current.
+    /// Decides whether the snapshot copy has enough disk space. If not, it may free some, even by dropping the
+    /// replica's old records. Call it for each received lease, so that `lease.hasMajority` is current.
     func review(_ lease: SnapshotLease, for copy: SnapshotCopy) {
         let disk = replica.disk
         let claims = otherClaims().filter { $0 > 0 }
@@ -92,8 +92,9 @@ final class SnapshotSpace {
         return measurement?.bytes ?? 0
     }
 
-    /// Drops the replica's records to make space. It then votes as if it still had its log, and does not campaign. The engine
-    /// becomes durable first, and a start in between finds `Restart.engineBehind`.
+    /// Drops the replica's records to make space. The replica then votes as if it still had its log, and does not
+    /// campaign. The engine's change becomes durable before the log's, and a restart in between finds
+    /// `Restart.engineBehind`.
     private func dropRecords() {
         let (store, disk) = (replica.store, replica.disk)
         let (last, membership) = (replica.core.lastPosition, replica.core.membership)

@@ -10,7 +10,8 @@ import SystemdSupport
 final class SnapshotTarget {
     private enum Phase {
         case copying, installing
-        /// The progress file is being removed. That comes first, as it must never name a store that is being deleted.
+        /// The progress file is being removed. This precedes the deletion of a discarded store, because the file must
+        /// never name a store that is being deleted.
         case removingFile(isInstalled: Bool, isUnderWay: Bool)
     }
 
@@ -207,7 +208,7 @@ final class SnapshotTarget {
     private func removeFile(isInstalled: Bool) {
         guard let file = copy?.file, let store else { return }
         phase = .removingFile(isInstalled: isInstalled, isUnderWay: true)
-        // The writer thread may be waiting for the room that this frees.
+        // Not on the writer thread, which may be waiting for the space that discarding the snapshot frees.
         context.jobs.fetch(on: replica.disk.transferThreads.reader) {
             Result { () throws(DatabaseError) in try file.remove() }
         } then: { [weak self] (result: Result<Void, DatabaseError>) in

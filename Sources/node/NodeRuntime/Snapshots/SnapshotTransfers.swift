@@ -4,7 +4,7 @@ import NodeCore
 import ReplicationCore
 import ShardCore
 
-/// Delivers notices about the snapshot of `member`, also to this node.
+/// Delivers notices about the snapshot that the replica `member` is receiving. The recipient may be this node itself.
 protocol SnapshotNoticeSender: AnyObject {
     func send(_ notice: SnapshotNotice, about member: ReplicaID, to node: NodeID?)
     func sendToMembers(_ notice: SnapshotNotice, about member: ReplicaID)
@@ -73,7 +73,8 @@ final class SnapshotTransfers: TransferEndpoint, SnapshotNoticeSender {
         leader.start(member)
     }
 
-    /// Pauses the member's snapshot for `NodeCommand.holdTime`, also one that has yet to begin.
+    /// Pauses the snapshot transfer to `member` for `NodeCommand.holdTime`. The pause also applies to a transfer that
+    /// begins during that time.
     func hold(for member: ReplicaID) { leader.hold(member) }
     func isHeld(_ member: ReplicaID) -> Bool { leader.isHeld(member) }
 
@@ -102,7 +103,8 @@ final class SnapshotTransfers: TransferEndpoint, SnapshotNoticeSender {
 
     // MARK: Messages
 
-    /// Whether this replica handles pulled snapshots. Peers repeat their notices if it sees the upgrade late.
+    /// Whether this replica handles pulled snapshots, which needs a Raft group and format version 6. Until it sees that
+    /// version it ignores notices, which peers repeat.
     private var takesPart: Bool { replica.isRaftGroup && context.formatVersion >= .bulkTransfers }
 
     func open(_ query: Bytes, for requester: NodeID) throws(DatabaseError) -> any BlockSource {
@@ -150,7 +152,7 @@ final class SnapshotTransfers: TransferEndpoint, SnapshotNoticeSender {
         guard let node else { return }
         let bytes = notice.encoded(target: member)
         if node == context.cluster.node {
-            // What was just encoded decodes.
+            // Decoding cannot fail, since the notice was just encoded here.
             try? receive(notice: bytes, from: node)
         } else {
             transfers.notify(.replica, of: replica.group, at: node, bytes)

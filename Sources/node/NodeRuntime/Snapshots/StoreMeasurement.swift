@@ -40,7 +40,8 @@ final class StoreMeasurement {
         }
     }
 
-    /// Scans about `bytesMax` of `range`. Returns the bytes read, and the last key visited unless the range has ended.
+    /// Scans about `bytesMax` bytes of `range`. Returns the bytes read, and the key after which to continue; the key is
+    /// nil if the range has ended.
     private static func read(
         _ range: KeyRange, of view: StoreView, _ bytesMax: Int
     ) throws(DatabaseError) -> (Int, Bytes?) {

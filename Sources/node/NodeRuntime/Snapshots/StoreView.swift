@@ -20,8 +20,8 @@ final class StoreView: SnapshotView, Sendable {
 
     deinit { snapshot.release() }
 
-    /// Returns the view that answers `query`: `kept` if the target has finished its first scan and `kept` is not older
-    /// than it accepts, and otherwise a new one.
+    /// Returns the view from which to answer `query`. That is `kept` if the pulling replica has finished its first scan
+    /// and `kept` has reached `query.oldestView`; otherwise it is a new view of `store`.
     static func answering(
         _ query: SnapshotQuery, from store: ReplicaStore, kept: StoreView?
     ) throws(DatabaseError) -> StoreView {

@@ -10,11 +10,11 @@ struct CommandCosts {
         var name: String
         var outcome = CommandRun.Outcome.succeeded
         var cpuTime: Nanoseconds
-        /// The time that it ran, without waiting for its turn or for replication.
+        /// The time that the command ran, excluding waits in the queue and for replication.
         var duration: Nanoseconds
     }
 
-    /// Work that many commands share.
+    /// The kinds of work whose CPU time cannot be attributed to a single command.
     enum SharedWork {
         case requests, replication
     }
@@ -51,7 +51,8 @@ struct CommandCosts {
         }
     }
 
-    /// The most command names per period. An application that builds its scripts from data has a new name for each call.
+    /// The most command names tracked per period. The limit is needed because an application that builds its scripts
+    /// from data has a new name for each call.
     static let namesMax = 1_000
 
     private var current: [String: Line] = [:]
@@ -68,7 +69,8 @@ struct CommandCosts {
         }
     }
 
-    /// The cumulative time of each command, and of the shared work.
+    /// Returns the cumulative CPU time of each command, and of shared work under the names `(requests)` and
+    /// `(replication)`.
     mutating func counters() -> CPUCounters<String> {
         cpuTimes.add(exchange(&shared.requests, with: .zero), to: "(requests)")
         cpuTimes.add(exchange(&shared.replication, with: .zero), to: "(replication)")
@@ -80,13 +82,14 @@ struct CommandCosts {
         current[call.name, default: Line(name: call.name)].add(call)
     }
 
-    /// Adds many calls of one command.
+    /// Adds the totals of several calls of one command to the current period.
     mutating func add(_ line: Line) {
         prepareLine(line.name, adding: line.cpuTime)
         current[line.name] = current[line.name]?.merged(with: line) ?? line
     }
 
-    /// Adds to the command's cumulative time, and makes room for its line.
+    /// Adds `time` to the command's cumulative CPU time. If `name` is new and the period already has `namesMax` names,
+    /// drops the half that used the least CPU.
     private mutating func prepareLine(_ name: String, adding time: Nanoseconds) {
         cpuTimes.add(time, to: String(name.prefix { $0 != " " }))
         if current.count >= Self.namesMax, current[name] == nil {

@@ -9,7 +9,7 @@ import ValueCore
 final class KeySizeReporter {
     private struct ShardVersion: Hashable {
         let shard: ShardID
-        /// A split or merge changes the epoch, so its change of size is not taken for growth.
+        /// The shard's epoch. A split or merge changes it, so the resulting change of size is not mistaken for growth.
         let epoch: Epoch
     }
 
@@ -18,7 +18,7 @@ final class KeySizeReporter {
     )
 
     private static let refreshInterval = Nanoseconds.seconds(5)
-    /// How long one refresh may look up the keys of collections.
+    /// The most time that one refresh spends finding the keys to which large collections belong.
     private static let lookupTimeMax = Nanoseconds.milliseconds(3)
     private static let tablesMax = 1_000
 
@@ -105,7 +105,7 @@ struct KeySizeReport: Sendable {
     /// Each table's growth in bytes per second, summed over the shards that this node leads.
     var tables: [(table: TableID, growth: Int)] = []
 
-    /// The fields of a JSON object, without its braces.
+    /// The report as the JSON members `keys` and `table_growth`, without the enclosing braces.
     var json: String {
         let keys = keys.map { database, line in
             let growth = line.growth.map { "\($0)" } ?? "null"

@@ -9,7 +9,7 @@ final class LoadReporter {
     private let costs: RequestCosts
     private let vitals: any VitalsSource
     private(set) var latest = LoadReport(groups: [], shards: [])
-    /// The sequence number of `latest`, by which each controller is sent a report only once.
+    /// The sequence number of `latest`, used to send each report to each controller only once.
     private(set) var number: UInt64 = 0
 
     init(

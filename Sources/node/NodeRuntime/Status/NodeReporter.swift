@@ -14,7 +14,7 @@ import Trust
 /// Summarizes the state of a node's parts in heartbeats and telemetry for the controllers, and in the `NodeStatus` that
 /// metrics and debug pages show.
 final class NodeReporter {
-    /// A random number that tells this process from earlier ones of the same node.
+    /// A random number that distinguishes this process from earlier processes of the same node.
     let incarnation: UInt64
     private let services: ReplicaServices
     private let quorum: QuorumService
@@ -93,7 +93,7 @@ final class NodeReporter {
         var totals = context.metrics.requestTotals
         totals.copiedBytes = disks.reduce(0) { $0 &+ $1.scheduler.copiedBytes }
         telemetry.add(report, totals: totals, slowest: context.times.takeSlowest())
-        // Standbys cannot tell whether this node is a member.
+        // Only a known member sends telemetry, because standby controllers cannot check membership.
         if context.cluster.node != .none, services.controllers.refusal == nil {
             services.controllers.sendTelemetry()
         }

@@ -33,7 +33,8 @@ private struct NodePage {
     let known: NodeStatus.Snapshot
     let request: AdminRequest
 
-    /// The controller that responded last as the active one. The node may also still be registered with a frozen predecessor.
+    /// The controller that most recently responded as the active one; nil if none has within `silenceMax`. There may be
+    /// several candidates, since the node can still be registered with a frozen former leader.
     var activeController: NodeStatus.ControllerStatus? {
         known.controllers.filter { $0.isRegistered && isHeard($0) }
             .max { $0.heardAt ?? .origin < $1.heardAt ?? .origin }
@@ -162,7 +163,7 @@ private struct NodePage {
                 isStopped ? 0 : isWhole ? 2 : 1,
                 [
                     "\(replica.group)",
-                    // Whether it asks for votes or only whether it would get them is all the same here.
+                    // A pre-candidate is shown as a candidate; the difference does not matter on this page.
                     .text(
                         replica.role == "\(Replica.Role.preCandidate)"
                             ? "\(Replica.Role.candidate)" : replica.role),

@@ -14,7 +14,7 @@ extension NodeStatus {
         return log.batches
     }
 
-    /// One line for `systemctl status`.
+    /// Returns a one-line summary of the node's state for `systemctl status`.
     func sentence() -> String {
         let snapshot = read()
         if let problem = snapshot.admissionProblem {

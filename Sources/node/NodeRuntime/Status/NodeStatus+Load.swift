@@ -76,7 +76,8 @@ extension NodeStatus {
         ) { [self] in Double(read().keysSkipped) }
     }
 
-    /// The totals of the busiest groups, in order of their ids.
+    /// Returns the totals of the `groupsMax` groups with the most operations in `load`, or all of `totals` if there are
+    /// no more than that. Their order is preserved.
     static func busiest(
         _ totals: [LoadMeter.GroupTotals], by load: LoadReport
     ) -> [LoadMeter.GroupTotals] {

@@ -41,7 +41,7 @@ extension NodeStatus {
             "{\"node\":\"\($0.node)\",\"connected\":\($0.isOpen)"
                 + ",\"unsent_bytes\":\($0.pendingBytes),\"dropped\":\($0.sendFailures)}"
         }
-        // Only what waits: with many groups most have nothing.
+        // Only groups with waiting work are listed, since most groups of a large node have none.
         let busy = snapshot.replicas.filter {
             $0.writesWaiting > 0 || $0.readsWaiting > 0 || $0.commit > $0.applied
         }

@@ -1,4 +1,4 @@
-// What metrics and the watchdog see of the checks of data at rest.
+// The metrics and watchdog progress of scrubs, which verify the checksums of stored data.
 
 import KVBase
 import Metrics

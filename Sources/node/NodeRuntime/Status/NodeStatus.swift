@@ -20,14 +20,14 @@ final class NodeStatus: Sendable {
         var admissionProblem: String?
         /// Why the node's certificate, which is still valid, cannot be renewed.
         var renewalProblem: String?
-        /// Whether the node is in the spare pool.
+        /// Whether the node is a spare, which holds no replicas until it is needed.
         var isSpare = false
         var leaders = 0
         var followers = 0
         var learners = 0
         /// The number of replicas of quorum tables.
         var owners = 0
-        /// Replicas that know no leader.
+        /// The number of replicas here that do not know their group's leader.
         var leaderless = 0
         var failed = 0
         /// The largest number of committed but unapplied entries of any replica.
@@ -48,7 +48,7 @@ final class NodeStatus: Sendable {
         /// The number of hot-key samples discarded because the key was too long.
         var keysSkipped: UInt64 = 0
         var tables = TableReport()
-        /// When this was published, on the monotonic clock that stops while the machine is suspended.
+        /// When this status was published, on the monotonic clock that stops while the machine is suspended.
         var time = Instant.origin
         var replicas: [ReplicaStatus] = []
         var peers: [PeerStatus] = []
@@ -57,9 +57,9 @@ final class NodeStatus: Sendable {
         var node = NodeID.none
         var nodes: [Node] = []
         var routers = 0
-        /// Requests that wait for their answer.
+        /// The number of queued writes and reads that await a response, over all replicas.
         var requestsInFlight = 0
-        /// Log entries proposed here and not applied.
+        /// The number of log entries that were proposed here and are not applied yet.
         var proposalsPending = 0
         var readCounts = LSMReadCounts()
         /// The state of the data backup; nil when the node has no destination for one.
@@ -92,9 +92,9 @@ final class NodeStatus: Sendable {
     enum Service: Equatable, Sendable {
         case leader(NodeID)
         case nobody
-        /// The group belongs to a quorum table, and all its owners serve.
+        /// The group belongs to a quorum table, so it has no leader and every replica serves requests.
         case owners
-        /// The replica has failed.
+        /// This replica has failed, so it cannot tell who serves the group.
         case unknown
     }
 
@@ -123,7 +123,7 @@ final class NodeStatus: Sendable {
     }
 
     struct DiskStatus: Sendable {
-        /// The disk's position in the setting `data`.
+        /// The disk's position in the list of data directories (the setting `data`).
         var index: Int
         var path: String
         var isFailed: Bool
@@ -145,7 +145,7 @@ final class NodeStatus: Sendable {
     private let current = Mutex(Snapshot())
     private let tickCount = Atomic<UInt64>(0)
 
-    /// The number of ticks so far, by which the watchdog sees that the loop runs.
+    /// The number of timer ticks so far. The watchdog reads it to check that the event loop is running.
     var ticks: UInt64 { tickCount.load(ordering: .relaxed) }
     func countTick() { tickCount.wrappingAdd(1, ordering: .relaxed) }
 
@@ -159,7 +159,8 @@ final class NodeStatus: Sendable {
         var total: [UInt64] = []
     }
 
-    /// Records the progress of replaying one disk's log.
+    /// Records that `done` of `total` bytes of the log of disk number `disk` have been replayed at startup. `disks` is
+    /// the number of disks.
     func recovered(disk: Int, of disks: Int, done: UInt64, total: UInt64) {
         recovery.withLock { recovery in
             if recovery.done.count != disks {
@@ -177,7 +178,8 @@ final class NodeStatus: Sendable {
     func publish(_ snapshot: Snapshot) { current.withLock { $0 = snapshot } }
     func read() -> Snapshot { current.withLock { $0 } }
 
-    /// Why the node cannot serve, or nil.
+    /// Returns why the node is not ready: it has not been admitted to a cluster, or a disk has failed. Nil if it is
+    /// ready.
     func problem() -> String? {
         let snapshot = read()
         if let problem = snapshot.admissionProblem {

@@ -23,13 +23,13 @@ struct TableLoads {
         add(to: table, nodeTime: NodeTime(timed: time.count))
     }
 
-    /// The cumulative measured time of each table.
+    /// Returns the cumulative measured CPU time of each table.
     mutating func counters() -> CPUCounters<TableID> {
         use(recent.table)
         return cpuTimes
     }
 
-    /// Starts a new period.
+    /// Starts a new reporting period; the current period becomes the previous one.
     mutating func turn() {
         use(recent.table)
         totals.rotate()

@@ -15,8 +15,8 @@ struct UsageReporter {
 
     init(now: Instant) { (span, untimedSpan) = (UsageSpan(now: now), UsageSpan(now: now)) }
 
-    /// Refreshes `report` every 5 seconds. Both `busy`, the event loop's working time in nanoseconds, and `untimed`,
-    /// the estimated CPU time of requests that are not timed, are cumulative.
+    /// Refreshes `report` if 5 seconds have passed since the last refresh. `busy` is the event loop's cumulative
+    /// working time in nanoseconds. `untimed` is the cumulative estimated CPU time of the requests that are not timed.
     mutating func advance(
         to now: Instant, busy: UInt64, untimed: Nanoseconds, _ tables: inout TableLoads,
         _ commands: inout CommandCosts
@@ -38,7 +38,7 @@ struct UsageReporter {
 /// A node's recent usage by table and command, and its large keys, shown by the page `/debug/who`.
 struct TableReport: Sendable {
     var span = Nanoseconds.zero
-    /// The part of the span in which the loop was working.
+    /// The part of `span`, the reported period, in which the event loop was working.
     var busy = Nanoseconds.zero
     var untimed = Nanoseconds.zero
     var tables: (lines: [UsageTotals<TableID>.Line], rest: Usage) = ([], Usage())

@@ -13,7 +13,7 @@ enum TransferKind: UInt8 {
 
 /// Answers a replica's pulls and receives its notices, for one kind of bulk transfer. Called on the event loop.
 protocol TransferEndpoint: AnyObject {
-    /// Opens an engine view from which the encoded `query` will be answered. An error is sent to `requester`.
+    /// Opens an engine view from which the encoded `query` will be answered. A thrown error is sent to `requester`.
     func open(_ query: Bytes, for requester: NodeID) throws(DatabaseError) -> any BlockSource
     func receive(notice: Bytes, from sender: NodeID) throws(DatabaseError)
 }
@@ -24,18 +24,18 @@ protocol BlockSource: Sendable {
     func read(into writer: BlockWriter) throws(DatabaseError) -> Bytes
 }
 
-/// The complete answer to a pull.
+/// The complete response to a pull, which is one request for records in a bulk transfer.
 struct Pulled: Sendable {
     var blocks: [RecordBlock]
     var summary: Bytes
-    /// The load of the source's disk.
+    /// The load of the disk on the node that served the pull.
     var load: PeerLoad
 
     /// The bytes of keys and values.
     var byteCount: Int { blocks.reduce(0) { $0 + $1.byteCount } }
 }
 
-/// Packs the records of one pull into blocks, and hands each over as soon as it is full.
+/// Packs the records of one pull into blocks, and passes each block to `emit` as soon as it is full.
 final class BlockWriter {
     /// The time limit for reading one pull. Other pulls wait for the thread, and point reads on a slow disk take long
     /// to add up to `bytesMax`.
@@ -56,7 +56,8 @@ final class BlockWriter {
         self.emit = emit
     }
 
-    /// Whether the pull has reached its size or time limit, so the source should stop. Further records are still sent.
+    /// Whether the pull has reached its size or time limit, so the source should stop. Records appended afterwards are
+    /// still sent.
     var isFull: Bool { byteCount >= bytesMax || isLate }
 
     /// Appends a record, or a deletion if `value` is nil. Keys must ascend.
@@ -87,7 +88,8 @@ final class TransferTask {
 
     init(permit: IngestPermit? = nil) { self.permit = permit }
 
-    /// Cancels the task; no callback follows. Later writes take precedence over a slice that is still being written.
+    /// Cancels the task; no callback follows. If a cancelled ingestion is still writing its slice, later writes to the
+    /// engine take precedence over the slice's records.
     func cancel() {
         isCancelled = true
         permit?.revoke()

@@ -5,7 +5,7 @@ import RPC
 import StorageAPI
 import WireProtocol
 
-/// A response whose blocks are not verified yet.
+/// The response to a pull, before the checksums of its blocks are verified.
 struct UnverifiedResponse: Sendable {
     var blocks: [Bytes] = []
     var summary: Bytes = []
@@ -18,15 +18,17 @@ struct UnverifiedResponse: Sendable {
     }
 }
 
-/// The connection on which a node pulls records from one other node. It is separate, so that replication never queues
-/// behind blocks. Any failure ends all its pulls.
+/// The connection on which a node pulls records from one other node. It is separate from the replication connection, so
+/// that replication never queues behind blocks of records. Any failure of the connection fails all its pulls.
 final class PullLink {
     typealias Completion = (Result<UnverifiedResponse, DatabaseError>) -> Void
 
     private static let silenceMax = Nanoseconds.seconds(5)
-    /// The time limit for one pull from a source that still responds to pings, since a disk there may hang.
+    /// How long a pull may go without any response frame, even if the source still responds to pings, since its disk
+    /// may hang.
     private static let stallMax = Nanoseconds.seconds(30)
-    /// The most bytes accepted for one pull. A response may exceed the request by framing, records and a summary.
+    /// The most bytes accepted in response to one pull. It exceeds `PullRequest.bytesMax` to allow for framing, extra
+    /// records and the summary.
     private static let responseBytesMax = 4 * PullRequest.bytesMax
 
     private struct Pull {

@@ -5,8 +5,8 @@ import RPC
 import StorageAPI
 import WireProtocol
 
-/// Answers the pulls of bulk transfers, and keeps nothing between them. The event loop opens the engine view and sends
-/// finished frames; the disk's reader thread does all work per record.
+/// Answers the pulls of bulk transfers, and keeps no state between pulls. The event loop opens the engine view and
+/// sends finished frames; the disk's reader thread does all work per record.
 final class PullServer {
     /// The most pulls at a time, since each holds an engine view.
     private static let pullsMax = 64
@@ -15,7 +15,8 @@ final class PullServer {
     private let replicas: any ReplicaLookup
     /// Returns the object that handles a kind of transfer for this node's running replica of a group, if any.
     private let endpoint: (GroupID, TransferKind) -> (any TransferEndpoint)?
-    /// The connections of the pulls being read for other nodes, by a number of this server.
+    /// The connections of the pulls being read for other nodes, keyed by a serial number that this server gives each
+    /// pull.
     private var connections: [UInt64: RPCConnection] = [:]
     private var nextNumber: UInt64 = 0
     private var openPulls = 0
@@ -50,7 +51,7 @@ final class PullServer {
             }
             _ = frames.post((number, writer.take()))
         }
-        // Through the mailbox too, so that it follows the blocks.
+        // The last frames also go through the mailbox, so that they follow the blocks.
         func finish(_ result: Result<Pulled, DatabaseError>) {
             switch result {
             case .failure(let error): send(.end(PeerLoad(), error))
@@ -95,7 +96,7 @@ final class PullServer {
         func fail(_ error: DatabaseError) {
             guard error.fault != nil else { return completion(.failure(error)) }
             disk.report(error)
-            // The puller must not take it for a fault of its own disk.
+            // The error is sent without its fault, so that the pulling node does not blame its own disk.
             completion(.failure(DatabaseError(.unavailable, error.message)))
         }
         let source: any BlockSource

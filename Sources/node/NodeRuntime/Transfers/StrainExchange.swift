@@ -16,7 +16,7 @@ final class StrainExchange {
     }
 
     /// Passes the highest client latency of this node and its peers to the disks' I/O schedulers, and reports this
-    /// node's to the peers. Called every `LatencyWindow.slice`.
+    /// node's latency to the peers. Called every `LatencyWindow.slice`.
     func advance() {
         let now = context.now
         let disturbsClients = disks.contains(where: \.scheduler.disturbsClients)

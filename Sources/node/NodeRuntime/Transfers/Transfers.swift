@@ -20,8 +20,8 @@ struct TransferThreads {
     }
 }
 
-/// Pulls and ingests records for all replicas of a node, outside the replication log. Every task that is not cancelled
-/// calls back once, on the event loop, after the call has returned.
+/// Pulls and ingests records for all replicas of a node, outside the replication log. Unless it is cancelled, each pull
+/// or ingestion calls its completion once, on the event loop, and never before the call that started it has returned.
 final class Transfers {
     let server: PullServer
     private let context: NodeContext
@@ -37,8 +37,8 @@ final class Transfers {
         server = PullServer(context, replicas: replicas, endpoint: endpoint)
     }
 
-    /// Fetches about `bytesMax` of records from the replica of `group` on `source`, which may be this node. A thread of
-    /// `disk` verifies the blocks from another node.
+    /// Fetches about `bytesMax` bytes of records from the replica of `group` on the node `source`, which may be this
+    /// node. The checksums of blocks from another node are verified on the reader thread of `disk`.
     @discardableResult
     func pull(
         _ kind: TransferKind, of group: GroupID, query: Bytes, bytesMax: Int, from source: NodeID,
@@ -97,7 +97,8 @@ final class Transfers {
         return task
     }
 
-    /// Sends a small message to another node, on the replication connection. It may be lost.
+    /// Sends a transfer notice to the replica of `group` on the node `target`, over the replication connection. The
+    /// notice may be lost.
     func notify(_ kind: TransferKind, of group: GroupID, at target: NodeID, _ body: Bytes) {
         let notice = TransferMessage(kind: kind, group: group, body: body)
         context.peers.send(.transferNotice, to: target) { notice.encode(into: &$0) }

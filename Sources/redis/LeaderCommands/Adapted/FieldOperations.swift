@@ -92,7 +92,7 @@ struct FieldOperations {
 }
 
 extension InlineFields {
-    /// Parses the fields of an inline hash at the time of the store.
+    /// Parses the fields of the inline hash `value` that have not expired at `store.now`.
     init(of value: StoredValue?, in store: any RecordStore) throws(DatabaseError) {
         try self.init(of: value, at: store.now)
     }

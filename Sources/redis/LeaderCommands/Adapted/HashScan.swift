@@ -9,8 +9,8 @@ struct HashScan {
     private static let needsParts = DatabaseError(
         .tooLarge, "the hash is too large to scan at once")
 
-    /// A larger hash is not returned in one reply if the router can read it in parts. That would probably exceed the
-    /// reply limit, after reading it in vain.
+    /// The most fields returned in one reply when the router can read the hash in parts instead. A larger hash would
+    /// probably exceed the reply limit after it had been read in vain.
     private static let atomicFieldsMax = 100_000
 
     private let request: ScanRequest
@@ -45,7 +45,8 @@ struct HashScan {
         }
     }
 
-    /// Writes the reply from a paged hash. Returns false for a selection that needs the fields in the order of their names.
+    /// Writes the reply from a paged hash. Returns false, and writes nothing, for a `.matching` or `.range` selection,
+    /// which needs the fields in name order.
     func write(_ hash: PagedHash) throws(DatabaseError) -> Bool {
         switch request.selection {
         case .matching, .range: return false

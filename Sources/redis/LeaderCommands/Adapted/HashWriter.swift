@@ -5,7 +5,7 @@ import KVBase
 import ValueCore
 
 struct HashWriter {
-    /// The memory for sorting and applying one update of an inline hash.
+    /// The bytes of memory reserved for sorting and applying each field update of an inline hash.
     private static let updateBytes = 512
 
     let key: Bytes
@@ -13,7 +13,8 @@ struct HashWriter {
 
     private var store: any RecordStore { evaluation.store }
 
-    /// Returns the result for each field; nil, and no change, unless `condition` holds for all fields.
+    /// Applies `updates` to the hash at `key`, and returns the result for each field. Returns nil, and changes nothing,
+    /// unless `condition` holds for all fields.
     func update(_ updates: [FieldUpdate], if condition: UpdateOptions = [])
         throws(DatabaseError) -> [ValueResponse]?
     {

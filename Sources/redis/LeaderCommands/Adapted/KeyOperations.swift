@@ -93,7 +93,8 @@ struct KeyOperations {
         return outcome.response
     }
 
-    /// Copies or renames key argument 1 to 2. False if the source is missing or the target may not be replaced.
+    /// Copies or renames the key in argument 1 to the key in argument 2. Returns false if the destination exists and
+    /// may not be replaced, or if the source of a copy is missing. Renaming a missing key throws.
     private func copy(_ request: CopyRequest) throws(DatabaseError) -> Bool {
         guard request.database == nil else {
             throw .invalid("COPY with DB is not supported in transactions or scripts")

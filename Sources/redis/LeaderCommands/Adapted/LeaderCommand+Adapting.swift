@@ -5,7 +5,8 @@ import RESP
 import RedisCommands
 
 extension LeaderCommand {
-    /// Wraps a router's data command so that a leader can evaluate it. Scans of all keys throw when they run.
+    /// Wraps a router's data command so that a leader can evaluate it. A command that scans all keys is not supported,
+    /// and throws when it runs.
     public init(adapting definition: DataCommand) {
         self.init(definition.spec) { (command, evaluation) throws(DatabaseError) in
             let definition =

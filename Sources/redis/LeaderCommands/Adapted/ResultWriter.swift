@@ -54,7 +54,8 @@ struct ResultWriter {
 }
 
 extension NewValue? {
-    /// Calls `body` with the value as a `StoredValue` that is valid only during the call, or with nil.
+    /// Calls `body` with the value as a `StoredValue` that is valid only during the call, or with nil if there is no
+    /// value.
     func withStored<Value>(_ body: (StoredValue?) throws(DatabaseError) -> Value)
         throws(DatabaseError) -> Value
     {

@@ -34,7 +34,8 @@ extension ParsedCommand {
         return number
     }
 
-    /// The optional last argument of LPOP, SPOP and ZPOPMIN.
+    /// Parses the optional count argument of LPOP, RPOP, SPOP, ZPOPMIN or ZPOPMAX; nil if it is absent. Throws if it is
+    /// not a non-negative integer.
     func popCount() throws(DatabaseError) -> Int? {
         guard count > 2 else { return nil }
         return try int(2, atLeast: 0, or: "value is out of range, must be positive")
@@ -127,7 +128,7 @@ extension Range<Int> {
         self = start <= last ? start..<last + 1 : 0..<0
     }
 
-    /// The same elements, with positions counted from the other end.
+    /// Returns the positions of the same elements, counted from the other end of a sequence of `count` elements.
     func mirrored(among count: Int) -> Range<Int> { count - upperBound..<count - lowerBound }
 
     /// The first `length` positions of this range if `atStart`, and otherwise the last; fewer if it is shorter.

@@ -22,7 +22,8 @@ struct BitString {
 
     var exists: Bool { stored != nil }
 
-    /// Returns at most 64 bits as an unsigned number. Bits beyond the end are 0.
+    /// Returns the bits in the range `bits`, which has at most 64, as an unsigned number. Bits beyond the end of the
+    /// string are 0.
     func number(at bits: Range<Int>) -> UInt64 {
         bits.reduce(0) { $0 << 1 | (self[$1] ? 1 : 0) }
     }
@@ -41,7 +42,8 @@ struct BitString {
         return nil
     }
 
-    /// Appends zeros until there are `bitCount` bits.
+    /// Appends zero bytes until the string has at least `bitCount` bits. Throws if it would exceed the size limit of a
+    /// value.
     mutating func extend(to bitCount: Int) throws(DatabaseError) {
         let count = (bitCount + 7) / 8
         guard count <= Limits.valueBytesMax else {
@@ -53,7 +55,8 @@ struct BitString {
         bytes += repeatElement(0, count: max(0, count - bytes.count))
     }
 
-    /// Stores the low bits of `number`. Precondition: the string has these bits.
+    /// Writes the low bits of `number` into the range `bits`, the most significant first. Precondition: the string is
+    /// long enough.
     mutating func set(_ number: UInt64, at bits: Range<Int>) {
         for position in bits {
             let bit: UInt8 = 0x80 >> (position % 8)
@@ -79,7 +82,7 @@ struct BitString {
         bits.lowerBound / 8...(bits.upperBound - 1) / 8
     }
 
-    /// The bits of byte `index` that lie in the range.
+    /// Returns a mask of the bits of byte `index` that lie in the range `bits`.
     private func mask(_ bits: Range<Int>, _ index: Int) -> UInt8 {
         (0xFF >> max(0, bits.lowerBound - 8 * index))
             & (0xFF << max(0, 8 * index + 8 - bits.upperBound))

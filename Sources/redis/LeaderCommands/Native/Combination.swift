@@ -65,7 +65,7 @@ struct Combination {
     /// The inputs, of which there is at least one.
     var operands: [Operand]
     var aggregate = Aggregate.sum
-    /// An intersection stops at this many members.
+    /// The most members that an intersection or difference returns; the computation stops there.
     var limit = Int.max
 
     init(_ operands: [Operand]) { self.operands = operands }
@@ -98,7 +98,8 @@ struct Combination {
         return result
     }
 
-    /// Up to `limit` members of the first operand that are in all others if `keepsCommon`, or else in none.
+    /// Returns up to `limit` members of the first operand: with `keepsCommon`, the members that are in every other
+    /// operand, with aggregated scores; otherwise the members that are in no other operand.
     private func filter(_ operands: [Operand], keepsCommon: Bool) throws(DatabaseError)
         -> [ScoredMember]
     {

@@ -1,4 +1,4 @@
-// Declares the commands of one group.
+// Declares the commands of one `CommandGroup`, such as the list commands.
 
 import RESP
 import RedisCommands
@@ -14,7 +14,8 @@ struct CommandFamily {
         case counted(at: Int)
         /// Argument 1 is a key, argument 2 is the number of further keys, and those follow it.
         case destinationAndCounted
-        /// The closure finds the keys. `first` is the position of the first, or 0 if that varies.
+        /// The closure returns the positions of the keys. `first` is the position of the first key, or 0 if that
+        /// varies.
         case found(first: Int, @Sendable (ParsedCommand) -> [Int])
     }
 

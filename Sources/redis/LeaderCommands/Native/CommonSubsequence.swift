@@ -65,7 +65,7 @@ struct CommonSubsequence {
         return value.content
     }
 
-    /// Returns the runs of the longest common subsequence, the last one first.
+    /// Returns the contiguous runs that make up the longest common subsequence, the last run first.
     private static func matches(_ first: Bytes, _ second: Bytes, in store: any RecordStore)
         throws(DatabaseError) -> [Match]
     {

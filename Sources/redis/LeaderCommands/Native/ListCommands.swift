@@ -156,7 +156,7 @@ enum ListCommands {
             limit: count == 0 ? .max : Int(clamping: count.magnitude))
         evaluation.write(found.count)
         if count < 0 { found.reverse() }
-        // From the end, so that the other positions stay valid; neighbors go together.
+        // Remove from the end, so that the other positions stay valid. Adjacent matches are removed together.
         while let last = found.popLast() {
             var first = last
             while found.last == first - 1 { first = found.removeLast() }
@@ -180,7 +180,8 @@ enum ListCommands {
         return (0..<list.count).contains(position) ? position : nil
     }
 
-    /// The positions of `element`, in the order of the search.
+    /// Returns up to `limit` positions of `element` in the list, in search order. It omits the first `skipping`
+    /// matches, and examines at most `lengthMax` elements.
     private static func matches(
         of element: ByteSlice, in list: StoredList, fromStart: Bool = true, skipping: Int = 0,
         limit: Int, lengthMax: Int = .max

@@ -120,7 +120,8 @@ enum ListPopCommands {
         return false
     }
 
-    /// Returns the first nonempty list among the arguments `keys`, and begins a two-element reply with its key.
+    /// Returns the first nonempty list among the keys at the argument positions `keys`, and begins a two-element reply
+    /// with that key. Returns nil, and writes nothing, if all lists are empty.
     private static func announceFirstList(
         _ keys: Range<Int>, _ command: ParsedCommand, _ evaluation: Evaluation
     ) throws(DatabaseError) -> StoredList? {

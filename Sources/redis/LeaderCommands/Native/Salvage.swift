@@ -8,7 +8,8 @@ import SecurityCore
 import ValueCore
 
 enum Salvage {
-    /// The most elements per call. Each may change other pages of the destination, and the writes of a command are limited.
+    /// The most elements copied per call. Each element may change different pages of the destination, and the writes of
+    /// a command are limited.
     private static let batchElementsMax = 500
     private static let batchBytesMax = 256 << 10
 
@@ -36,7 +37,8 @@ enum Salvage {
         evaluation.write(progress.count)
     }
 
-    /// Encodes a position as a cursor, with a dot before each number. As for SCAN, `0` begins and ends a run.
+    /// Encodes a salvage position as a cursor, with a dot before each number. As with SCAN, the special cursor `0`
+    /// marks the start and the end of an iteration.
     private static func cursor(_ position: [UInt32]) -> String {
         position.map { ".\($0)" }.joined()
     }

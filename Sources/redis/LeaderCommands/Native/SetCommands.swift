@@ -39,7 +39,8 @@ enum SetCommands {
             "iterate over a set; returns one page of members and the next cursor", run: scan),
     ]
 
-    /// Sorts numerically if all members are integers, as Redis returns small sets, and otherwise by their bytes.
+    /// Sorts set members numerically if all are integers, which is how Redis returns small sets, and otherwise by their
+    /// bytes.
     static func sorted(_ members: [ByteSlice]) -> [ByteSlice] {
         var numbered: [(number: Int64, member: ByteSlice)] = []
         for member in members {

@@ -85,7 +85,8 @@ enum SortedSetCommands {
             }
         }
 
-        /// Returns the score that ZADD stores; nil if a condition fails.
+        /// Returns the score that ZADD stores for a member whose current score is `old`; nil if NX, XX, GT or LT
+        /// prevents the change.
         func newScore(_ given: Score, after old: Score?) throws(DatabaseError) -> Score? {
             guard let old else { return ifPresent ? nil : given }
             guard !ifAbsent else { return nil }
@@ -206,7 +207,7 @@ enum SortedSetCommands {
         evaluation.reply.array(count: 2 * elements.count)
         for element in elements {
             try evaluation.write(element.member)
-            // Text in RESP3 too.
+            // The score is a bulk string even in RESP3.
             evaluation.reply.bulk(element.score.text)
         }
     }

@@ -87,7 +87,8 @@ enum SortedSetPopCommands {
         return nil
     }
 
-    /// Removes members and writes them. With `nests`, each member forms an array with its score.
+    /// Removes the `count` members with the lowest or highest scores, writes them to the reply with their scores, and
+    /// saves the set. With `nests`, each member and its score form an array.
     private static func pop(
         _ count: Int, from set: StoredSortedSet, lowest: Bool, nests: Bool,
         into evaluation: Evaluation

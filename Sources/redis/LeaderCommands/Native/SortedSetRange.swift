@@ -29,7 +29,8 @@ enum SortedSetRange {
             }
     }
 
-    /// Returns the ranks in the range, counted from the lowest score. With `isReversed` they were given from the highest.
+    /// Returns the ranks of the members in the range, counted from the lowest score. `isReversed` means that the bounds
+    /// of a `.ranks` range count from the highest score.
     func ranks(in set: StoredSortedSet, isReversed: Bool = false) throws(DatabaseError) -> Range<
         Int
     > {

@@ -59,7 +59,8 @@ enum SortedSetRangeCommands {
         /// The most members to return; negative for no limit.
         private var limit = -1
 
-        /// Parses a range command with its key at `key`. `fixedKind` is nil if options choose kind and direction.
+        /// Parses a range command whose key is the argument at position `key`. `fixedKind` is the kind of range that
+        /// the command implies; nil if the options BYSCORE, BYLEX and REV choose the kind and direction.
         init(
             _ command: ParsedCommand, keyAt key: Int, _ fixedKind: SortedSetRange.Kind?,
             isReversed: Bool

@@ -90,15 +90,15 @@ struct StreamOptions {
         case id(StreamID)
     }
 
-    /// Entries that one approximate trim removes unless LIMIT is given, as in Redis.
+    /// The most entries that one approximate (`~`) trim removes if LIMIT is not given, as in Redis.
     private static let limitDefault = 10_000
 
     private(set) var createsStream = true
-    /// For XADD: the ID and its position, unless the arguments end before it.
+    /// The ID argument of XADD and its position; nil for XTRIM, or if the arguments end before the ID.
     private(set) var id: (value: NewStreamID, position: Int)?
     private var threshold: Threshold?
     private var isApproximate = false
-    /// The most entries that a trim removes; 0 for no limit.
+    /// The LIMIT option: the most entries that an approximate trim removes, or 0 for no limit. Nil if it was not given.
     private var limit: Int?
 
     init(_ command: ParsedCommand, adds: Bool) throws(DatabaseError) {
@@ -133,7 +133,8 @@ struct StreamOptions {
         }
     }
 
-    /// Removes the oldest entries, and returns their number. With `~` it also trims exactly, but at most LIMIT entries.
+    /// Removes the oldest entries as MAXLEN or MINID requires, and returns their number. An approximate trim (`~`) uses
+    /// the same exact threshold, but removes at most LIMIT entries.
     @discardableResult
     func trim(_ stream: StoredStream) throws(DatabaseError) -> Int {
         var count =

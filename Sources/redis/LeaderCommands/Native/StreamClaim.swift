@@ -21,7 +21,7 @@ struct StreamClaim {
 
     private enum Outcome {
         case claimed, skipped
-        /// The stream no longer has the entry, so it has ceased to be pending.
+        /// The stream no longer has the entry, so it was removed from the group's pending entries.
         case deleted
     }
 
@@ -36,7 +36,8 @@ struct StreamClaim {
     private let idleMin: Int
     private let evaluation: Evaluation
     private var deliveryTime: Timestamp
-    /// The delivery count to set; nil to increment it, unless only IDs are returned.
+    /// The delivery count that RETRYCOUNT sets on claimed entries. If nil, a claim increments the count, except with
+    /// JUSTID.
     private var deliveryCount: Int64?
     private var returnsOnlyIDs = false
 
@@ -116,7 +117,8 @@ struct StreamClaim {
         try opened.stream.save()
     }
 
-    /// Claims one entry if it has been idle long enough, and adds it to the reply. `pending` is nil for FORCE.
+    /// Gives the entry `id` to `consumer` if it has been idle long enough, and adds it to the reply. `pending` is nil
+    /// if FORCE claims an entry that is not pending.
     private func take(_ id: StreamID, _ pending: PendingEntry?, in opened: GroupedStream)
         throws(DatabaseError) -> Outcome
     {
@@ -142,7 +144,8 @@ struct StreamClaim {
         return .claimed
     }
 
-    /// Parses the options of XCLAIM, and returns FORCE and LASTID.
+    /// Parses the options of XCLAIM into this value, and returns whether FORCE was given and the value of LASTID
+    /// (`.min` if absent).
     private mutating func readOptions(_ command: ParsedCommand, from start: Int)
         throws(DatabaseError) -> (isForced: Bool, lastID: StreamID)
     {

@@ -17,7 +17,8 @@ struct StreamCounters {
         firstID = try stream.entries((0..<stream.count).prefix(1)).next()?.id
     }
 
-    /// The progress of a group once it has been given the entry `id`, which follows its last delivered one.
+    /// Returns a group's progress after the delivery of the entry `id`, which is the next entry after
+    /// `progress.lastDeliveredID`.
     func advancing(_ progress: GroupProgress, to id: StreamID) -> GroupProgress {
         var count = progress.entriesRead
         if let known = count, !hasDeletions(from: id) {
@@ -34,7 +35,8 @@ struct StreamCounters {
         return history.greatestDeletedID >= max(firstID, id)
     }
 
-    /// The number of entries ever added with IDs up to `id`. It is known only at the ends of the stream.
+    /// Returns the number of entries ever added with IDs up to `id`; nil if that is unknown. It can be derived only at
+    /// the two ends of the stream.
     private func entriesAdded(through id: StreamID) -> Int64? {
         guard id < history.lastID else { return id == history.lastID ? added : nil }
         guard let firstID else { return added }

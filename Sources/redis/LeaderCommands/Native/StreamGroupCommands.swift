@@ -111,7 +111,8 @@ enum StreamGroupCommands {
         }
     }
 
-    /// Unlike XCLAIM with FORCE, it restores pending entries whose stream entries are deleted. It is idempotent.
+    /// Runs KV.XRESTORE, which creates or updates a consumer group with its consumers and pending entries. It is
+    /// idempotent. Unlike XCLAIM with FORCE, it also restores pending entries whose stream entries are deleted.
     private static func restore(_ command: ParsedCommand, _ evaluation: Evaluation)
         throws(DatabaseError)
     {
@@ -146,7 +147,8 @@ enum StreamGroupCommands {
         evaluation.reply.ok()
     }
 
-    /// Runs `body` on the existing group that a subcommand names, and saves the stream.
+    /// Runs `body` on the group that an XGROUP subcommand names, and saves the stream. Throws if the key is missing,
+    /// and replies with NOGROUP if the group is missing.
     private static func change(
         _ command: ParsedCommand, _ evaluation: Evaluation,
         _ body: (StoredStream, inout ConsumerGroup) throws(DatabaseError) -> Void

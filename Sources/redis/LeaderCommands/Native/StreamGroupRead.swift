@@ -20,7 +20,8 @@ struct StreamGroupRead {
             try StreamGroupRead(command, evaluation).run(command)
         })
 
-    /// Replaces `>` when a blocked command is retried, because a missing key or group then has another error.
+    /// The ID argument that replaces `>` when a blocked command is retried, so that a missing key or group gets the
+    /// different error that Redis gives a blocked client.
     private static let blockedID = Bytes(">blocked".utf8)
 
     private let options: StreamReadOptions
@@ -61,8 +62,8 @@ struct StreamGroupRead {
         evaluation.wait = wait
     }
 
-    /// Returns the ID after which the key's pending entries are read, or `.max` for new entries. Nil after an error
-    /// reply.
+    /// Returns the ID after which to read the consumer's pending entries of the stream at argument `key`, or `.max` to
+    /// read new entries. Returns nil, after writing an error reply, if the key or group is missing.
     private func start(forKey key: Int, of command: ParsedCommand) throws(DatabaseError)
         -> StreamID?
     {
@@ -93,7 +94,8 @@ struct StreamGroupRead {
             ? .max : try StreamID(command.slice(position))
     }
 
-    /// Adds one stream to the reply. Returns false, and writes nothing, if new entries were wanted and it has none.
+    /// Delivers the entries of the stream at argument `key`, and adds them to the reply. Returns false, and writes
+    /// nothing, if new entries were wanted and the stream has none.
     private func serve(_ key: Int, of command: ParsedCommand, after start: StreamID)
         throws(DatabaseError) -> Bool
     {

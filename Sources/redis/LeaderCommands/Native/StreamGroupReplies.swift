@@ -9,7 +9,8 @@ struct GroupedStream {
     let stream: StoredStream
     var group: ConsumerGroup
 
-    /// Opens the key at `position` and the group `name`. Nil if either is missing.
+    /// Opens the stream named by the argument at `position`, and its group named by the argument at position `name`.
+    /// Nil if either is missing.
     init?(_ command: ParsedCommand, key position: Int, group name: Int, in store: any RecordStore)
         throws(DatabaseError)
     {
@@ -20,14 +21,15 @@ struct GroupedStream {
 }
 
 extension Timestamp {
-    /// The milliseconds until `now`; 0 if a leader with a faster clock has recorded this time.
+    /// Returns the milliseconds from this time until `now`; 0 if this time is later, as when a leader with a faster
+    /// clock recorded it.
     func age(at now: Timestamp) -> Int {
         Int(clamping: now.milliseconds - Swift.min(milliseconds, now.milliseconds))
     }
 }
 
 extension ParsedCommand {
-    /// The argument, shortened for an error message.
+    /// Returns the first 128 bytes of the argument at `position` in single quotes, for an error message.
     func quoted(_ position: Int) -> String {
         "'\(String(decoding: self[position].prefix(128), as: UTF8.self))'"
     }
@@ -42,7 +44,8 @@ extension DatabaseError {
     }
 }
 
-/// `DatabaseError` has no code for NOGROUP, so these errors are replies. They must precede the command's writes.
+/// Replies of the consumer group commands. `DatabaseError` has no code for NOGROUP, so such an error is written as a
+/// reply instead of thrown. That undoes nothing, so it must precede the command's writes.
 extension Evaluation {
     func writeMissingKeyOrGroup(_ command: ParsedCommand, key: Int, group: Int, suffix: String = "")
     {
@@ -52,7 +55,7 @@ extension Evaluation {
         )
     }
 
-    /// Writes the error of a subcommand whose key, argument 2, lacks the group in argument 3.
+    /// Writes the NOGROUP error for a subcommand whose key (argument 2) lacks the group named by argument 3.
     func writeMissingGroup(ofSubcommand command: ParsedCommand) {
         reply.error(
             "NOGROUP",
@@ -61,12 +64,13 @@ extension Evaluation {
 
     func write(_ id: StreamID) { reply.bulk(id.text) }
 
-    /// Writes an array whose elements `body` writes, and whose length it returns.
+    /// Writes an array whose length is not known in advance. `body` writes the elements and returns their number.
     func writeArray(_ body: () throws(DatabaseError) -> Int) throws(DatabaseError) {
         try writeCounted(body) { $0.array(count: $1) }
     }
 
-    /// Writes what `body` writes, after a header that depends on the count that it returns.
+    /// Writes a reply whose header depends on its content. `body` writes the content and returns a count; `header` gets
+    /// that count, and its output is placed before the content.
     func writeCounted(
         _ body: () throws(DatabaseError) -> Int, header: (inout RESPWriter, Int) -> Void
     ) throws(DatabaseError) {

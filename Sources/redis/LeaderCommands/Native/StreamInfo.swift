@@ -19,7 +19,7 @@ struct StreamInfo {
         },
     ]
 
-    /// The number of entries in each list of the option FULL, without COUNT.
+    /// The most entries in each list that XINFO STREAM FULL returns when COUNT is not given.
     private static let defaultCount = 10
 
     private let stream: StoredStream
@@ -104,7 +104,7 @@ struct StreamInfo {
         }
     }
 
-    /// Writes the count and the first pending entries of a group, or of one consumer.
+    /// Writes the number of pending entries of a group, or of `consumer` if given, and then the first `limit` of them.
     private func writePending(of consumer: ByteSlice?, in group: ConsumerGroup, limit: Int)
         throws(DatabaseError)
     {
@@ -150,7 +150,8 @@ struct StreamInfo {
         } else {
             evaluation.reply.null()
         }
-        // Redis derives it from the counters, which trimming and deletions make too high or unknown.
+        // The lag is counted exactly. Redis derives it from the counters, which trimming and deletions make too high or
+        // unknown.
         write(
             "lag", stream.count - (try stream.count(below: progress.lastDeliveredID, orEqual: true))
         )
@@ -166,7 +167,7 @@ struct StreamInfo {
         evaluation.write(id)
     }
 
-    /// The most entries to return; nil without the option FULL.
+    /// Parses the options of XINFO STREAM, and returns the most entries to list; nil without the option FULL.
     private static func entryLimit(_ command: ParsedCommand) throws(DatabaseError) -> Int? {
         guard command.count > 3 else { return nil }
         guard command.argument(3, is: "FULL") else { throw .subcommandSyntax(command) }

@@ -19,7 +19,7 @@ enum StreamPendingCommands {
     private struct Filter {
         var idleMin = 0
         let limit: Int
-        /// Nil if the end precedes the start.
+        /// The range of IDs to list; nil if its end precedes its start.
         let ids: ClosedRange<StreamID>?
         let consumer: ByteSlice?
 

@@ -4,13 +4,13 @@ import RedisCommands
 
 /// The arguments of XREAD and XREADGROUP.
 struct StreamReadOptions {
-    /// The positions of the keys. Their IDs follow them, in the same order.
+    /// The positions of the keys among the arguments. The keys' IDs follow them, in the same order.
     private(set) var keys = 0..<0
     private(set) var limit = Int.max
     private(set) var timeout: Nanoseconds?
-    /// The position of the group's name, which the consumer's name follows; 0 for XREAD.
+    /// The position of the group's name among the arguments; the consumer's name is next. 0 for XREAD.
     private(set) var group = 0
-    /// Whether the entries count as acknowledged once they are delivered.
+    /// Whether NOACK was given, so that delivered entries count as acknowledged and never become pending.
     private(set) var skipsPending = false
 
     init(_ command: ParsedCommand, inGroup: Bool) throws(DatabaseError) {
@@ -67,7 +67,7 @@ extension RESPWriter {
         if version == .three { map(pairs: count) } else { array(count: count) }
     }
 
-    /// Begins the part of that reply for one stream. The array of its entries must follow.
+    /// Begins the part of an XREAD or XREADGROUP reply for the stream `key`. The array of its entries must follow.
     mutating func stream(_ key: UnsafeRawBufferPointer) {
         if version != .three { array(count: 2) }
         bulk(key)

@@ -2,10 +2,11 @@ import KVBase
 import SecurityCore
 import ValueCore
 
-/// Decides which of the clients that are blocked at a leader a write wakes.
+/// Tracks the clients that are blocked at a leader, and decides which of them a write wakes.
 ///
-/// A write wakes all readers of a key, but only the oldest of its consumers, the clients that remove what they find. A
-/// woken client stays here until it is added again or removed, so that its turn can pass on if it takes nothing.
+/// A write wakes all readers of a key, but only the oldest of its consumers, the clients that remove what they find.
+/// That consumer then has the *turn* to take an element. A woken client stays here until it is added again or removed,
+/// so that its turn can pass on if it takes nothing.
 ///
 /// Invariant: while a key may have elements and a consumer sleeps on it, another of its consumers has the turn.
 public struct BlockedClients {
@@ -19,12 +20,13 @@ public struct BlockedClients {
         }
     }
 
-    /// A woken consumer loses its turn after this time, since its router may have stalled.
+    /// How long a woken consumer may take to retry its command before the next consumer is woken, since its router may
+    /// have stalled.
     public static let turnMax = Nanoseconds.seconds(1)
-    /// The approximate memory of a client, and of each of its keys besides the name.
+    /// The approximate bytes of memory for a client, and also for each of its keys, not counting the key's name.
     private static let overheadBytes = 192
 
-    /// A client's place in its queues. One that has been blocked longer has a lower ticket.
+    /// A client's place in its queues. A client that has been blocked longer has a lower ticket.
     private struct Ticket: Comparable {
         let since: UInt64
         let serial: UInt64
@@ -38,7 +40,7 @@ public struct BlockedClients {
     private enum State: Equatable {
         case asleep
         case hasTurn(since: Instant)
-        /// The client was woken, but no other waits for it.
+        /// The client was woken but does not have the turn, so no other client waits for it.
         case awake
     }
 
@@ -53,7 +55,7 @@ public struct BlockedClients {
     private struct QueueID: Hashable {
         let key: HashedBytes
         let consumes: Bool
-        /// The consumer group of a stream's consumers.
+        /// The consumer group, for a queue of clients blocked in XREADGROUP; otherwise nil.
         var group: Bytes?
     }
 
@@ -62,7 +64,8 @@ public struct BlockedClients {
         var asleep: [Ticket] = []
         var clientCount = 0
         var turnCount = 0
-        /// Whether the key may have elements for consumers, or may have lost their consumer group.
+        /// Whether the queue's consumers have a reason to retry: the key may have elements, or their consumer group may
+        /// have been deleted.
         var isReady = false
     }
 
@@ -71,12 +74,14 @@ public struct BlockedClients {
     private var queues: [QueueID: Queue] = [:]
     /// The queues of each key's consumer groups, oldest first.
     private var groupQueues: [HashedBytes: [QueueID]] = [:]
-    /// The turns in the order in which they began, including those that have ended since.
+    /// The woken consumers with the times at which their turns began, oldest first. Includes turns that have already
+    /// ended.
     private var turns: ArraySlice<(id: ID, since: Instant)> = []
     private var shares = FairShares<String>()
     private var serial: UInt64 = 0
 
-    /// `bytesMax` is the memory that users share, as `hasRoom` applies it.
+    /// Creates an empty set. `bytesMax` is the memory limit for blocked clients, which `hasRoom` shares fairly among
+    /// users.
     public init(bytesMax: Int) { self.bytesMax = bytesMax }
 
     public var isEmpty: Bool { clients.isEmpty }
@@ -84,7 +89,7 @@ public struct BlockedClients {
     /// When `passOverStalled` must be called next; nil if there is no need.
     public var nextTurnEnd: Instant? { turns.first.map { $0.since + Self.turnMax } }
 
-    /// The clients, oldest first.
+    /// All blocked clients, the longest blocked first.
     public var all: [ID] { clients.values.map(\.ticket).sorted().map(\.id) }
 
     /// Whether any client is blocked to pop from a list or sorted set at `key`.
@@ -92,7 +97,8 @@ public struct BlockedClients {
         queues[QueueID(key: key, consumes: true)] != nil
     }
 
-    /// The clients that `hasPops` refers to and that have not been woken, oldest first.
+    /// Returns the clients that are blocked to pop from a list or sorted set at `key` and have not been woken, oldest
+    /// first.
     public func sleepingPops(on key: HashedBytes) -> [ID] {
         queues[QueueID(key: key, consumes: true)]?.asleep.map(\.id) ?? []
     }
@@ -103,7 +109,8 @@ public struct BlockedClients {
         clients[id] != nil || shares.admits(Self.byteCount(of: keys), for: user, limit: bytesMax)
     }
 
-    /// Puts a client to sleep that has just found nothing at `keys`. One that is here already keeps its place.
+    /// Blocks a client that has just found nothing at `keys`. A client that was already blocked here keeps its place in
+    /// the order of waking.
     public mutating func add(
         _ id: ID, on keys: [HashedBytes], consumes: Bool, group: Bytes? = nil, user: String,
         since: UInt64
@@ -129,7 +136,7 @@ public struct BlockedClients {
         }
     }
 
-    /// Removes clients, and returns those to which their turns pass.
+    /// Removes the clients `ids`, and returns the consumers that must be woken in their place.
     public mutating func remove(_ ids: [ID], now: Instant) -> [ID] {
         let left = ids.compactMap { take($0) }.flatMap(\.queues)
         return left.compactMap { passTurn(in: $0, now: now) }
@@ -157,10 +164,11 @@ public struct BlockedClients {
 
     // MARK: Waking
 
-    /// Returns the clients to wake after a write that leaves a value of this kind at `key`, or none if `kind` is nil.
-    /// If a consumer leaves elements, its own write wakes the next.
+    /// Returns the clients to wake after a write to `key`. `kind` is the kind of value that the write leaves, or nil if
+    /// it deletes the key. If a woken consumer leaves elements, its own write wakes the next.
     ///
-    /// Unless `isFinal`, the write may yet be aborted or may not be the key's latest, so the key may still have elements.
+    /// Unless `isFinal`, the write may yet be aborted or may not be the key's latest, so the key may still have
+    /// elements.
     public mutating func didWrite(
         _ key: HashedBytes, leaving kind: ValueKind?, isFinal: Bool, now: Instant
     ) -> [ID] {
@@ -185,8 +193,9 @@ public struct BlockedClients {
         return woken
     }
 
-    /// Ends the turns that have lasted for `turnMax`, and returns the clients to wake. These include the other
-    /// consumers of the same router, each of which would otherwise delay the key for another turn.
+    /// Ends the turns of the woken consumers that have not returned within `turnMax`, and returns the clients to wake
+    /// instead. These include the key's other consumers on the same router, each of which would otherwise delay the key
+    /// for another turn.
     public mutating func passOverStalled(now: Instant) -> [ID] {
         var woken: [ID] = []
         while let turn = turns.first, turn.since + Self.turnMax <= now {
@@ -218,7 +227,7 @@ public struct BlockedClients {
         return id
     }
 
-    /// Changes a client's state to any but `asleep`, and updates its queues.
+    /// Sets a client's state, which must not be `asleep`, and updates its queues.
     private mutating func enter(_ state: State, _ id: ID) {
         let client = clients[id]!
         clients[id]!.state = state

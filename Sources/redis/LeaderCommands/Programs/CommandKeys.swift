@@ -6,7 +6,7 @@ import RedisCommands
 import SecurityCore
 
 extension CommandSpec {
-    /// The key that determines the command's shard.
+    /// Returns the command's first key, which determines its shard; nil if it has no key.
     public func firstKey(of command: ParsedCommand) -> Bytes? {
         if let findKeys { return findKeys(command).first.map(command.bytes) }
         return keyPosition > 0 ? command.bytes(keyPosition) : nil
@@ -21,7 +21,8 @@ extension CommandSpec {
         return keyPositions(in: command.count)?.allSatisfy { test(command[$0]) } ?? true
     }
 
-    /// The permissions required on the command's key `number`, from 0. Includes read if an option returns stored data.
+    /// Returns the permissions required on the command's key with the zero-based index `number`. They include read if
+    /// an option makes the command return stored data.
     public func permissions(onName number: Int, of command: ParsedCommand) -> TablePermissions {
         permissions(onName: number).union(alsoReads?(command) == true ? .read : [])
     }

@@ -5,9 +5,9 @@ import KVBase
 public struct CommandRun: Sendable {
     public enum Outcome: Sendable {
         case succeeded
-        /// Its reply is an error.
+        /// The command's reply is an error.
         case failed
-        /// It exceeded a limit, and was rolled back.
+        /// The command exceeded a limit, and was rolled back.
         case aborted
     }
 
@@ -15,13 +15,13 @@ public struct CommandRun: Sendable {
     public let name: String
     public internal(set) var outcome: Outcome
     public let duration: Nanoseconds
-    /// Whether it is `EVAL`, `EVAL_RO` or a subcommand of `SCRIPT`.
+    /// Whether the command is a form of `EVAL` or `EVALSHA`, or a subcommand of `SCRIPT`.
     public var isScript = false
 }
 
 extension [CommandRun] {
-    /// Names what was aborted among the runs of one program, once for each abort. A transaction is aborted as a whole,
-    /// and goes by its last command if that is a script or its only one.
+    /// Returns the names of the aborted commands among the runs of one program. An aborted transaction gives a single
+    /// name: its last command's, if that is a script or its only command, and otherwise `transaction`.
     public func abortedNames(isTransaction: Bool) -> [String] {
         guard isTransaction else { return filter { $0.outcome == .aborted }.map(\.name) }
         guard let last, last.outcome == .aborted else { return [] }

@@ -9,16 +9,17 @@ import ValueCore
 public struct KeyListing {
     private static let commands = DataCommand.topLevel.filter { handles($0.spec) }
     private static let names: [StaticString] = ["KEYS", "SCAN", "DBSIZE"]
-    /// The memory that a record of a page takes besides its key.
+    /// The bytes of memory charged for each key that SCAN collects, in addition to the key's length.
     private static let recordOverheadBytes = 128
 
-    /// Hosts throw this below `FormatVersion.keyspacePrograms`. Unlike their other errors, a script can catch it.
+    /// The error that `ProgramHost.keys` throws below `FormatVersion.keyspacePrograms`. Unlike the host's other errors,
+    /// a script can catch it.
     public static let needsFormatVersion7 = DatabaseError(
         .refused,
         "KEYS, SCAN and DBSIZE in scripts require cluster format version 7: see kvctl upgrade status"
     )
 
-    /// The error for a database that is not a single shard.
+    /// Returns the error for KEYS, SCAN or DBSIZE in a script or transaction of a database with more than one shard.
     public static func needsOneShard(_ spec: CommandSpec, isSharded: Bool) -> DatabaseError {
         DatabaseError(
             .refused,
@@ -38,7 +39,7 @@ public struct KeyListing {
     }
 
     private let host: any ProgramHost
-    /// Nil if the user may read all keys.
+    /// The user's permissions, which filter the listed keys; nil if the user may read all keys.
     private let permissions: CompiledPermissions?
     private var walk: KeyWalk
 
@@ -149,9 +150,12 @@ public struct KeyListing {
         }
     }
 
-    /// Looks up the bytes that a cursor omits. A cursor is valid for any subset of the keys that it was made from, so
-    /// keys that the program has deleted may count. A script that deletes each page would otherwise pass all of them
-    /// again for every cursor.
+    /// Returns the first key at or after `start`, to complete the key prefix that a SCAN cursor holds; nil if there is
+    /// none.
+    ///
+    /// Keys that the program has deleted count too, which is safe because a cursor is valid for any subset of the keys
+    /// that it was made from. A script that deletes each page would otherwise skip over all of them again for every
+    /// cursor.
     private mutating func firstKey(from start: Bytes) throws(DatabaseError) -> Bytes? {
         var first: Bytes?
         try walk.forEach(in: KeyRange(start: start, end: nil), expected: 1, includingDeleted: true)
@@ -163,7 +167,8 @@ public struct KeyListing {
         return first
     }
 
-    /// Returns the records for a page. The value of each is the raw value of its kind.
+    /// Returns the keys in `range` for one page of SCAN, and whether more may follow. Each record's value is a single
+    /// byte, the key's `ValueKind`.
     private mutating func read(_ query: ListQuery, within range: KeyRange) throws(DatabaseError)
         -> (records: [ListedRecord], hasMore: Bool)
     {

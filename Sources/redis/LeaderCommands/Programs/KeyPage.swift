@@ -1,7 +1,7 @@
 import KVBase
 import ValueCore
 
-/// Consecutive keys of a shard, without reserved keys.
+/// A page of consecutive keys of a shard. Internal keys (`ReservedKey`) are left out.
 public struct KeyPage: Sendable {
     public struct Entry: Equatable, Sendable {
         public var key: Bytes
@@ -17,7 +17,8 @@ public struct KeyPage: Sendable {
 
     /// All keys from the start of the requested range up to `next`, in order, including expired ones. May be empty.
     public var entries: [Entry]
-    /// Where the rest of the range starts, which is after its own start; nil if the page covers all of it.
+    /// The key at which the next page starts, always above the start of the requested range; nil if this page reaches
+    /// the end of the range.
     public var next: Bytes?
 
     public init(entries: [Entry], next: Bytes?) {

@@ -1,13 +1,13 @@
 import KVBase
 import ValueCore
 
-/// Visits the keys that a program sees, in order: those of its host, with the program's own changes.
+/// Visits the keys that a program sees, in order: the shard's keys, merged with the program's own writes and deletions.
 struct KeyWalk {
     private static let pageMax = 512
 
     private let host: any ProgramHost
     private let workspace: Workspace
-    /// The first `createdCount` of `workspace.createdKeys`.
+    /// A sorted copy of the first `createdCount` keys of `workspace.createdKeys`.
     private var created = SortedKeys()
     private var createdCount = 0
 
@@ -16,9 +16,9 @@ struct KeyWalk {
         self.workspace = workspace
     }
 
-    /// Calls `body` for the keys in `range` while it returns true, and returns whether it reached the end. `expected`
-    /// is the number of keys that the caller probably needs. `includingDeleted` adds keys that the program has deleted,
-    /// as strings.
+    /// Calls `body` for the keys in `range` while it returns true, and returns whether the walk reached the end.
+    /// `expected` is the number of keys that the caller probably needs. With `includingDeleted`, keys that the program
+    /// has deleted are visited too, with the kind `.string`.
     @discardableResult
     mutating func forEach(
         in range: KeyRange, expected: Int = .max, includingDeleted: Bool = false,
@@ -46,7 +46,8 @@ struct KeyWalk {
         return true
     }
 
-    /// Merges a page of the host with the created keys that fall into it.
+    /// Returns one page of the shard's keys in `range`, merged with the keys that the program has created, and the key
+    /// at which the next page starts.
     private func page(of range: KeyRange, limit: Int) throws(DatabaseError)
         -> (keys: [(key: Bytes, stored: KeyPage.Entry?)], next: Bytes?)
     {

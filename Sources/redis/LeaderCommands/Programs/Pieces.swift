@@ -3,13 +3,15 @@
 
 import KVBase
 
-/// The size of a transfer, which the program or result announces in place of the content.
+/// The size of commands or replies that are too large for one frame, and so are fetched in pieces. The program or
+/// result carries this in place of the content.
 public struct TransferSize: Equatable, Sendable {
-    /// The limit on a program's commands, and also on its replies: 128 MiB of values, and room for their framing.
+    /// The most bytes of a program's commands, and also of its replies: 128 MiB of values, and room for their framing.
     public static let bytesMax = 160 << 20
-    /// A piece of this size fits a part of a large commit.
+    /// The most bytes in one piece of a transfer, chosen so that a piece fits into one part of a large commit.
     static let pieceBytesMax = 120 << 10
-    /// Receivers budget only the content, so they refuse pieces that are too small to outweigh their bookkeeping.
+    /// The least average piece size that a receiver accepts. Receivers budget memory only for the content, which the
+    /// bookkeeping of tiny pieces would outweigh.
     private static let averagePieceBytesMin = 4 << 10
 
     public private(set) var pieceCount: UInt32 = 0
@@ -38,7 +40,8 @@ public struct TransferSize: Equatable, Sendable {
     }
 }
 
-/// Cuts a sequence of bytes into pieces. It copies small additions, and shares the memory of large ones.
+/// Divides a sequence of bytes into pieces of at most `TransferSize.pieceBytesMax`. It copies small additions, and
+/// shares the memory of large ones.
 public struct Pieces: Sendable {
     private var closed: [ArraySlice<UInt8>] = []
     private var open: Bytes = []
@@ -54,7 +57,7 @@ public struct Pieces: Sendable {
         return size
     }
 
-    /// Empty beyond the last piece.
+    /// The piece at `index`; empty if `index` is beyond the last piece.
     public subscript(index: UInt32) -> ArraySlice<UInt8> {
         index < closed.count ? closed[Int(index)] : index == closed.count ? open[...] : []
     }
@@ -81,8 +84,8 @@ public struct Pieces: Sendable {
     }
 }
 
-/// Decides which pieces of a transfer to ask for, and checks those that arrive. Few are in flight at a time, so that
-/// other requests on the connection wait little.
+/// The receiver's state while it fetches large commands or replies in pieces. It decides which pieces to request, and
+/// checks those that arrive. Few are in flight at a time, so that other requests on the connection wait little.
 public struct PieceFetch: Sendable {
     static let window: UInt32 = 8
 
@@ -94,7 +97,7 @@ public struct PieceFetch: Sendable {
 
     public var isComplete: Bool { received == size }
 
-    /// Returns the pieces to ask for now; nil for none.
+    /// Returns the indexes of the pieces to request now, and marks them as requested; nil if there are none.
     public mutating func takeRequest() -> Range<UInt32>? {
         let end = min(size.pieceCount, received.pieceCount + Self.window)
         guard requestedCount < end, requestedCount - received.pieceCount <= Self.window / 2 else {
@@ -103,7 +106,8 @@ public struct PieceFetch: Sendable {
         return exchange(&requestedCount, with: end)..<end
     }
 
-    /// Returns false if the transfer has failed: the sender lacks the piece, or it does not fit what was announced.
+    /// Records that the piece `index` has arrived. Returns false if the transfer has failed: the piece is out of order,
+    /// is empty because the sender lacks it, or does not fit the announced size.
     public mutating func accept(_ index: UInt32, byteCount: Int) -> Bool {
         guard index == received.pieceCount, index < requestedCount, byteCount > 0 else {
             return false

@@ -20,7 +20,8 @@ public struct Program: Sendable {
     public struct Blocking: Sendable {
         /// When the client was blocked, in nanoseconds since 1970. The oldest waiter is woken first.
         public var since: UInt64
-        /// The longest time that the leader holds the response of a wait that is not registered.
+        /// The longest time that the leader delays its response while the command waits. Unused if the program has a
+        /// `registration`.
         public var duration: Nanoseconds
 
         public init(since: UInt64, duration: Nanoseconds) {
@@ -42,32 +43,39 @@ public struct Program: Sendable {
     }
 
     public var version: RESPVersion
-    /// All commands take effect, or none. Otherwise each is atomic alone, and the leader may stop after any of them.
+    /// Whether all commands take effect, or none. If false, each command is atomic by itself, and the leader may stop
+    /// after any of them.
     public var isTransaction = false
     public var largeHashes = LargeHashes.paged
-    /// Whether the transaction must fail without effect unless it meets a paged hash or makes one. After that failure,
+    /// Whether the transaction must fail without effect unless it reads or creates a paged hash. After that failure,
     /// the router runs it as ordinary record operations.
     public var requiresPagedHash = false
-    /// The router converts large inline hashes to tables, so the result lists them. A command that exceeds a size limit
-    /// ends the program, and fails a whole transaction. Needs `FormatVersion.conversionRequests`.
+    /// Whether the router converts large inline hashes to tables, so that the result must list them. A command that
+    /// exceeds a size limit then ends the program, or fails its whole transaction. Needs
+    /// `FormatVersion.conversionRequests`.
     public var convertsHashes = false
-    /// A dropped table. A key whose record still reserves the name for this table counts as missing.
+    /// A table that the router knows to be dropped, or `.none`. A key whose record still reserves its name for this
+    /// table counts as missing.
     public var droppedTable = TableID.none
-    /// The keys that the router knows as tables. Any other table name ends the program, so the router looks it up.
+    /// The keys that the router knows to be names of tables. A command that meets any other table name ends the
+    /// program, so that the router can look the table up.
     public var tableNames: Set<Bytes> = []
-    /// The user's permissions in this database, for the calls of scripts; nil if the user has all. Routers check the
-    /// commands themselves.
+    /// The user's permissions in this database, against which the leader checks the commands that scripts call; nil if
+    /// the user has all permissions. Routers check the program's own commands.
     public var rules: [AccessRule]?
-    /// The user's permissions on pub/sub channels; nil if they are those of `rules`. Needs
+    /// The user's permissions on pub/sub channels; nil if `rules` applies to channels too. Needs
     /// `FormatVersion.databasePermissions`.
     public var channelRules: [AccessRule]?
-    /// The result lists the scripts that a sharded database would have stopped. Needs `FormatVersion.shardingVerdicts`.
+    /// Whether the result must report the scripts that would have failed in a sharded database. Needs
+    /// `FormatVersion.shardingVerdicts`.
     public var reportsShardingObstacles = false
-    /// The name of the client's user, by which the leader shares its time. Empty below `FormatVersion.fairShares`.
+    /// The name of the client's user, by which the leader divides its time fairly among users. Empty below
+    /// `FormatVersion.fairShares`.
     public var user = ""
     public var watched: [WatchedKey] = []
     public var blocking: Blocking?
-    /// The number under which a `wait` registers its command. If nil, the leader holds the response instead.
+    /// The router's number for a blocked command, under which the leader registers the wait and then responds at once.
+    /// If nil, the leader delays its response while the command waits.
     public var registration: UInt64?
     /// The commands, encoded in RESP.
     public var commands: Bytes = []
@@ -76,20 +84,21 @@ public struct Program: Sendable {
     public var transfer: TransferSize?
     public var pieces: [Bytes] = []
     public var scripts = ProgramScripts()
-    /// How much longer `commands` would be if each call had its script's source in place of the digest. Not encoded.
+    /// How many bytes longer `commands` would be if each EVALSHA carried its script's source in place of the digest.
+    /// Used for quotas, and not sent to the leader.
     public var inlinedScriptBytes = 0
 
     public init(version: RESPVersion) { self.version = version }
 
-    /// The size of the commands and their scripts.
+    /// The bytes of the commands and their scripts, including commands that are fetched in pieces.
     public var byteCount: Int { inlineByteCount + (transfer?.byteCount ?? 0) }
-    /// The size of those that travel in the request.
+    /// The bytes of the commands and scripts that travel in the request itself, without those fetched in pieces.
     public var inlineByteCount: Int { commands.count + scripts.byteCount }
 
     public func encode() -> Bytes { encodeForQuotas().bytes }
 
-    /// Also returns how many of the bytes quotas do not count: they charge at most the size at format version 6, so that
-    /// an upgrade makes no command cost more.
+    /// Encodes the program, and also returns how many of the bytes quotas do not count. Quotas charge at most the
+    /// program's size at format version 6, so that an upgrade makes no command cost more.
     public func encodeForQuotas() -> (bytes: Bytes, unchargedBytes: Int) {
         var writer = ByteWriter(reserving: inlineByteCount + 64)
         writer.write(version.rawValue)

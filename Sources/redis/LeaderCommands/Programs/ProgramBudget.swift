@@ -1,38 +1,39 @@
 import KVBase
 
-/// The thread that evaluates a program, as its budget sees it.
+/// The thread that evaluates a program. It gives the `ProgramBudget` its clock and tells it of cancellation.
 public protocol ProgramThread: AnyObject {
-    /// Reads the clock that the thread's limits refer to. It never goes back.
+    /// Returns the current reading of the clock against which the program's time is measured. It never decreases.
     func readTime() -> Nanoseconds
     /// Whether the result is no longer wanted.
     var isCancelled: Bool { get }
     /// Whether SCRIPT KILL has ended the program's scripts.
     var isKilled: Bool { get }
-    /// Asks for more than the program's share. True if it may continue here, up to its limits.
+    /// Asks to let the program exceed its share of this thread's resources. Returns true if it may continue on this
+    /// thread up to its full limits.
     func extendShare() -> Bool
 }
 
-/// Measures the time and memory of one evaluation, and decides when it must end.
+/// Measures the time and memory of one evaluation of a program, and decides when it must end.
 ///
 /// The *share* is what the program may use on its present thread. Beyond that it *yields*: the evaluation is discarded,
-/// to be repeated with more. Only a program that exceeds its *limits* fails. Time counts per command, script or
-/// transaction, and memory for the whole evaluation.
+/// to be repeated with a larger share. Only a program that exceeds its *limits* fails. Time counts per command, script
+/// or transaction, and memory for the whole evaluation.
 public final class ProgramBudget {
     public enum Resource { case time, memory }
 
     private static let yielded = DatabaseError(.unavailable, "the evaluation was interrupted")
     static let killed = DatabaseError(
         .refused, "Script killed by user with SCRIPT KILL... nothing was applied")
-    /// How many small steps share one look at the clock.
+    /// The number of small `reserve` calls between two checks of the clock and the limits.
     private static let stepsPerCheck = 8
     private static let smallStepBytes = 4 << 10
 
     @exclusivity(unchecked) public private(set) var hasYielded = false
-    /// The reason to discard the current command, script or transaction.
+    /// The error for which the current command, script or transaction must be discarded; nil if it may continue.
     @exclusivity(unchecked) private(set) var failure: DatabaseError?
-    /// The limit on the replies of a command, script or transaction.
+    /// The most bytes in the replies of a command, script or transaction.
     @exclusivity(unchecked) public internal(set) var replyBytesMax = Limits.programBytesMax
-    /// The size of the records that the evaluation has read or written.
+    /// The bytes of memory held by the records that the evaluation has read or written.
     @exclusivity(unchecked) var recordBytes = 0
 
     private let thread: any ProgramThread
@@ -42,9 +43,9 @@ public final class ProgramBudget {
     @exclusivity(unchecked) private var began = Nanoseconds.zero
     @exclusivity(unchecked) private var spent = Nanoseconds.zero
     @exclusivity(unchecked) private var yieldsAfter = Nanoseconds(.max)
-    /// What the running command has reserved.
+    /// The bytes of memory that the running command has reserved.
     @exclusivity(unchecked) private var commandBytes = 0
-    /// The memory of the running script; nil outside of scripts.
+    /// The bytes of memory that the running script uses; nil outside of scripts.
     @exclusivity(unchecked) private var scriptBytes: Int?
     @exclusivity(unchecked) private var uncheckedSteps = 0
 
@@ -61,7 +62,7 @@ public final class ProgramBudget {
 
     private var memoryBytes: Int { recordBytes + commandBytes + (scriptBytes ?? 0) }
 
-    /// Yields after at most this much more time, because the evaluation must be repeated anyway.
+    /// Makes the evaluation yield after at most `time` more, because it must be repeated anyway.
     public func yield(within time: Nanoseconds) { yieldsAfter = min(yieldsAfter, spent + time) }
 
     func beginUnit() {
@@ -71,14 +72,15 @@ public final class ProgramBudget {
 
     func endCommand() { commandBytes = 0 }
 
-    /// Counts a step of a command that keeps `byteCount` more bytes until it ends. Throws if it must end now.
+    /// Charges `byteCount` bytes to the running command until it ends. Checks the limits after a large reservation or
+    /// every few calls, and throws if the evaluation must end.
     func reserve(_ byteCount: Int) throws(DatabaseError) {
         commandBytes += byteCount
         uncheckedSteps += 1
         if byteCount > Self.smallStepBytes || uncheckedSteps >= Self.stepsPerCheck { try check() }
     }
 
-    /// Throws if the evaluation must end.
+    /// Checks the time, the memory and cancellation, and throws if the evaluation must yield or fail.
     func check() throws(DatabaseError) {
         if let failure { throw failure }
         (spent, uncheckedSteps) = (thread.readTime() - began, 0)
@@ -97,7 +99,8 @@ public final class ProgramBudget {
 
     // MARK: Scripts
 
-    /// Returns the time that a script has left, and the most memory that it may have in total; nil if it must end.
+    /// Records that the running script uses `byteCount` bytes. Returns the time that it has left and the most memory
+    /// that it may use in total; nil if it must end.
     public func allowance(ofScriptUsing byteCount: Int) -> ProgramLimits? {
         scriptBytes = max(0, byteCount)
         guard (try? check()) != nil else { return nil }
@@ -107,7 +110,8 @@ public final class ProgramBudget {
 
     public func endScript() { scriptBytes = nil }
 
-    /// Ends the evaluation, because its share of the resource is used up.
+    /// Ends the evaluation, because its share of `resource` is used up. It fails if the share is the full limit or the
+    /// script was killed, and otherwise yields, to be repeated.
     public func didExceed(_ resource: Resource) {
         guard failure == nil else { return }
         let limit: String

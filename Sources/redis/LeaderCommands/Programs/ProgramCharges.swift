@@ -1,35 +1,39 @@
 import KVBase
 import ValueCore
 
-/// What a program costs quotas, beyond the commands and bytes that its router counts. Ordinary commands and short
-/// scripts cost nothing more, with a wide margin, so that quotas which were set for them stay sufficient.
+/// Computes the extra requests and bytes that a program counts against quotas, beyond those that its router counts.
+/// Ordinary commands and short scripts cost nothing extra, with a wide margin, so that quotas which were set for them
+/// stay sufficient.
 public enum ProgramCharges {
-    /// The CPU time that one request pays for.
+    /// The CPU time that counts as one request against a quota.
     public static let timePerRequest = Nanoseconds.milliseconds(1)
-    /// A shorter evaluation is not charged. On a busy machine, a short script may move to a worker, pay for a new
-    /// interpreter there, and take several times its usual CPU time.
+    /// The least evaluation time that is charged to quotas. It is high because on a busy machine a short script may
+    /// move to a worker, pay for a new interpreter there, and take several times its usual CPU time.
     public static let chargedTimeMin = Nanoseconds.milliseconds(10)
-    /// How often ordinary commands may store what they are sent, as a sorted set stores each member twice.
+    /// The multiple of the bytes sent that ordinary commands may write. A sorted set, for example, stores each member
+    /// twice.
     private static let copiesMax = 4
 
-    /// The further requests that an evaluation of `commandCount` commands counts as.
+    /// Returns the extra requests to charge for an evaluation of `commandCount` commands that took `time`.
     public static func requests(for time: Nanoseconds, commandCount: Int) -> Int {
         guard time >= chargedTimeMin else { return 0 }
         return max(0, Int(time.count / timePerRequest.count) - max(1, commandCount))
     }
 
-    /// The bytes that a program writes beyond the `sentBytes` of its commands, or 0 if that is an ordinary amount. Each
-    /// command may rewrite as much as any write to an inline hash does.
+    /// Returns the extra bytes to charge: what a program writes beyond the `sentBytes` of its commands, or 0 if it
+    /// writes an ordinary amount. That is up to `copiesMax` times `sentBytes`, plus the size of an inline hash for each
+    /// command.
     public static func bytes(for output: ProgramRunner.Output, sentBytes: Int) -> Int {
         let written = output.effects.reduce(0) { $0 + $1.chargedBytes }
         let ordinary = copiesMax * sentBytes + output.runs.count * Limits.smallHashBytes
         return written > ordinary ? written - sentBytes : 0
     }
 
-    /// The bytes that replacing a record counts as, which are negative if a collection shrinks.
+    /// Returns the bytes to charge for replacing the record `old` with `new`, which are negative if a collection
+    /// shrinks.
     ///
     /// A string counts whole, unless only its expiry time changes. A collection counts by its growth, because clients
-    /// have no say in the size of the pages that are rewritten.
+    /// cannot control the size of the pages that are rewritten.
     static func bytes(for new: NewValue?, replacing old: NewValue?) -> Int {
         guard let new, new.kind == .string else {
             let freed = old?.kind == .string ? 0 : old?.content.count ?? 0

@@ -15,7 +15,7 @@ public protocol ProgramHost: AnyObject {
     var allowsLargeFields: Bool { get }
     /// Whether consumer groups may be created. True from format version 7.
     var allowsConsumerGroups: Bool { get }
-    /// Whether the effects may exceed `Limits.programWriteBytesMax`.
+    /// Whether the program's writes may exceed `Limits.programWriteBytesMax`.
     var allowsLargeEffects: Bool { get }
     var budget: ProgramBudget { get }
     /// The error for writes that add data while the disk is too full; otherwise nil.
@@ -29,17 +29,18 @@ public protocol ProgramHost: AnyObject {
     func holds(_ key: Bytes) -> Bool
     /// Reads a record, even if it has expired.
     func value(of key: HashedBytes) throws(DatabaseError) -> NewValue?
-    /// Lists the first keys of a range that is not empty, about `limit` of them. The work is bounded, whatever the
-    /// range holds. The program then depends on every key of the shard. Precondition: the shard is a whole database.
+    /// Lists about the first `limit` keys of `range`, which must not be empty. The work is bounded, whatever the range
+    /// holds. The program's result then depends on every key of the shard. Precondition: the shard is a whole database.
     func keys(in range: KeyRange, limit: Int) throws(DatabaseError) -> KeyPage
-    /// A hint that the next evaluation may read this page and those that follow it.
+    /// Hints that the next evaluation of the program may read the collection page at `key` and the pages after it.
     func expectPages(from key: HashedBytes)
     /// Whether the key is still as WATCH found it.
     func isUnchanged(_ watched: Program.WatchedKey) throws(DatabaseError) -> Bool
     func nextRandom() -> UInt64
-    /// Issues a new sequencer, which is below those that the program's writes will get when they are logged.
+    /// Issues a new sequencer, which is lower than the sequencers that the program's writes will get when they are
+    /// logged.
     func nextSequencer() -> Sequencer
-    /// Returns the sequencer of a record; nil unless its last write is applied.
+    /// Returns the sequencer of the record at `key`; nil if the record's last write is not applied yet.
     func sequencer(of key: HashedBytes) throws(DatabaseError) -> Sequencer?
 }
 
@@ -60,8 +61,8 @@ public protocol ScriptEngine: AnyObject {
 public enum ScriptOutcome {
     /// The script's reply in RESP. An error of the script is a reply too.
     case reply(Bytes)
-    /// The script exceeded the limit that the text names.
+    /// The script exceeded a limit, which the associated text describes.
     case exceeded(String)
-    /// A command or the budget has ended the script, and has recorded why.
+    /// A command that the script called, or the `ProgramBudget`, has ended the script and recorded the reason.
     case aborted
 }

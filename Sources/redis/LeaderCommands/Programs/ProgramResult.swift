@@ -3,7 +3,7 @@
 import KVBase
 
 public struct ProgramResult: Sendable {
-    /// Why the program stopped. The first command without a reply had no effect, nor did an unfinished transaction.
+    /// Why the program stopped. Commands without a reply had no effect, and neither did an unfinished transaction.
     public enum Ending: Equatable, Sendable {
         /// All commands ran, or a pipeline reached the leader's size or time limit for one request.
         case finished
@@ -11,9 +11,11 @@ public struct ProgramResult: Sendable {
         case conflict
         /// The next command uses a key that is the name of this table.
         case claimed(TableID)
-        /// The next command or the transaction exceeds a limit, or is of a kind that the router must run otherwise.
+        /// The first command without a reply, or the whole transaction, failed without effect: for example, it exceeds
+        /// a limit, or the router must run it in another way.
         case failed(DatabaseError)
-        /// The last reply is that of a blocking command that found nothing. `retry`: its new arguments, if any.
+        /// The last command is a blocking one that found nothing. `retry` has the arguments with which to repeat it;
+        /// empty if they are unchanged.
         case blocked(retry: [Bytes])
     }
 
@@ -27,7 +29,7 @@ public struct ProgramResult: Sendable {
     /// An inline hash that a command has left large enough to become a table.
     public struct LargeHash: Equatable, Sendable {
         public var key: Bytes
-        /// The command created the hash.
+        /// Whether the command created the hash.
         public var isNew: Bool
     }
 
@@ -44,7 +46,8 @@ public struct ProgramResult: Sendable {
     public var messages: [Message] = []
     /// The inline hashes that should become tables. Empty unless `Program.convertsHashes` is set.
     public var largeHashes: [LargeHash] = []
-    /// One entry for each script that a sharded database would have stopped, if the program asked for them.
+    /// For each script that would have failed in a sharded database, the reason. Empty unless
+    /// `Program.reportsShardingObstacles` is set.
     public var shardingObstacles: [ShardingObstacle] = []
 
     public init() {}

@@ -16,12 +16,12 @@ public struct ProgramRunner {
         public var runs: [CommandRun] = []
         /// The keys that the last command waits for, if the program ended as `blocked`.
         public var wait: Wait?
-        /// Whether the program saw an expiry that the log's time has not reached. The result must then be logged, or a
-        /// successor with a slower clock would revive the record.
+        /// Whether the program saw a record as expired although the group time in the log has not reached its expiry.
+        /// The result must then be logged, or a later leader with a slower clock would revive the record.
         public var hasUnloggedExpiry = false
     }
 
-    /// A pipeline ends early once its replies or effects have this size, or it has taken this long.
+    /// A pipeline ends early once its replies or its writes reach this many bytes, or it has run for `pipelineTimeMax`.
     private static let pipelineBytesMax = 256 << 10
     private static let pipelineTimeMax = Nanoseconds.milliseconds(4)
 
@@ -74,7 +74,7 @@ public struct ProgramRunner {
             let start = workspace.beginUnit()
             var (reply, error) = evaluate(command)
             let retryBytes = evaluation.wait?.retry?.reduce(0) { $0 + $1.count + 4 } ?? 0
-            // Only replies travel in pieces.
+            // Only replies can be fetched in pieces, so the retry arguments must fit a frame.
             if retryBytes > Limits.programBytesMax {
                 workspace.fail(.replyTooLarge(limit: Limits.programBytesMax))
             }
@@ -125,7 +125,7 @@ public struct ProgramRunner {
             }
             try CommandReader.forEach(in: program) { command in
                 let (reply, error) = evaluate(command)
-                // The router then converts the hash, or plans the transaction.
+                // The router then converts the hash to a table, or plans the transaction itself.
                 if let error, error.code == .tooLarge, program.convertsHashes {
                     workspace.fail(error)
                 }
@@ -178,7 +178,8 @@ public struct ProgramRunner {
         }
     }
 
-    /// Returns true if the error ends the program so that it can be sent again, and false if the client gets the error.
+    /// Returns true if `error` ends the program without a reply to the current command, and false if the client gets
+    /// the error. Records a storage fault in `fault`, and an unknown table name in the result's ending.
     private mutating func stops(after error: DatabaseError) -> Bool {
         if error.fault != nil { fault = error }
         if host.isObstructed || fault != nil { return true }
@@ -231,7 +232,8 @@ public struct ProgramRunner {
         return result
     }
 
-    /// Marks `runs[first...]` as aborted or failed, or removes them from the statistics if they will be sent again.
+    /// Marks `runs[first...]` as aborted or failed, or removes them from the statistics if their commands will be sent
+    /// again.
     private mutating func abortRuns(from first: Int) {
         guard let failure = workspace.failure, failure.table == nil,
             failure != Self.lacksPagedHash, !host.isObstructed
@@ -284,7 +286,7 @@ extension RESPWriter {
 }
 
 extension CommandReader {
-    /// Calls `body` with each command while it returns true.
+    /// Calls `body` with each command of `program`, until it returns false.
     fileprivate static func forEach(in program: Program, _ body: (ParsedCommand) -> Bool)
         throws(DatabaseError)
     {

@@ -1,6 +1,7 @@
 import KVBase
 
-/// The sources of the scripts that a program calls with EVALSHA, each once. Needs `FormatVersion.sharedScripts`.
+/// The sources of the scripts that a program calls with EVALSHA, without duplicates. Needs
+/// `FormatVersion.sharedScripts`.
 public struct ProgramScripts: Sendable {
     public struct Script: Sendable {
         /// The SHA-1 digest of the source in lower-case hexadecimal. Leaders rely on it without hashing the source.
@@ -12,12 +13,13 @@ public struct ProgramScripts: Sendable {
             self.source = source
         }
 
-        /// The encoded size.
+        /// The script's encoded size in bytes.
         public var byteCount: Int { digest.count + source.count + 8 }
     }
 
     private var scripts: [Script] = []
-    /// The indexes in `scripts` of all but the first, so that the usual program with one script needs no dictionary.
+    /// The index in `scripts` of each script except the first, by digest. The usual program with one script thus needs
+    /// no dictionary.
     private var positions: [HashedBytes: Int] = [:]
     /// The encoded size of all scripts.
     public private(set) var byteCount = 0

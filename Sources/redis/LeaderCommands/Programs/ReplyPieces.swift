@@ -4,18 +4,20 @@ import KVBase
 import ShardCore
 import ValueCore
 
-/// What a result has in place of its replies, which the router must fetch from the node that responded.
+/// Stands in a program's result for replies that exceed a frame. The router must fetch them in pieces from the node
+/// that responded.
 public struct ReplyTransfer: Equatable, Sendable {
-    /// The first byte of such a result, which no `ProgramResult.Ending` has.
+    /// The first byte of an encoded result that has a `ReplyTransfer`. No `ProgramResult.Ending` uses this value.
     public static let tag: UInt8 = 5
-    /// The most bytes of published messages beside replies in pieces. The pieces therefore exceed
-    /// `Limits.programWriteBytesMax`, and are logged only in a large commit.
+    /// The most bytes of published messages in a result whose replies are sent in pieces. With this limit such replies
+    /// always exceed `Limits.programWriteBytesMax`, so they are logged only in a large commit.
     static let messageBytesMax = Limits.programBytesMax - Limits.programWriteBytesMax
 
     public let id: UInt64
     public let size: TransferSize
 
-    /// Takes the replies out of a result, and returns their pieces and the rest, encoded. Nil if the result fits a frame.
+    /// Splits a large result into pieces that hold its replies, and an encoded result that has a `ReplyTransfer` in
+    /// their place. Returns nil if the result fits a frame.
     public static func divide(_ result: ProgramResult, as id: UInt64) -> (
         pieces: [Bytes], result: Bytes
     )? {
@@ -39,17 +41,18 @@ public struct ReplyTransfer: Equatable, Sendable {
         return ((0..<pieces.size.pieceCount).map { Bytes(pieces[$0]) }, writer.take())
     }
 
-    /// Reads the start of a result that begins with `tag`. An ordinary result without replies follows.
+    /// Decodes the start of a result that begins with `tag`. An ordinary `ProgramResult` without replies follows in
+    /// `reader`.
     public init(from reader: inout ByteReader) throws(DatabaseError) {
         _ = try reader.readUInt8()
         (id, size) = (try reader.readUInt64(), try TransferSize(from: &reader))
     }
 }
 
-/// Puts replies together as their pieces arrive, so that no step copies more than a piece.
+/// Reassembles a program's large replies from their pieces as those arrive, so that no step copies more than one piece.
 public struct ReplyAssembler: Sendable {
     public private(set) var replies: [Bytes] = []
-    /// The bytes of the next reply or, while `length` is nil, of its length.
+    /// The bytes received so far of the next reply or, while `length` is nil, of its 4-byte length prefix.
     private var partial: Bytes = []
     private var length: Int?
 
@@ -58,7 +61,8 @@ public struct ReplyAssembler: Sendable {
     /// Whether the pieces so far end with a whole reply.
     public var isAtBoundary: Bool { length == nil && partial.isEmpty }
 
-    /// Returns false if the piece is invalid.
+    /// Adds the next piece, and appends the replies that it completes to `replies`. Returns false if it announces a
+    /// reply that is too long.
     public mutating func append(_ piece: UnsafeRawBufferPointer) -> Bool {
         var offset = 0
         while true {
@@ -80,12 +84,14 @@ public struct ReplyAssembler: Sendable {
     }
 }
 
-/// Lets the pieces of replies pass through a large commit like effects, so that a successor of the leader has them too.
-/// Replicas recognize their keys, and keep them in memory instead of as records.
+/// Encodes the pieces of a program's large replies as writes to reserved keys, so that a large commit logs them and the
+/// next leader has them too. Replicas recognize these keys, and keep the pieces in memory instead of storing them as
+/// records.
 public enum LoggedReplyPiece {
     private static let prefix = ReservedKey.prefix + Bytes("reply".utf8)
 
-    /// The effects for the pieces, the last one first, since a large commit logs its effects from the end.
+    /// Returns the writes that log the `pieces` of the reply transfer `id`. The last piece comes first, since a large
+    /// commit logs its writes from the end.
     public static func effects(for pieces: [Bytes], of id: UInt64) -> [ProgramEffect] {
         pieces.indices.reversed().map { index in
             var key = ByteWriter()
@@ -97,7 +103,7 @@ public enum LoggedReplyPiece {
         }
     }
 
-    /// Nil for the key of a record.
+    /// Returns the transfer ID and piece index that `key` encodes; nil if it is not the key of a reply piece.
     public static func parse(_ key: UnsafeRawBufferPointer) -> (id: UInt64, index: UInt32)? {
         guard key.count == prefix.count + 12, key.starts(with: prefix) else { return nil }
         var reader = ByteReader(UnsafeRawBufferPointer(rebasing: key[prefix.count...]))

@@ -1,4 +1,4 @@
-// The commands of scripts, as routers and leaders both know them.
+// The definitions of the EVAL and SCRIPT commands, which routers and leaders share.
 
 import KVBase
 import RESP

@@ -3,16 +3,18 @@ import SecurityCore
 
 /// Lists the stored scripts of a database, oldest first, and decides which of them a new one evicts.
 struct ScriptIndex {
-    /// This many of the newest scripts always stay. Older ones stay while their user is within its share.
+    /// The number of newest scripts that are never evicted. Older scripts stay while their user is within its fair
+    /// share.
     static let countMax = 1_024
     private static let digestBytes = 40
     private static let userBytes = 8
-    /// Stands for the user of a script that was loaded below format version 7.
+    /// The placeholder user of a script that was loaded below format version 7, when users were not recorded.
     private static let unknownUser = UserKey(hash: 0)
 
     private var scripts: [(digest: ArraySlice<UInt8>, user: UserKey)]
 
-    /// `digests` and `users` are the stored records. The users belong to the last digests.
+    /// Decodes the index from its two stored records. `users` may have fewer entries than `digests`; they then belong
+    /// to the newest scripts.
     init(digests: Bytes, users: Bytes) {
         scripts = (0..<digests.count / Self.digestBytes).map {
             (digests[($0 * Self.digestBytes)...].prefix(Self.digestBytes), Self.unknownUser)
@@ -32,7 +34,8 @@ struct ScriptIndex {
 
     var encodedDigests: Bytes { scripts.reduce(into: []) { $0 += $1.digest } }
 
-    /// Nil if no user is known, so that the record does not exist below format version 7.
+    /// The content of the record that lists each script's user. Nil if no user is known, so that the record does not
+    /// exist below format version 7.
     var encodedUsers: Bytes? {
         var writer = ByteWriter()
         for script in scripts.drop(while: { $0.user == Self.unknownUser }) {
@@ -41,7 +44,7 @@ struct ScriptIndex {
         return writer.count > 0 ? writer.take() : nil
     }
 
-    /// Adds a script, and returns the digests of those that it evicts. `user` is empty if it is unknown.
+    /// Adds a script, and returns the digests of the scripts that it evicts. `user` is empty if the user is unknown.
     mutating func append(_ digest: Bytes, of user: String) -> [Bytes] {
         scripts.append((digest[...], user.isEmpty ? Self.unknownUser : UserKey(user)))
         guard scripts.count > Self.countMax else { return [] }

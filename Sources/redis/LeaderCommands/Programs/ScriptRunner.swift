@@ -7,7 +7,7 @@ import SecurityCore
 import ShardCore
 
 final class ScriptRunner {
-    /// Which of the four commands that run a script a command is.
+    /// Identifies a command as EVAL, EVAL_RO, EVALSHA or EVALSHA_RO.
     private struct Form {
         let isReadOnly: Bool
         let hasDigest: Bool
@@ -20,10 +20,10 @@ final class ScriptRunner {
         }
     }
 
-    /// What holds for all calls of one script.
+    /// The restrictions on all commands that one script calls.
     private struct Scope {
         var isReadOnly: Bool
-        /// The hash slot of the first declared key.
+        /// The hash slot of the script's first declared key; nil if it declares no key.
         var slot: UInt16?
     }
 
@@ -41,7 +41,7 @@ final class ScriptRunner {
         store: workspace, version: .two, largeHashes: program.largeHashes)
     private lazy var listing = KeyListing(host, workspace, permissions: permissions)
     private var messages: [ProgramResult.Message] = []
-    /// The size of the published messages that were not taken yet.
+    /// The bytes of the messages that scripts have published since the last `takeMessages` or `discardMessages`.
     private(set) var messageBytes = 0
 
     init(
@@ -63,7 +63,8 @@ final class ScriptRunner {
 
     func discardMessages() { (messages, messageBytes) = ([], 0) }
 
-    /// Returns the reply to a command that is not a `LeaderCommand`: EVAL in any form, SCRIPT, KEYS, SCAN or DBSIZE.
+    /// Runs a command that is not a `LeaderCommand`, and returns its reply: EVAL in any form, SCRIPT, KEYS, SCAN or
+    /// DBSIZE.
     func evaluate(_ command: ParsedCommand) -> Bytes {
         do throws(DatabaseError) {
             if let form = Form(command) { return try run(command, form) }
@@ -84,7 +85,8 @@ final class ScriptRunner {
         }
     }
 
-    /// The name under which statistics count a command of `evaluate`.
+    /// Returns the name under which statistics count a command that `evaluate` runs. A script's name is `script` and
+    /// its digest.
     func name(of command: ParsedCommand) -> String {
         guard let form = Form(command) else {
             return KeyListing.find(command)?.spec.name ?? "script"

@@ -9,12 +9,12 @@ import RedisCommands
 
 struct ScriptStore {
     static let sourceBytesMax = 256 << 10
-    /// Takes the place of a digest in the key of the record that lists the users.
+    /// The name that takes the place of a digest in the key of the record that lists the scripts' users.
     private static let usersName = Bytes("users".utf8)
 
     let workspace: Workspace
     let engine: any ScriptEngine
-    /// As in `Program.user`.
+    /// The name of the user who runs the SCRIPT command (`Program.user`); empty if unknown.
     let user: String
 
     func run(_ command: ParsedCommand, into reply: inout RESPWriter) throws(DatabaseError) {

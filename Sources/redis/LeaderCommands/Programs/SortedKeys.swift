@@ -2,7 +2,7 @@ import KVBase
 
 /// A sorted set of keys that stays cheap when insertions alternate with range reads.
 struct SortedKeys {
-    /// New keys are inserted into `recent`, which joins `older` once it has more than this many.
+    /// The most keys in `recent`, which receives insertions. Beyond this many, it is merged into `older`.
     private static let recentMax = 2_048
 
     private var older: [Bytes] = []

@@ -15,7 +15,7 @@ public struct UnappliedEffects {
         }
     }
 
-    /// The latest version of a record, for the next log entry.
+    /// The latest version of a record that programs have written, waiting to be put into the next log entry.
     public struct Staged {
         public let shard: ShardID
         public let epoch: Epoch
@@ -35,7 +35,7 @@ public struct UnappliedEffects {
     private var logged: [(entry: LogIndex, keys: [Key])] = []
     /// For each table, the last unapplied entry that writes collection pages which are not in `versions`.
     private var otherPages: [TableID: LogIndex] = [:]
-    /// An upper bound on the size of the staged records in the log.
+    /// An upper bound on the bytes that the staged records, which are not logged yet, will take in the log.
     public private(set) var stagedBytes = 0
 
     public init() {}
@@ -46,7 +46,8 @@ public struct UnappliedEffects {
         return .some(version.value)
     }
 
-    /// The table's keys that have an unapplied effect, in order and without reserved ones. A deletion has no entry.
+    /// Returns the table's keys that have an unapplied write, in order and without reserved keys. `entry` is nil for a
+    /// deletion.
     public func changedKeys(of table: TableID) -> [(key: Bytes, entry: KeyPage.Entry?)] {
         versions.compactMap { key, version -> (key: Bytes, entry: KeyPage.Entry?)? in
             let name = key.key.bytes
@@ -65,7 +66,8 @@ public struct UnappliedEffects {
             || versions.contains { $0.key.table == table && $0.value.value?.kind == .page }
     }
 
-    /// Records that `entry` writes pages of the table, which no program can read before it is applied.
+    /// Records that the log entry `entry` writes collection pages of the table, which no program can read before it is
+    /// applied.
     public mutating func recordPages(of table: TableID, in entry: LogIndex) {
         otherPages[table] = entry
     }

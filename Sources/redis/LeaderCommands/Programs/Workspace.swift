@@ -12,9 +12,10 @@ final class Workspace: RecordStore {
     }
 
     fileprivate struct Usage {
-        /// The size of all records that the unit has changed, in their latest version.
+        /// The bytes of all records that the current command, script or transaction has changed, in their latest
+        /// version.
         var changedBytes = 0
-        /// Bytes added minus bytes removed.
+        /// The bytes that the current command, script or transaction has added, minus the bytes that it has removed.
         var growth = 0
     }
 
@@ -49,7 +50,8 @@ final class Workspace: RecordStore {
     /// Whether a paged hash was read that has not expired, and that the program did not create.
     private(set) var hasFoundPagedHash = false
 
-    /// The number of page reads that found nothing while `host.isObstructed`, and of distinct pages among them.
+    /// The number of page reads that found nothing while `host.isObstructed`, and the number of distinct pages among
+    /// them.
     private(set) var pageMisses = (all: 0, distinct: 0)
 
     private let host: any ProgramHost
@@ -59,9 +61,10 @@ final class Workspace: RecordStore {
     private let tableNames: Set<Bytes>
     private let changedBytesMax: Int
     private var ownFailure: DatabaseError?
-    /// It starts with room for one descent through a collection, because growing it rehashes every key.
+    /// The records that the program has read or written. It starts with room for one descent through a collection,
+    /// because growing it rehashes every key.
     @exclusivity(unchecked) private var entries = [HashedBytes: Entry](minimumCapacity: 6)
-    /// Each write, with the entry that it replaced.
+    /// The undo log: the key of each write, with the entry that the write replaced.
     private var undo: [(key: HashedBytes, entry: Entry?)] = []
     private var unit = 0
     private var usage = Usage()
@@ -86,7 +89,7 @@ final class Workspace: RecordStore {
     var changedBytes: Int { earlierChangedBytes + usage.changedBytes }
     var hasGrown: Bool { usage.growth > 0 }
 
-    /// Each changed record once, in the order of their first changes.
+    /// The program's writes: each changed record once, with its latest value, in the order of first change.
     var changes: [ProgramEffect] {
         undo.compactMap { key, replaced in
             guard replaced?.unit ?? 0 == 0 else { return nil }
@@ -116,8 +119,8 @@ final class Workspace: RecordStore {
         usage.growth = savepoint.usage.growth
     }
 
-    /// Frees what only a rollback of the command needed. Otherwise a script that changes one page many times would
-    /// keep each version.
+    /// Ends a command: releases its reserved memory, and drops the undo entries that only a rollback of this command
+    /// needed. Otherwise a script that changes one page many times would keep each version.
     func endCommand(begunAt savepoint: Savepoint) {
         budget.endCommand()
         guard !hidesPagedValues else { return }
@@ -133,7 +136,8 @@ final class Workspace: RecordStore {
         undo.removeLast(undo.count - kept)
     }
 
-    /// Sets `failure` unless it is set, so that the current unit is discarded. Returns `error`, to be thrown.
+    /// Sets `failure`, unless it is already set, so that the current command, script or transaction is discarded.
+    /// Returns `error`, to be thrown.
     @discardableResult
     func fail(_ error: DatabaseError) -> DatabaseError {
         ownFailure = failure ?? error
@@ -163,7 +167,7 @@ final class Workspace: RecordStore {
     }
 
     func setValue(_ value: NewValue?, of key: Bytes) throws(DatabaseError) {
-        // Checks for a claim, and tells the host that the program depends on the key.
+        // The read checks that the key is not a table's name, and tells the host that the program depends on the key.
         if try self.value(of: key) == nil, value != nil {
             createdKeys.append(key)
             budget.recordBytes += Self.createdKeyBytes + key.count
@@ -202,7 +206,7 @@ final class Workspace: RecordStore {
 
     // MARK: Listing keys
 
-    /// The keys that the program has written although the host may not list them. A rollback removes none.
+    /// The keys that the program has created, which `ProgramHost.keys` may not list. A rollback does not remove any.
     private(set) var createdKeys: [Bytes] = []
 
     /// The value that the program has written: `.some(nil)` for a deletion, and nil if it has not written the key.
@@ -213,7 +217,8 @@ final class Workspace: RecordStore {
         return .some(entry.value)
     }
 
-    /// Whether a listed key with this deadline has not expired.
+    /// Whether a listed key with this expiry time is still live. Sets `hasUnloggedExpiry` if it expired after
+    /// `loggedTime`.
     func isLive(until deadline: Timestamp) -> Bool {
         if loggedTime <= deadline, deadline < now { hasUnloggedExpiry = true }
         return now <= deadline
@@ -254,7 +259,7 @@ final class Workspace: RecordStore {
 
     // MARK: Records
 
-    /// Whether the value, or a field of it, may have expired after `loggedTime`.
+    /// Whether the value, or a field of it, may have expired between `loggedTime` and `now`.
     private func isExpiring(_ value: NewValue, _ key: Bytes) throws(DatabaseError) -> Bool {
         guard loggedTime <= value.deadline else { return false }
         guard value.kind == .pagedHash, now <= value.deadline else {
@@ -332,6 +337,6 @@ final class Workspace: RecordStore {
 public struct ProgramEffect: Sendable {
     public let key: HashedBytes
     public let value: NewValue?
-    /// What the change counts as in `ProgramCharges`.
+    /// The bytes that this change counts against quotas (`ProgramCharges`).
     var chargedBytes = 0
 }
