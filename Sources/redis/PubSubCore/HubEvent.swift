@@ -3,7 +3,7 @@
 import KVBase
 
 public enum HubResult: Hashable, Sendable {
-    /// The numbers of receivers, subscribers or patterns. Empty for a change of subscriptions.
+    /// The counts of receivers, subscribers or patterns that the request returns. Empty for a subscribe or unsubscribe.
     case counts([UInt32])
     case names([Bytes])
     /// The request had no effect.
@@ -43,19 +43,22 @@ public enum HubEvent: Hashable, Sendable {
     case message(Publication)
     /// The results of the first requests of a batch. The others had no effect, and must be sent again.
     case results(serial: UInt64, [HubResult])
-    /// The node is not currently the hub, and the batch had no effect.
+    /// The hub refused batch `serial`, which had no effect, usually because the node is not currently the hub.
+    /// `isMapStale` tells the router to refresh its cluster map.
     case refused(serial: UInt64, isMapStale: Bool)
     /// The hub has dropped all subscriptions of this router.
     case ended(HubTerm)
 
-    // Only members get the following events, and they get `receipt` instead of `results`.
+    // Only a router that uses `HubMember` (format version 7 and later) gets the following events, and it gets `receipt`
+    // instead of `results`.
 
     case receipt(HubReceipt)
     case joined(HubWelcome)
     case roster(HubRoster)
     /// The hub has dropped all subscriptions of these clients, whose user has too many unsent bytes.
     case dropped([UInt32])
-    /// The last event of a tenure. `finalSeat` is set if the node will not serve in that term again.
+    /// The last event of a tenure, the period for which one node is the hub. `finalSeat` is set if the node will not be
+    /// the hub again in the same Raft term.
     case sealed(TenureID, finalSeat: HubSeat?)
 
     public func encode(into writer: inout ByteWriter) {

@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// The leadership that makes a node the hub.
+/// The Raft group and term whose leader is the pub/sub hub.
 public struct HubTerm: Hashable, Sendable {
     public let group: GroupID
     public let term: Term
@@ -118,7 +118,8 @@ public enum HubRequest: Hashable, Sendable {
 public struct HubBatch: Hashable, Sendable {
     /// The number of the batch, which the response repeats.
     public let serial: UInt64
-    /// The router's evidence that the node is the hub: it leads in this term, and its group owns this shard.
+    /// The Raft term in which the router believes that the node leads. The node is the hub only if it does, and if its
+    /// group owns `shard`.
     public let term: HubTerm
     public let shard: ShardID
     public let epoch: Epoch
@@ -154,14 +155,15 @@ public struct HubBatch: Hashable, Sendable {
 
 /// The body of a `hubInput` frame. Only batches have a response.
 public enum HubInput: Hashable, Sendable {
-    /// A batch below format version 7.
+    /// A batch from a router that uses the hub protocol of format versions below 7.
     case batch(HubBatch)
     /// Ends all subscriptions of these clients.
     case departures([UInt32])
     case memberBatch(MemberHeader, HubBatch)
-    /// Asks the node to seal its tenure, because the router knows of a later hub.
+    /// Asks the node to stop being the hub for this tenure and to send `HubEvent.sealed`, because the router knows of a
+    /// later hub.
     case release(TenureID)
-    /// The router stops, and gives up its lease.
+    /// The router is stopping, and gives up its subscriptions and its lease at the hub.
     case leave
 
     public func encode(into writer: inout ByteWriter) {

@@ -9,7 +9,8 @@ public struct HubMember: Sendable {
     public struct Target: Hashable, Sendable {
         public let node: NodeID
         public let seat: HubSeat
-        /// The table `_keys`. Leases say nothing about the hub of a table that replaces it.
+        /// The id of the table `_keys`, whose first shard determines the hub. If the table is replaced, earlier leases
+        /// do not apply to the new hub.
         public let table: TableID
 
         public init(node: NodeID, seat: HubSeat, table: TableID) {
@@ -22,7 +23,8 @@ public struct HubMember: Sendable {
         let requests: [HubRequest]
         let hasCommittedMessages: Bool
 
-        /// `hasCommittedMessages`: a publisher has its reply already, as that of a script does.
+        /// `hasCommittedMessages` is true if the publisher of any of the messages has already been told of its success,
+        /// as happens when a script publishes.
         public init(_ requests: [HubRequest], hasCommittedMessages: Bool) {
             (self.requests, self.hasCommittedMessages) = (requests, hasCommittedMessages)
         }
@@ -31,13 +33,16 @@ public struct HubMember: Sendable {
     public enum Effect: Sendable {
         case send(HubInput, to: NodeID)
         case deliver(Publication)
-        /// The first requests of the work have these results. The others had no effect, and must be sent again.
+        /// The results of the first requests of the `Work` in flight. The other requests had no effect, and must be
+        /// sent again.
         case complete([HubResult])
-        /// The work has no response. Its publications may have been delivered, and the rest must be sent again.
+        /// The `Work` in flight will get no response. Its publications may have been delivered; its other requests must
+        /// be sent again.
         case abandon
-        /// Those of the clients that have subscriptions may have missed a message.
+        /// Closes these clients if they have subscriptions, because they may have missed a message.
         case close([UInt32])
-        /// The receivers of these messages may have missed one.
+        /// Closes the clients that would receive these messages, because they may have missed a message on the same
+        /// channel.
         case closeReceivers([Publication])
         case closeAll
         case refreshMap
@@ -45,9 +50,10 @@ public struct HubMember: Sendable {
 
     private enum Phase {
         case detached
-        /// Registers the subscriptions that remain. Nil until they have been listed.
+        /// The member is registering its subscriptions at the hub. The value holds the requests that remain, and is nil
+        /// until the subscriptions have been listed.
         case restoring(ArraySlice<HubRequest>?)
-        /// The hub has the report, and has yet to send its welcome.
+        /// The hub has received the member's `HandoverReport`, and has yet to send its `HubWelcome`.
         case resumed
         case joined
     }
@@ -56,10 +62,12 @@ public struct HubMember: Sendable {
         let serial: UInt64
         let step: MemberStep
         let sentAt: Instant
-        /// A heartbeat has none, since a router that was merely paused must not lose its stream.
+        /// When the batch times out. A batch without client requests, such as a heartbeat, never does, since a router
+        /// that was merely paused must not lose its stream of messages.
         let deadline: Instant
         let work: Work?
-        /// The clients that the hub has dropped meanwhile. That may undo a subscription which the receipt confirms.
+        /// The clients whose subscriptions the hub has dropped while this batch was in flight. A drop may undo a
+        /// subscription that the batch's receipt confirms.
         var dropped: [UInt32] = []
     }
 
@@ -75,14 +83,16 @@ public struct HubMember: Sendable {
     /// The node that gets the batches; nil while there is no connection.
     private var node: NodeID?
     private var phase = Phase.detached
-    /// The tenure that the member has attached to.
+    /// The id of the hub's tenure (one node's period as the hub) to which the member last attached; zero before the
+    /// first.
     private var tenure: TenureID = 0
     private var isAdmitted = false
     private var flight: Flight?
     private var serial: UInt64 = 0
     private var retryAt = Instant.origin
     private var heartbeatAt = Instant.origin
-    /// While a former hub is asked to seal its tenure: when to stop waiting.
+    /// When to stop waiting for a former hub to send `HubEvent.sealed`; nil unless the member is waiting for that
+    /// event.
     private var releaseDeadline: Instant?
 
     /// Whether `node` has sent this member every event since it joined, and may send more.
@@ -105,7 +115,8 @@ public struct HubMember: Sendable {
         (node, isStreaming, patienceEnd) = (legacyHub, legacyHub != nil, now + timeout)
     }
 
-    /// When `advance` has something to do, unless an event or new work comes first.
+    /// Returns when the next timer expires or the next batch is due, unless an event or new work comes first. `hasWork`
+    /// is true if client requests are waiting to be sent.
     public func nextWake(hasWork: Bool) -> Instant {
         let timers = min(
             patienceEnd ?? .distantFuture, releaseDeadline ?? .distantFuture,
@@ -170,7 +181,8 @@ public struct HubMember: Sendable {
         effects.append(.send(.release(report.tenure), to: node))
     }
 
-    /// Sends the departures, and the next batch if one is due. `takeWork` is called only if its result is sent.
+    /// Tells the hub which clients have left, and sends the next batch if one is due. `takeWork` is called only if its
+    /// result will be sent.
     public mutating func flush(
         now: Instant, subscriptions: () -> SubscriptionIndex, user: (UInt32) -> String,
         takeWork: () -> Work?, into effects: inout [Effect]
@@ -292,7 +304,8 @@ public struct HubMember: Sendable {
         }
     }
 
-    /// Handles the loss of a node's connection. `hasFinished` means that the node has responded to all that it executed.
+    /// Detaches from the hub if the connection to its node, `closed`, was lost. `hasFinished` means that the node has
+    /// responded to every request that it executed.
     public mutating func nodeDidClose(
         _ closed: NodeID, hasFinished: Bool, now: Instant, into effects: inout [Effect]
     ) {
@@ -354,7 +367,8 @@ public struct HubMember: Sendable {
 
     // MARK: Endings
 
-    /// A member without a lease has nothing to lose by asking less often.
+    /// Delays the next batch. The delay is longer if the member has no lease, no stream of messages and no deadline for
+    /// closing subscribers, since it then loses nothing by asking less often.
     private mutating func pause(now: Instant) {
         let isUrgent = now < leaseEnd || patienceEnd != nil || isStreaming
         retryAt = now + (isUrgent ? HubTiming.retryDelay : HubTiming.heartbeatInterval)

@@ -16,7 +16,7 @@ public enum PubSubLimits {
     /// The most subscriptions in the whole cluster. A name counts once for each of its subscribers.
     public static let subscriptionsMax = 250_000
     public static let subscribedBytesMax = 16 << 20
-    /// Distinct patterns in the cluster. Each is matched against every message.
+    /// The most distinct patterns in the cluster. Each is matched against every message.
     public static let patternsMax = 1_024
     /// Unsent bytes on a router's connection above which the hub drops subscriptions.
     public static let routerBacklogBytesMax = 32 << 20

@@ -6,9 +6,11 @@ struct SubscriptionBudget: Sendable {
     typealias Subscriber = SubscriptionIndex.Subscriber
 
     private(set) var index = SubscriptionIndex()
-    /// The user that made each subscriber's first subscription. Below format version 7, all count as one user, nil.
+    /// The user that made each subscriber's first subscription. Below format version 7 there are no entries, and all
+    /// subscribers count as one user.
     private var users: [Subscriber: String] = [:]
-    /// What each user holds. The user nil has the empty name here.
+    /// Each user's number of subscriptions, bytes of names, and distinct patterns. Subscribers without a user count
+    /// under the empty name.
     private var counts = FairShares<String>()
     private var byteCounts = FairShares<String>()
     private var patternCounts = FairShares<String>()
@@ -17,8 +19,9 @@ struct SubscriptionBudget: Sendable {
 
     func user(of subscriber: Subscriber) -> String? { users[subscriber] }
 
-    /// Adds all of the subscriptions, or throws and adds none. Restored ones were within their user's share when they
-    /// were made, so they only have to fit the total, whatever the order in which they arrive.
+    /// Adds all of the subscriptions, or throws and adds none if a limit would be exceeded or a pattern is invalid.
+    /// With `isRestored`, the user's share is not checked, only the total: the subscriptions were within the share when
+    /// they were made, and may now arrive in any order.
     mutating func insert(
         _ names: [Bytes], _ kind: SubscriptionKind, for subscriber: Subscriber, user: String?,
         isRestored: Bool

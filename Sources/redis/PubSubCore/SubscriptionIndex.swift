@@ -52,7 +52,7 @@ public struct SubscriptionIndex: Sendable {
         leaveAudience(of: name, kind, subscriber)
     }
 
-    /// Returns the removed subscriptions, in no particular order.
+    /// Removes all subscriptions of `subscriber`, and returns them in no particular order.
     @discardableResult
     public mutating func removeAll(of subscriber: Subscriber) -> [(Bytes, SubscriptionKind)] {
         guard let held = subscriptions.removeValue(forKey: subscriber) else { return [] }
@@ -115,7 +115,8 @@ public struct SubscriptionIndex: Sendable {
         return found.sorted { $0.lexicographicallyPrecedes($1) }
     }
 
-    /// Who receives a message: the channel's subscribers, then those of each matching pattern.
+    /// Returns the receivers of a message: the channel's subscribers, with a nil `pattern`, then the subscribers of
+    /// each matching pattern. Patterns do not match shard channels.
     public func receivers(of publication: Publication)
         -> [(pattern: Bytes?, subscribers: [Subscriber])]
     {

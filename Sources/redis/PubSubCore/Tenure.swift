@@ -1,6 +1,7 @@
 import KVBase
 
-/// The routers that use the hub during one tenure, and what each of them may have missed.
+/// The routers that use the hub during one tenure (one node's period as the hub), and what each of them may have
+/// missed.
 ///
 /// A router that has a lease is on the *roster*. Two rules let its subscriptions move to the next tenure:
 /// - A tenure opens only once every router that may have a lease has reported, or all earlier leases have expired.
@@ -25,7 +26,8 @@ struct Tenure: Sendable {
             }
         }
 
-        /// Returns nil if there are too many channels to remember.
+        /// Returns a copy with the channels of `publications` added, or nil if that would exceed `channelsMax`
+        /// channels.
         func adding(_ publications: [Publication]) -> Absence? {
             var grown = self
             for one in publications {
@@ -40,13 +42,13 @@ struct Tenure: Sendable {
         enum Stage { case attached, resumed, streaming }
 
         let id: MemberID
-        /// Nil once the connection has closed, which also resets `stage`.
+        /// The router's connection to the hub. Nil once the connection has closed, which also resets `stage`.
         var link: Hub.RouterID?
         var stage = Stage.attached
         var heardAt: Instant
-        /// Kept until the tenure opens.
+        /// The router's report of what it received from its previous hub. It is kept only until the tenure opens.
         var report: HandoverReport?
-        /// The number of the first roster that lists it; nil while it is not on the roster.
+        /// The number of the first roster that lists this member; nil while the member is not on the roster.
         var listedIn: UInt64?
         var acknowledgedRoster: UInt64 = 0
         var isAdmitted = false
@@ -61,7 +63,7 @@ struct Tenure: Sendable {
     let seat: HubSeat
     /// When all leases of earlier tenures have expired.
     private let opensAt: Instant
-    /// No earlier tenure had this Raft term.
+    /// Whether this is the first tenure in its Raft term.
     private let isFirstInTerm: Bool
     private(set) var isOpen = false
     /// Whether a router has ever attached.
@@ -69,11 +71,12 @@ struct Tenure: Sendable {
 
     private var members: [Member] = []
     private var rosterNumber: UInt64 = 0
-    /// Counts events and batches of publications, and so exceeds every position.
+    /// A logical clock that counts the events sent and the batches published, so no member's `position` exceeds it.
     private var clock: UInt64 = 0
-    /// Tenures after which no other published before this one.
+    /// The earlier tenures that are known to precede this one directly: no other tenure published a message in between.
     private var predecessors: Set<TenureID> = []
-    /// What a router has missed that arrives from a predecessor after the opening.
+    /// The channels published on since this tenure opened, which a router that arrives late from one of `predecessors`
+    /// has missed. Nil before the opening, and once it has expired or has too many channels.
     private var sinceOpening: Absence?
 
     init(id: TenureID, seat: HubSeat, opensAt: Instant, isFirstInTerm: Bool) {
@@ -84,7 +87,8 @@ struct Tenure: Sendable {
         members.compactMap { $0.stage == .streaming ? $0.link : nil }
     }
 
-    /// The connection that the member has attached last, unless that has closed.
+    /// Returns the connection on which the member last attached, or nil if the member is unknown or the connection has
+    /// closed.
     func link(of member: MemberID) -> Hub.RouterID? {
         index(of: member).flatMap { members[$0].link }
     }
@@ -101,8 +105,8 @@ struct Tenure: Sendable {
 
     // MARK: Connections
 
-    /// Stops the member's stream, and binds it to `link`. `wasSubscribed` means that the connection has had an
-    /// unbroken stream without being a member.
+    /// Adds the member if it is new, stops its stream of messages, and binds it to the connection `link`.
+    /// `wasSubscribed` means that the connection has had an unbroken stream by the protocol below format version 7.
     mutating func attach(
         _ member: MemberID, on link: Hub.RouterID, wasSubscribed: Bool, now: Instant
     ) {
@@ -117,7 +121,8 @@ struct Tenure: Sendable {
         }
     }
 
-    /// The member stays on the roster, because its lease may still be valid.
+    /// Stops the stream of the member whose connection has closed. The member stays on the roster, because its lease
+    /// may still be valid.
     mutating func linkDidClose(_ link: Hub.RouterID, now: Instant) {
         guard let index = members.firstIndex(where: { $0.link == link }) else { return }
         if members[index].absence?.position == nil { members[index].absence = nil }
@@ -125,7 +130,8 @@ struct Tenure: Sendable {
         members[index].link = nil
     }
 
-    /// Removes a member that has given up its lease.
+    /// Removes the member on `link`, which has given up its lease, and announces the roster if it has changed. Does
+    /// nothing before the tenure opens.
     mutating func remove(link: Hub.RouterID, into output: inout Hub.Output) {
         guard isOpen, let index = members.firstIndex(where: { $0.link == link }) else { return }
         if members.remove(at: index).listedIn != nil { announceRoster(into: &output) }
@@ -157,7 +163,8 @@ struct Tenure: Sendable {
         welcome(index, missed: missed(by: members[index], report), into: &output)
     }
 
-    /// Records a batch of the member, and returns what the member may do.
+    /// Records that a batch has arrived from the member, with the roster that it acknowledges, and admits the member
+    /// once the whole roster knows of it. Returns what the member may do.
     mutating func hear(_ header: MemberHeader, now: Instant, into output: inout Hub.Output)
         -> MemberStanding
     {
@@ -197,7 +204,8 @@ struct Tenure: Sendable {
         if hasChanged { announceRoster(into: &output) }
     }
 
-    /// Whether a router with a lease has reported, and so have all routers that such a one knows of.
+    /// Whether at least one router with a lease has reported, and every router on the roster of such a report has
+    /// reported too.
     private var hasAllReports: Bool {
         let reported = Set(members.filter { $0.report != nil }.map(\.id))
         let leased = members.compactMap(\.report).filter(\.hasLease)
@@ -283,7 +291,7 @@ struct Tenure: Sendable {
         }
     }
 
-    /// Returns the positions that have changed since the last call for this member.
+    /// Returns the stream positions, by member, that have changed since the last call for `member`.
     mutating func takePositions(for member: MemberID) -> [MemberID: UInt64] {
         guard let index = index(of: member) else { return [:] }
         let toldAt = exchange(&members[index].toldAt, with: clock)

@@ -11,7 +11,8 @@ struct UserBacklog: Sendable {
     private var byteCount = 0
     private var shares = FairShares<String>()
 
-    /// Whether `byteCount` more bytes may be sent for the user, on a connection with `unsentBytes`.
+    /// Whether `byteCount` more bytes may be sent for the user, on a connection with `unsentBytes`. Above the backlog
+    /// limit, only a user within its fair share may send.
     func admits(_ byteCount: Int, for user: String, unsentBytes: Int) -> Bool {
         let limit = PubSubLimits.routerBacklogBytesMax
         return unsentBytes <= limit

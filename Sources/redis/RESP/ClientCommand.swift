@@ -33,8 +33,7 @@ public struct ParsedCommand {
         return UnsafeRawBufferPointer(start: base + argument.offset, count: argument.count)
     }
 
-    /// Whether argument `index` is `word`, ignoring the case of ASCII letters. `word` is written
-    /// in capitals.
+    /// Whether argument `index` is `word`, ignoring the case of ASCII letters. `word` must be in upper case.
     public func argument(_ index: Int, is word: StaticString) -> Bool {
         let argument = self[index]
         guard argument.count == word.utf8CodeUnitCount else { return false }
@@ -47,10 +46,10 @@ public struct ParsedCommand {
         return true
     }
 
-    /// Argument `index` as a decimal number; nil for anything else.
+    /// Parses argument `index` as a decimal integer. Returns nil if it is not one, or does not fit in `Int64`.
     public func integer(_ index: Int) -> Int64? { DecimalNumber.parse(self[index]) }
 
-    /// Argument `index` as text, bytes that are not UTF-8 replaced.
+    /// Returns argument `index` as text, with invalid UTF-8 replaced.
     public func text(_ index: Int) -> String { String(decoding: self[index], as: UTF8.self) }
 
     /// Argument `index`, copied.
@@ -64,7 +63,7 @@ extension ParsedCommand {
     }
 }
 
-/// A command with an argument, or arguments together, beyond the limits.
+/// Describes a command that was skipped because one argument, or the whole command, exceeded `CommandLimits`.
 public struct OversizedCommand: Hashable, Sendable {
     /// The argument that went over the limit; 0 is the command's name.
     public let argumentIndex: Int

@@ -16,7 +16,7 @@ public enum CommandEncoder {
         return bytes
     }
 
-    /// The start of a command; exactly `count` arguments must follow.
+    /// Appends the array header that starts a command. Exactly `count` arguments must follow.
     public static func appendHeader(_ count: Int, to bytes: inout Bytes) {
         bytes.append(UInt8(ascii: "*"))
         DecimalNumber.append(Int64(count), to: &bytes)
@@ -24,7 +24,7 @@ public enum CommandEncoder {
         bytes.append(0x0A)
     }
 
-    /// One argument after `appendHeader`.
+    /// Appends one argument as a bulk string. Call `appendHeader` first.
     public static func append(argument: Bytes, to bytes: inout Bytes) {
         argument.withUnsafeBytes { append(argument: $0, to: &bytes) }
     }

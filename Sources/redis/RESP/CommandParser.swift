@@ -103,7 +103,7 @@ struct CommandParser {
 
     var isWithinCommand: Bool { if case .start = phase { false } else { true } }
 
-    /// The least size of the unfinished command, by the headers seen so far.
+    /// A lower bound on the size in bytes of the unfinished command, from the length headers parsed so far.
     var announcedBytes: Int {
         switch phase {
         case .start, .inline: 0
@@ -160,7 +160,8 @@ struct CommandParser {
         return consumed
     }
 
-    /// Drops the bytes of an oversized command, so that it takes no memory.
+    /// If the current command is oversized, drops its bytes parsed so far, so that it takes no memory. Returns the
+    /// number of bytes that the caller may discard.
     private mutating func dropIfOversized() -> Int {
         guard oversized != nil else { return 0 }
         let consumed = offset

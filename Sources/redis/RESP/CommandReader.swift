@@ -18,7 +18,7 @@ public struct CommandReader {
         parser.isWithinCommand ? input.residentBytes + parser.argumentListBytes : 0
     }
 
-    /// The least size of the unfinished command, by the headers seen so far.
+    /// A lower bound on the size in bytes of the unfinished command, from the length headers parsed so far.
     public var announcedBytes: Int { parser.announcedBytes }
 
     /// Frees the buffered input and ignores all further input.

@@ -1,7 +1,8 @@
-// Decimal numbers in bytes, without a string in between.
+// Parses and formats decimal integers directly in bytes, without creating a string.
 
 enum DecimalNumber {
-    /// An optional minus sign and 1 to 19 digits, in the range of the type; nil for anything else.
+    /// Parses an optional minus sign and 1 to 19 digits. Returns nil for anything else, or if the value does not fit in
+    /// `Int64`.
     static func parse(_ bytes: UnsafeRawBufferPointer) -> Int64? {
         var offset = 0
         let isNegative = bytes.first == UInt8(ascii: "-")
@@ -11,7 +12,7 @@ enum DecimalNumber {
         while offset < bytes.count {
             let digit = bytes[offset] &- 0x30
             guard digit <= 9 else { return nil }
-            // Downwards, since the lowest number has no positive twin.
+            // The value accumulates as a negative number, since `Int64.min` has no positive counterpart.
             let (product, overflow) = value.multipliedReportingOverflow(by: 10)
             let (sum, overflow2) = product.subtractingReportingOverflow(Int64(digit))
             guard !overflow, !overflow2 else { return nil }

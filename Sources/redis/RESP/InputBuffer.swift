@@ -8,7 +8,7 @@ public struct InputBuffer: Sendable {
 
     private var storage: [UInt8] = []
     private var start = 0
-    /// The part of the allocation that has been written to, and so occupies memory.
+    /// The number of bytes of the allocation that have been written to, and so occupy memory.
     private(set) var residentBytes = 0
 
     public init() {}
@@ -25,7 +25,7 @@ public struct InputBuffer: Sendable {
         residentBytes = max(residentBytes, storage.count)
     }
 
-    /// Drops `count` bytes at the front. Precondition: they are there.
+    /// Drops `count` bytes from the front. The buffer must hold at least that many.
     public mutating func consume(_ count: Int) {
         precondition(count >= 0 && count <= self.count)
         start += count
@@ -38,7 +38,7 @@ public struct InputBuffer: Sendable {
         }
     }
 
-    /// The bytes not consumed yet, valid during the call.
+    /// Calls `body` with the unconsumed bytes, which are valid only during the call.
     public func withUnsafeBytes<Result>(
         _ body: (UnsafeRawBufferPointer) throws(DatabaseError) -> Result
     ) throws(DatabaseError) -> Result {

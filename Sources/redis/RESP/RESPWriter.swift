@@ -1,4 +1,4 @@
-/// The protocol version that a client chose by `HELLO`; 2 unless it did.
+/// The RESP version of a connection: 2, unless the client chose another with `HELLO`.
 public enum RESPVersion: UInt8, Sendable {
     case two = 2
     case three = 3
@@ -39,21 +39,21 @@ public struct RESPWriter: Sendable {
 
     public mutating func ok() { raw("+OK\r\n") }
 
-    /// A status such as `PONG`: a literal without line ends.
+    /// Writes a status reply such as `PONG`. `text` must not contain CR or LF.
     public mutating func simple(_ text: StaticString) {
         bytes.append(UInt8(ascii: "+"))
         raw(text)
         endLine()
     }
 
-    /// A status; line ends in it become spaces.
+    /// Writes a status reply, replacing each CR and LF in `text` with a space.
     public mutating func simple(_ text: String) {
         bytes.append(UInt8(ascii: "+"))
         appendLine(text)
     }
 
-    /// An error: its first word is what programs look at (`ERR`, `WRONGTYPE`, `UNKNOWN`), in
-    /// capitals; the rest is for people. Line ends become spaces.
+    /// Writes an error reply. `kind` is the upper-case code that clients check, such as `ERR`, `WRONGTYPE` or
+    /// `UNKNOWN`. Each CR and LF in `message` becomes a space.
     public mutating func error(_ kind: StaticString, _ message: String) {
         bytes.append(UInt8(ascii: "-"))
         raw(kind)
@@ -81,13 +81,13 @@ public struct RESPWriter: Sendable {
         text.withUTF8 { bulk(UnsafeRawBufferPointer($0)) }
     }
 
-    /// "No such value": `_` in RESP3, the null bulk string in RESP2.
+    /// Writes a null value: `_` in RESP3, the null bulk string in RESP2.
     public mutating func null() { raw(version == .three ? "_\r\n" : "$-1\r\n") }
 
-    /// "No such array", which RESP2 encodes differently from a null value.
+    /// Writes a null array, which RESP2 encodes differently from a null value.
     public mutating func nullArray() { raw(version == .three ? "_\r\n" : "*-1\r\n") }
 
-    /// `#t` or `#f` in RESP3, 1 or 0 in RESP2.
+    /// Writes `#t` or `#f` in RESP3, and the integer 1 or 0 in RESP2.
     public mutating func boolean(_ value: Bool) {
         if version == .three {
             raw(value ? "#t\r\n" : "#f\r\n")
@@ -96,7 +96,7 @@ public struct RESPWriter: Sendable {
         }
     }
 
-    /// `,1.5` in RESP3, a bulk string in RESP2.
+    /// Writes a double, such as `,1.5`, in RESP3, and a bulk string in RESP2.
     public mutating func double(_ value: Double) {
         let text =
             value.isNaN ? "nan" : value.isInfinite ? (value < 0 ? "-inf" : "inf") : "\(value)"
@@ -112,7 +112,8 @@ public struct RESPWriter: Sendable {
 
     public mutating func array(count: Int) { header(UInt8(ascii: "*"), Int64(count)) }
 
-    /// `pairs` keys, each followed by its value: a map in RESP3, a flat array in RESP2.
+    /// Writes the header of a map in RESP3, or of a flat array in RESP2. The caller then writes `pairs` keys, each
+    /// followed by its value.
     public mutating func map(pairs: Int) {
         if version == .three {
             header(UInt8(ascii: "%"), Int64(pairs))
@@ -121,12 +122,12 @@ public struct RESPWriter: Sendable {
         }
     }
 
-    /// A set in RESP3, an array in RESP2.
+    /// Writes the header of a set in RESP3, or of an array in RESP2.
     public mutating func set(count: Int) {
         header(version == .three ? UInt8(ascii: "~") : UInt8(ascii: "*"), Int64(count))
     }
 
-    /// Out-of-band data in RESP3; an array in RESP2.
+    /// Writes the header of a push (out-of-band) message in RESP3, or of an array in RESP2.
     public mutating func push(count: Int) {
         header(version == .three ? UInt8(ascii: ">") : UInt8(ascii: "*"), Int64(count))
     }

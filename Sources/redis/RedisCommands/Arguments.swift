@@ -61,14 +61,16 @@ extension ParsedCommand {
                 + " may have at most \(Limits.valueBytesMax) bytes")
     }
 
-    /// The positions from `start` to the end, after checking their number and the sizes of all arguments.
+    /// Returns the argument positions from `start` to the end. Throws if they hold too many items, or if any argument
+    /// is too large. With `hasValues`, an item is a key and its value.
     func list(from start: Int, hasValues: Bool = false) throws(DatabaseError) -> Range<Int> {
         try Self.checkCount((count - start) / (hasValues ? 2 : 1))
         try checkSizes()
         return start..<count
     }
 
-    /// The positions after the name of a hash, after checking their number and the size of each record.
+    /// Returns the positions of the arguments after the hash's name: fields or, with `hasValues`, fields and values.
+    /// Throws if there are too many fields, or if a field or value is too large.
     func records(hasValues: Bool = false) throws(DatabaseError) -> Range<Int> {
         let (end, step) = (count, hasValues ? 2 : 1)
         try Self.checkCount((end - 2) / step)
@@ -101,7 +103,8 @@ extension GetRequest {
 }
 
 extension UpdateRequest {
-    /// Updates the key or field at `position`.
+    /// Creates a request that applies `update` to the key or field in argument `position`. Throws if any argument is
+    /// too large.
     init(_ update: ValueUpdate, at position: Int, of command: ParsedCommand) throws(DatabaseError) {
         try command.checkSizes()
         self.init(arguments: position..<position + 1, update: update)
@@ -109,7 +112,8 @@ extension UpdateRequest {
 }
 
 extension StoreOperation {
-    /// An update of the key in argument 1, which `parse` builds from the arguments. Inlined to avoid a closure context.
+    /// Returns an operation that updates the key in argument 1 with the `ValueUpdate` that `parse` builds from the
+    /// arguments. Inlined to avoid a closure context.
     @inline(__always)
     static func updateKey(
         _ kind: UpdateKind = .modify, _ parse: @escaping ArgumentParser<ValueUpdate>

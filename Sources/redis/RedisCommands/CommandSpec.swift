@@ -4,9 +4,10 @@ import SecurityCore
 /// The permissions that a command requires.
 public enum CommandAccess: Equatable, Sendable {
     case nothing
-    /// Needs the first permissions on each key. Those in `perhaps` are checked during execution, if they are needed.
+    /// Needs the unlabeled permissions on each of its keys. The permissions in `perhaps` are checked during execution,
+    /// and only if they are needed.
     case names(TablePermissions, perhaps: TablePermissions = [])
-    /// Needs these permissions on the first key, and on the second.
+    /// Needs the first set of permissions on the first key, and the second set on the second key.
     case pair(TablePermissions, TablePermissions)
     /// Scans all keys, and returns those that the user may read.
     case allNames
@@ -38,18 +39,20 @@ public struct CommandSpec: Sendable {
     /// The position of the last key, counted from the end if negative; nil for a single key.
     public var lastKeyPosition: Int?
     public var keyStep: Int
-    /// Finds the key positions, where they depend on the arguments. It must accept all that the arity allows.
+    /// Finds the key positions of a command whose keys depend on its arguments. It must handle every argument list that
+    /// `arity` allows.
     public var findKeys: (@Sendable (ParsedCommand) -> [Int])?
-    /// Requires cluster format version 2.
+    /// Whether the command requires cluster format version 2 or later.
     public var needsLoggedUpdates: Bool
     /// Waits for all earlier commands of its connection, and blocks later ones.
     public var isBarrier: Bool
-    /// Allowed before authentication.
+    /// Whether the command is allowed before authentication.
     public var isOpen: Bool
     /// The syntax: capitals are literal, `[x]` is optional, `x [x ...]` repeats.
     public var syntax: String
     public var summary: String
-    /// Whether the options make a write return data of its key.
+    /// Returns whether the options of a given call make this write command also return its key's data, as in `SET ...
+    /// GET`. Nil if the command has no such option.
     public var alsoReads: (@Sendable (ParsedCommand) -> Bool)?
 
     public init(
@@ -111,7 +114,7 @@ public struct CommandSpec: Sendable {
         ])
     }
 
-    /// Creates its hash or table if that is missing.
+    /// Whether the command may create its hash or table if that is missing.
     public var mayCreate: Bool {
         if case .names(_, let perhaps) = access { perhaps.contains(.create) } else { false }
     }

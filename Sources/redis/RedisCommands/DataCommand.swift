@@ -12,12 +12,13 @@ public struct DataCommand: Sendable {
         case keys
         /// Fields of the hash that argument 1 names, whether it is inline or a table.
         case fields
-        /// Like `fields`, with sequencers and consistency levels. A write may convert a hash to a
-        /// table.
+        /// Records of the table that argument 1 names: like `fields`, but with sequencers and consistency levels. A
+        /// write may convert a hash to a table.
         case records
     }
 
-    /// A command that this one behaves as when `applies` holds for its arguments. Its permissions are then needed too.
+    /// Another command that the enclosing command behaves as when `applies` is true of its arguments. The user then
+    /// also needs the permissions of `command`.
     public struct Variant: Sendable {
         public let command: DataCommand
         public let applies: @Sendable (ParsedCommand) -> Bool
@@ -27,10 +28,10 @@ public struct DataCommand: Sendable {
     /// The command's name or, for an alias such as `unlink`, the name of the original.
     public let canonicalName: String
     public let operation: StoreOperation
-    /// The format of the reply; nil for a scan, whose request has the format.
+    /// The format of the reply; nil for a scan, whose `ScanRequest` carries the format.
     public let reply: ReplyFormat?
     public let variants: [Variant]
-    /// A more helpful error than the usual one for too few arguments.
+    /// The error to return for too few arguments, in place of the generic arity error; nil to use the generic one.
     public let usageError: DatabaseError?
 
     public init(

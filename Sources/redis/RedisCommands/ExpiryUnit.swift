@@ -12,13 +12,14 @@ struct ExpiryUnit: Equatable {
     /// An upper bound on the current time, in Unix milliseconds, for checking that adding a TTL cannot overflow.
     private static let clockMax: Int64 = 1 << 42
 
-    /// Counts from 1970, not from now.
+    /// Whether the argument is a Unix time, as opposed to a TTL that counts from now.
     var isPointInTime: Bool
     var inSeconds: Bool
 
     var argumentName: String { inSeconds ? "seconds" : "milliseconds" }
 
-    /// Converts `count` to a lifetime. Throws if it is below `least`, or could end after `latest` (Unix ms).
+    /// Converts `count`, in this unit, to a lifetime. Throws if `count` is below `least`, or if the expiry time could
+    /// be after `latest` (Unix milliseconds).
     func lifetime(
         _ count: Int64, least: Int64 = .min, latest: Int64 = .max, command name: String
     ) throws(DatabaseError) -> Lifetime {

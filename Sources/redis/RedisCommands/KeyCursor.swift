@@ -13,7 +13,7 @@ enum KeyCursor {
         return HexText.ascii(key, prefix: [UInt8(ascii: "k")])
     }
 
-    /// Decodes the key of a cursor; nil if `text` is not one.
+    /// Decodes the key in a KV.LIST cursor; nil if `text` is not a valid cursor.
     static func key(of text: UnsafeRawBufferPointer) -> Bytes? {
         if text.first == UInt8(ascii: "b") { return Bytes(text.dropFirst()) }
         guard text.first == UInt8(ascii: "k"), text.count % 2 == 1 else { return nil }

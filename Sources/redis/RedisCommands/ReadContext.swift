@@ -3,7 +3,7 @@ import KVBase
 /// The versions of one key that a client has read from a `CONFLICTS KEEP` table, and that its next write replaces. It
 /// includes a hash of the key, so that it cannot supersede unread values of another key.
 public struct ReadContext: Hashable, Sendable {
-    /// The versions that were read, as in `QuorumRecord.marks`.
+    /// The version vector of the record that was read: the sequencer of the newest write of each issuer.
     public let marks: [Sequencer]
     private let owner: UInt32
 
@@ -15,7 +15,7 @@ public struct ReadContext: Hashable, Sendable {
             truncatingIfNeeded: (writer.bytes + routedKey).withUnsafeBytes { stableHash($0) })
     }
 
-    /// Fails unless the bytes are a valid encoding.
+    /// Decodes a context that `bytes` encoded. Returns nil if the encoding is invalid.
     public init?(_ bytes: UnsafeRawBufferPointer) {
         var reader = ByteReader(bytes)
         let marks = try? reader.readList(elementBytesMin: Sequencer.byteCount) {

@@ -2,7 +2,7 @@ import KVBase
 import RESP
 import ValueCore
 
-/// How a command's results, one per key or field, become its reply. They arrive in any order, one at a time.
+/// How a command's results, one per key or field, become its reply. The results may arrive in any order, one at a time.
 public enum ReplyFormat: Sendable {
     /// Writes the reply for one result. If it throws, it must do so before it writes anything.
     public typealias Element =
@@ -11,7 +11,7 @@ public enum ReplyFormat: Sendable {
     case ok
     /// Replies with the number of results whose `exists` equals `existing`.
     case count(existing: Bool)
-    /// Formats the only result, or any of several equal ones.
+    /// Replies with one element, formatted from the only result, or from any one if the results are all equal.
     case one(Element)
     /// Like `one`, but the formatter is built from the command's arguments. Costs an allocation per request.
     case parameterized(ArgumentParser<Element>)

@@ -45,7 +45,7 @@ public struct ScanOptions {
         if let patternText { pattern = try GlobPattern(validating: patternText) }
     }
 
-    /// The literal beginning of the pattern, which every match has.
+    /// The literal prefix of the MATCH pattern, with which every match starts; empty if there is no pattern.
     public var prefix: ArraySlice<UInt8> { pattern?.prefix ?? [] }
 
     public func matches(_ key: Bytes) -> Bool { pattern?.matches(key) ?? true }

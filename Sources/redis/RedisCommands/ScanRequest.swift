@@ -9,7 +9,7 @@ public struct ScanRequest {
     public enum Selection {
         /// Selects all fields. It applies only to hashes.
         case all
-        /// Selects the keys that match. It does not apply to fields.
+        /// Selects the Redis keys that match the pattern, as for KEYS. It does not apply to the fields of a hash.
         case matching(GlobPattern)
         /// The number of entries, without the entries.
         case count
@@ -23,7 +23,8 @@ public struct ScanRequest {
     public var selection: Selection
     public var reply: ScanReply
 
-    /// Writes the reply for an inline hash from all its sorted `fields`. `sample` draws random ones.
+    /// Writes the scan's reply for an inline hash, given all of its `fields` in sorted order. `sample` is called to
+    /// draw random fields if the selection is `.sample`.
     public func writeReply(
         fields: [InlineHash.Field], sequencer: Sequencer, into writer: inout RESPWriter,
         sample: (_ count: Int) throws(DatabaseError) -> [ListedRecord]
@@ -84,7 +85,7 @@ public struct ScanSummary {
     }
 }
 
-/// A header followed by the entries, so that a store can write a long reply in parts.
+/// The format of a scan's reply: a header followed by the entries, so that a store can write a long reply in parts.
 public struct ScanReply: Sendable {
     public typealias Entry = (
         key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer, sequencer: Sequencer

@@ -8,7 +8,8 @@ import RESP
 import ShardCore
 import ValueCore
 
-/// Parses the arguments of a command, whose number the arity accepts. It is pure: a store may call it again.
+/// Parses the arguments of a command whose arity has already been checked. It must have no side effects, since a store
+/// may call it again.
 public typealias ArgumentParser<Request> =
     @Sendable (ParsedCommand) throws(DatabaseError) -> Request
 
@@ -61,7 +62,7 @@ public struct GetRequest {
 public struct PutRequest {
     /// The argument positions of the keys or fields, each followed by its value.
     public var pairs: Range<Int>
-    /// The reply depends on `StoreResult.exists`, which costs the store a read.
+    /// Whether the reply needs to know if each key existed before (`StoreResult.exists`), which costs the store a read.
     public var needsExistence = false
     public var options = RecordWriteOptions()
 
@@ -81,18 +82,18 @@ public struct RecordWriteOptions {
     /// The sequencer that the record must have; `.zero` if it must not exist.
     public var expected: Sequencer?
     public var acks: WriteAcks?
-    /// The conflicting values that the write replaces.
+    /// The context of an earlier read, which identifies the conflicting values that the write replaces.
     public var context: ReadContext?
 }
 
 public struct UpdateRequest {
     public var arguments: Range<Int>
     public var update: ValueUpdate
-    /// Each field is followed by a value to set, in place of `update.change`.
+    /// Whether each field in `arguments` is followed by a value to set, which takes the place of `update.change`.
     public var hasValues = false
     /// A condition, such as `.ifAbsent`, that must hold for all fields, or none is changed.
     public var condition: UpdateOptions = []
-    /// A key that names a table counts as missing instead of being an error.
+    /// Whether a key that names a table counts as missing instead of being an error.
     public var skipsTables = false
 
     public func fields(of command: ParsedCommand) -> [FieldUpdate] {
@@ -101,7 +102,8 @@ public struct UpdateRequest {
 
     public var count: Int { arguments.count / (hasValues ? 2 : 1) }
 
-    /// Only TTLs change, so a field that is named twice returns the same value twice.
+    /// Whether the update changes at most TTLs and removes nothing, so that a field that is named twice returns the
+    /// same value twice.
     public var keepsValues: Bool {
         if case .keep = update.change { !hasValues && !update.mayRemove } else { false }
     }

@@ -6,15 +6,16 @@ import ValueCore
 public struct StoreResult {
     /// Whether the value exists or, for a write, existed before it.
     public var exists: Bool
-    /// What a read found, or `ValueResponse.value` of an update.
+    /// The value that a read found or, for an update, `ValueResponse.value`: the previous value, or a new counter or
+    /// length as text.
     public var value: UnsafeRawBufferPointer?
     public var kind = ValueKind.string
     public var deadline = Timestamp.never
-    /// The conditions of a write held.
+    /// Whether the write's conditions, if any, were met.
     public var isApplied = true
-    /// An update set an expiry time in the past.
+    /// Whether an update removed the value by setting an expiry time in the past.
     public var isExpired = false
-    /// The store's time, for `Projection.expiry`.
+    /// The store's current time. It is set for reads with `Projection.expiry`.
     public var now: Timestamp?
     /// The record's version. It is set only for `Target.records`.
     public var sequencer = Sequencer.zero

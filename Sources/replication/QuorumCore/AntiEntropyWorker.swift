@@ -12,16 +12,16 @@ public struct AntiEntropyWorker: Sendable {
         public var retryDelay = Nanoseconds.seconds(1)
         /// A job is abandoned after this long without progress.
         public var silenceMax = Nanoseconds.seconds(10)
-        /// The time between two checks of the hint replicas.
+        /// The time between two attempts to deliver the hints of the same hint replica to the owners.
         public var hintsInterval = Nanoseconds.seconds(10)
         /// The time between two comparisons of the owners.
         public var roundInterval = Nanoseconds.seconds(120)
         /// The time between comparisons while an owner is connected but does not respond.
         public var retryInterval = Nanoseconds.seconds(30)
-        /// The delay before a returning owner is compared, so that routers can reconnect to it
-        /// first.
+        /// The delay before an owner that is reachable again is compared with the others, so that routers can reconnect
+        /// to it first.
         public var returnTime = Nanoseconds.seconds(3)
-        /// Tombstones are purged at this age, which exceeds that of any write in flight.
+        /// The minimum age at which a tombstone is purged. It exceeds the age of any write in flight.
         public var deleteAge = Nanoseconds.seconds(60)
         /// The most keys that are repaired at a time.
         public var repairingMax = 64
@@ -75,8 +75,8 @@ public struct AntiEntropyWorker: Sendable {
         /// them.
         var due: [HintedKey] = []
         var repairing: [KeyRepair] = []
-        /// The last key that the hint replica examined. Nil before the first request and at the
-        /// end.
+        /// The last key that the hint replica examined when listing its hinted keys. Nil before the first request, and
+        /// once the listing is complete.
         var lastHintKey: Bytes?
         /// Whether the hint replica has listed all its hinted keys.
         var hasAllHints = false
@@ -103,12 +103,12 @@ public struct AntiEntropyWorker: Sendable {
     private var hintReplicaQueue: [ReplicaID]
     /// A counter that rotates the choice of source owners, so that each retry of a job starts with another one.
     private var turn = 0
-    /// The time of the latest sample, and the newest tombstone's sequencer then. `oldDelete` is the previous sample's,
-    /// at least `deleteAge` older, up to which tombstones may be purged.
+    /// The time of the latest sample, and the sequencer of the newest tombstone at that time. `oldDelete` is the
+    /// sequencer from the previous sample, at least `deleteAge` older; tombstones up to it may be purged.
     private var sampled: (at: Instant, delete: Sequencer)
     private var oldDelete = Sequencer.zero
-    /// Without `resumesCopies`, the range still to copy to the joining owner. It outlives a failed
-    /// job.
+    /// The range still to copy to the joining owner, used if `resumesCopies` is false; nil once all is copied. It is
+    /// kept when a job fails.
     private var uncopied: KeyRange?
     /// Whether the joining owner has received all records of the other owners.
     public private(set) var isFilled = false
@@ -141,12 +141,13 @@ public struct AntiEntropyWorker: Sendable {
     }
 
     public var epoch: Epoch { placement.epoch }
-    /// Replicas that are down or unresponsive, or were and have not been compared since.
+    /// The replicas that are down or unresponsive, or that have returned and have not been compared with the others
+    /// since.
     public var silent: [ReplicaID] { rounds.awaited }
 
     // MARK: Events
 
-    /// Switches to a newer placement, and abandons the job of the former one.
+    /// Switches to `placement` and abandons the current job. Does nothing unless its epoch is newer.
     public mutating func setPlacement(_ placement: QuorumPlacement) {
         guard placement.epoch > self.placement.epoch else { return }
         self.placement = placement
@@ -159,7 +160,8 @@ public struct AntiEntropyWorker: Sendable {
         isFilled = false
     }
 
-    /// Sets the members that are unreachable, or whose connection broke since the last call.
+    /// Records the replicas that are unreachable, or whose connection broke since the last call. Abandons a comparison
+    /// or a copy to a joining owner if one of them is a compared owner or the joining owner.
     public mutating func setUnreachable(_ replicas: [ReplicaID], now: Instant) {
         rounds.miss(replicas, now: now)
         // An owner that returns before the comparison ends would wrongly count as compared.
@@ -175,7 +177,7 @@ public struct AntiEntropyWorker: Sendable {
         }
     }
 
-    /// The owners that are being compared.
+    /// The owners that the current job compares; nil if no comparison is running.
     private var compared: [ReplicaID]? {
         if case .compare(let owners) = job?.purpose { owners } else { nil }
     }
@@ -201,7 +203,8 @@ public struct AntiEntropyWorker: Sendable {
         proceed(now: now, into: &effects)
     }
 
-    /// Handles the response to a `send`. Pass `.notTaken` if the request could not be sent.
+    /// Handles a replica's response to an `Effect.send`, and continues the job. Pass `.notTaken` if the request could
+    /// not be sent.
     public mutating func receive(
         _ response: QuorumReply, now: Instant, into effects: inout [Effect]
     ) {

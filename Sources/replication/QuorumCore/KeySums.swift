@@ -77,11 +77,12 @@ public struct KeyParts: Sendable {
 /// Invariants: the first leaf begins where the range does, starts increase, and the leaves' sums
 /// add up to those of all records.
 public struct KeySums: Sendable {
-    /// A pending split of a leaf. The records in `range` must be counted as of the `replace` that
-    /// caused it.
+    /// A pending split of a leaf at the key `range.start`. The caller must count the records in `range` as of the
+    /// `replace` that caused the split, or as of `beginCount`, and then call `finishCut`.
     public struct Cut: Hashable, Sendable {
         public let range: KeyRange
-        /// The changes to the checksum and count of `range` since the split was created.
+        /// The changes to the checksum and count of `range` since the split was created, or since `beginCount` was last
+        /// called.
         fileprivate var since: KeyPart
     }
 
@@ -91,10 +92,11 @@ public struct KeySums: Sendable {
     public private(set) var leaves: [KeyPart]
     /// The number of records in all leaves.
     public private(set) var recordCount: Int
-    /// The pending split of a leaf. Only one is pending at a time; skipping others just leaves leaves larger.
+    /// The pending split of a leaf, if any. Only one is pending at a time; skipping other splits only makes leaves
+    /// larger.
     public private(set) var cut: Cut?
 
-    /// `leaves` comes from a checkpoint, and is empty for an empty range.
+    /// Creates the checksums of `range`. `leaves` comes from a checkpoint, and is empty if the range has no records.
     public init(range: KeyRange, leafBits: Int, leaves: [KeyPart] = []) {
         self.range = range
         self.leafBits = leafBits
@@ -102,7 +104,8 @@ public struct KeySums: Sendable {
         recordCount = leaves.reduce(0) { $0 + $1.count }
     }
 
-    /// Records that the key's record changed from `old` to `new`. The key must be in the range.
+    /// Updates the checksums for a change of the key's record from `old` to `new`, where nil means no record. Adding a
+    /// key may create a pending split (`cut`). The key must be in `range`.
     public mutating func replace(_ key: Bytes, _ old: QuorumRecord?, by new: QuorumRecord?) {
         let sum = (new?.sum(of: key) ?? 0) &- (old?.sum(of: key) ?? 0)
         let count = (new == nil ? 0 : 1) - (old == nil ? 0 : 1)
@@ -126,8 +129,8 @@ public struct KeySums: Sendable {
 
     public func leaf(holding key: Bytes) -> KeyPart { leaves[leaf(of: key)] }
 
-    /// Completes the pending split. `sum` and `count` are those of the records that were in its
-    /// range when counting began.
+    /// Completes the pending split of a leaf. `sum` and `count` are the checksum and number of the records that were in
+    /// the split's range when counting began.
     public mutating func finishCut(sum: UInt64, count: Int) {
         guard var part = cut?.since else { return }
         part.add(sum, count)
@@ -137,8 +140,8 @@ public struct KeySums: Sendable {
         cut = nil
     }
 
-    /// Divides a range into parts from the leaves alone. Returns nil if the request is finer than
-    /// the leaves, so that records must be read (`KeyParts`).
+    /// Divides a range into parts using the leaves alone. Returns nil if the request is finer than the leaves, or if
+    /// its bounds are not leaf boundaries; the records must then be read (`KeyParts`).
     public func parts(of compared: ComparedRange) -> [KeyPart]? {
         let first = leaf(of: compared.range.start)
         guard compared.bits >= leafBits, leaves[first].start == compared.range.start else {

@@ -16,7 +16,7 @@ struct OwnerAvailability: Sendable {
 
     private let policy: QuorumPolicy
     private let patience: Nanoseconds
-    /// Replicas whose last request has not succeeded. Always empty for a strict table.
+    /// The replicas whose last request has not succeeded. Always empty unless the table has sloppy quorums.
     private var pending: [Pending] = []
 
     init(policy: QuorumPolicy, patience: Nanoseconds) {
@@ -39,8 +39,9 @@ struct OwnerAvailability: Sendable {
         if let index = index(of: replica) { pending.remove(at: index) }
     }
 
-    /// Records that a replica refused a request. A new placement reaches routers and replicas at
-    /// slightly different times, so a refusal for that reason is an outage only if it lasts.
+    /// Records that a replica refused a request, and marks it unavailable. If the reason is a different epoch, it is
+    /// marked only after `epochTimeouts` timeouts, since a new placement reaches routers and replicas at slightly
+    /// different times.
     mutating func didRefuse(at replica: ReplicaID, hasOtherEpoch: Bool, now: Instant) {
         guard let index = index(of: replica) else { return }
         pending[index].hasRefused = true
@@ -49,7 +50,7 @@ struct OwnerAvailability: Sendable {
         }
     }
 
-    /// Marks the replicas that have not responded as unavailable. Returns whether one of `owners` is newly so.
+    /// Marks the replicas that have not responded as unavailable. Returns whether this newly marked any of `owners`.
     mutating func didTimeOut(owners: [ReplicaID]) -> Bool {
         var isChanged = false
         for index in pending.indices
@@ -60,8 +61,8 @@ struct OwnerAvailability: Sendable {
         return isChanged
     }
 
-    /// Whether the responses of `replicas` are a quorum of `needed` for `owners`. Those of `hintReplicas` count only once
-    /// every owner has responded or is unavailable.
+    /// Whether the replicas that have responded, `replicas`, include at least `needed` of `owners`. With sloppy
+    /// quorums, `hintReplicas` count too, but only once every owner has responded or is unavailable.
     func isQuorum(
         _ replicas: [ReplicaID], of owners: [ReplicaID], hintReplicas: [ReplicaID], needed: Int
     ) -> Bool {

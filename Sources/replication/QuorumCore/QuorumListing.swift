@@ -5,7 +5,8 @@ import KVBase
 public struct QuorumListing: Sendable {
     public enum Effect: Hashable, Sendable {
         case send(PageRequest, to: ReplicaID)
-        /// The listed records up to the key `end`, after which there may be more. A nil `end` means there are none.
+        /// The listed records up to the key `end`, after which there may be more. A nil `end` means that the range has
+        /// no more records.
         case found([RecordPage.Entry], end: Bytes?)
         /// Too few owners responded before the deadline.
         case unavailable
@@ -51,7 +52,7 @@ public struct QuorumListing: Sendable {
         if !isOver { send(now: now, into: &effects) }
     }
 
-    /// Switches to a new placement. Responses from a former one no longer count.
+    /// Switches to `placement` if its epoch is newer, discards the responses so far, and sends the requests again.
     public mutating func setPlacement(
         _ placement: QuorumPlacement, now: Instant, into effects: inout [Effect]
     ) {
@@ -63,8 +64,8 @@ public struct QuorumListing: Sendable {
         send(now: now, into: &effects)
     }
 
-    /// Handles a replica's response. `page` is nil if the request was not accepted, and `epoch` is
-    /// that of the request. `hasOtherEpoch` means that the replica reports a different one.
+    /// Handles a replica's response. `page` is nil if the request was not accepted, and `epoch` is the request's epoch.
+    /// `hasOtherEpoch` means that the replica reports a different epoch.
     public mutating func receive(
         _ page: RecordPage?, from replica: ReplicaID, epoch: Epoch, hasOtherEpoch: Bool = false,
         now: Instant, into effects: inout [Effect]
@@ -92,7 +93,8 @@ public struct QuorumListing: Sendable {
         effects.append(.found(entries.filter { !$0.record.values.isEmpty }, end: end))
     }
 
-    /// Asks only a quorum of the nearest owners at first, and all of them on a retry.
+    /// Sends the page request to a read quorum of the nearest owners. A retry goes to all owners that serve reads and
+    /// have not responded, and with sloppy quorums also to the hint replicas.
     private mutating func send(now: Instant, into effects: inout [Effect]) {
         attempts += 1
         wakeAt = min(now + patience, deadline)
@@ -110,7 +112,8 @@ public struct QuorumListing: Sendable {
 }
 
 extension RecordPage {
-    /// Merges the pages as far as all of them reach: up to `end`, or to the end of the range.
+    /// Merges the replicas' pages up to the last key that all of them cover, which is returned as `end`. `end` is nil
+    /// if every page reaches the end of the range.
     static func merge(_ pages: [RecordPage]) -> (entries: [Entry], end: Bytes?) {
         let end = pages.compactMap(\.end).min { compareBytes($0, $1) < 0 }
         var merged: [Entry] = []

@@ -18,7 +18,7 @@ public struct HintedKey: Hashable, Sendable {
 /// owner.
 public struct PageRequest: Hashable, Sendable {
     public var range: KeyRange
-    /// The page's limits on records and, after the first record, on bytes.
+    /// The most records in the page. The page also ends once its records reach `bytes` in size, but has at least one.
     public var count: Int
     public var bytes: Int
     /// Whether to return the values. Otherwise the records have only their versions.
@@ -47,7 +47,7 @@ public struct RecordPage: Hashable, Sendable {
     public var entries: [Entry]
     /// The last key examined, which no entry exceeds. Nil if the whole range was examined.
     public var end: Bytes?
-    /// The replica's agreed floor: a write up to this sequencer that the replica lacks was deleted.
+    /// The sequencer up to which the owners are known to agree: a write up to it that this replica lacks was deleted.
     public var floor: Sequencer
 
     public init(entries: [Entry], end: Bytes?, floor: Sequencer) {
@@ -62,8 +62,8 @@ public struct QuorumRequest: Hashable, Sendable {
     public enum Content: Hashable, Sendable {
         /// A request about one routed key.
         case key(Bytes, KeyRequest)
-        /// One step of a round, such as sealing the replica against old writes. It is never `.compare`, which the
-        /// round's coordinator performs itself.
+        /// One step of an anti-entropy round, such as sealing the replica against old writes. It is never `.compare`,
+        /// which the round's coordinator performs itself.
         case step(RangeRound.Step)
         case compare(ComparedRange)
         /// Asks a hint replica for the keys that it holds after this routed key.
@@ -74,12 +74,12 @@ public struct QuorumRequest: Hashable, Sendable {
         /// Like `copies`, for all keys from `from` up to `to` (nil: the end of the shard), and advances the new owner's
         /// stored copy progress. An empty span only reads that progress. From format version 6.
         case fill([RecordPage.Entry], from: Bytes, to: Bytes?)
-        /// From format version 6: `copies` for a shard that is restored from a backup, with the
-        /// progress of the restore before these records.
+        /// Like `copies`, for a shard that is being restored from a backup. `after` is the progress of the restore
+        /// before these records. From format version 6.
         case refill([RecordPage.Entry], after: QuorumRestoreProgress)
     }
 
-    /// Identifies the response. The sender never reuses it on a connection.
+    /// The request's number, which the response repeats. The sender never reuses it on a connection.
     public var number: UInt64
     public var replica: ReplicaID
     public var shard: ShardID
@@ -111,7 +111,8 @@ public struct QuorumReply: Hashable, Sendable {
         case page(RecordPage)
         /// The key at which the copy to a new owner continues; nil if the copy is complete.
         case cursor(Bytes?)
-        /// The restored records are stored. It carries the furthest progress that the owner knows.
+        /// The response to `refill`: the restored records are stored. The value is the furthest restore progress that
+        /// the owner knows.
         case refilled(QuorumRestoreProgress)
     }
 

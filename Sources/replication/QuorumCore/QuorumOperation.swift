@@ -5,8 +5,8 @@
 
 import KVBase
 
-/// A quorum read, write or repair, which runs until `isOver`. After its response, a write continues
-/// until every owner has it or a hint replica holds it for them.
+/// A quorum read, write or repair of one key, which runs until `isOver`. After reporting its outcome, a write continues
+/// until every owner has the record, or a hint replica holds it for the owners.
 public struct QuorumOperation: Sendable {
     public enum Goal: Hashable, Sendable {
         case read
@@ -14,7 +14,7 @@ public struct QuorumOperation: Sendable {
         case write(Bytes?)
         /// A write with `CONFLICTS KEEP`; nil deletes. `context` is a read's `QuorumRecord.marks`.
         case put(Bytes?, context: [Sequencer])
-        /// Gives each of these replicas the merged record of all of them.
+        /// Merges the records that these replicas have for the key, and stores the result on each of them.
         case repair([ReplicaID])
     }
 
@@ -63,14 +63,15 @@ public struct QuorumOperation: Sendable {
     }
 
     public let goal: Goal
-    /// The number of consecutive writes that this one stands for. It reserves that many sequencers, and uses the last.
+    /// The number of consecutive writes of the key that this operation stands for. It reserves that many sequencers,
+    /// and uses the last.
     private let count: UInt32
     private let policy: QuorumPolicy
     private let patience: Nanoseconds
     private let deadline: Instant
     private var placement: QuorumPlacement
     private var phase = Phase.asking
-    /// How often this phase has sent its requests.
+    /// How many times the current phase has sent its requests.
     private var attempts = 0
     /// When to retry the silent replicas, and to ask further ones as well.
     public private(set) var wakeAt: Instant
@@ -134,8 +135,8 @@ public struct QuorumOperation: Sendable {
         send(now: now, into: &effects)
     }
 
-    /// Called when an owner has timed out, since the responses of hint replicas may now complete a
-    /// quorum.
+    /// Reevaluates the quorum after an owner has timed out, since hint replicas may now count toward it. In the asking
+    /// phase, drops their responses so that they are asked again.
     private mutating func reconsiderHintReplicas(into effects: inout [Effect]) {
         if case .repair = goal { return }
         guard phase == .asking else { return settle(into: &effects) }
@@ -144,7 +145,8 @@ public struct QuorumOperation: Sendable {
         responses.removeAll { hintReplicas.contains($0.replica) }
     }
 
-    /// Switches to a new placement. Responses from a former one no longer count.
+    /// Switches to `placement` if its epoch is newer, discards the responses so far, and sends the requests again. A
+    /// repair fails with `.unavailable` instead, and an operation that has reported its outcome just ends.
     public mutating func setPlacement(
         _ placement: QuorumPlacement, now: Instant, into effects: inout [Effect]
     ) {
@@ -167,8 +169,8 @@ public struct QuorumOperation: Sendable {
         }
     }
 
-    /// Handles a replica's response. `epoch` is that of the request. `hasOtherEpoch` means that the
-    /// replica reports a different one.
+    /// Handles a replica's response. `epoch` is the request's epoch. `hasOtherEpoch` means that the replica reports a
+    /// different epoch.
     public mutating func receive(
         _ reply: KeyReply, from replica: ReplicaID, epoch: Epoch, hasOtherEpoch: Bool = false,
         clock: inout Clock, now: Instant, into effects: inout [Effect]
@@ -375,7 +377,7 @@ public struct QuorumOperation: Sendable {
         }
     }
 
-    /// The replicas that should have the record in the end.
+    /// The replicas that should have the record in the end: the members of a repair, or else all owners.
     private var targets: [ReplicaID] {
         if case .repair(let members) = goal { return members }
         return placement.owners
@@ -435,8 +437,8 @@ public struct QuorumOperation: Sendable {
         }
     }
 
-    /// The owners to ask for a put, in order. One that is being replaced comes last: if it left as
-    /// the only holder of a put, the outcome could not be determined.
+    /// The owners to ask to apply a put, in order. An owner that is being replaced comes last: if it left as the only
+    /// holder of the put, the outcome could not be determined.
     private var putCandidates: [ReplicaID] {
         guard !placement.isSettled, let staying = placement.sets.last else {
             return placement.readers
@@ -445,7 +447,8 @@ public struct QuorumOperation: Sendable {
             + placement.readers.filter { !staying.contains($0) }
     }
 
-    /// The hint replicas to use if owners time out. A read leaves no hints in a strict table.
+    /// The hint replicas on which to store the record when retrying; empty on the first attempt and for a repair. A
+    /// read leaves hints only if the table has sloppy quorums.
     private var hintReplicas: [ReplicaID] {
         switch goal {
         case .repair: []
@@ -454,8 +457,9 @@ public struct QuorumOperation: Sendable {
         }
     }
 
-    /// Returns the read requests to send: to a quorum of the nearest owners at first, and to all of
-    /// them on a retry.
+    /// Returns the requests for the key's current record: to a read quorum of the nearest owners at first, and to all
+    /// readable owners on a retry. With sloppy quorums, a retry also asks hint replicas, unless `toOwnersOnly`. A
+    /// repair always asks all its members.
     private func readRequests(toOwnersOnly: Bool) -> [(KeyRequest, ReplicaID)] {
         if case .repair(let members) = goal {
             return members.map { (.ask(withValues: true), $0) }

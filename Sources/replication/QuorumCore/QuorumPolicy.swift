@@ -37,8 +37,8 @@ public struct QuorumPolicy: Hashable, Sendable {
     /// reads find it too.
     public var visibilityQuorum: Int { isWeak ? 0 : copies - reads + 1 }
 
-    /// Adapts the quorums to fewer owners, as after an operator has given some up. Capping r and w
-    /// at the new n preserves r + w > n.
+    /// Returns the policy with its replica count (n) and its read and write quorums (r, w) capped at `owners`, as
+    /// needed after an operator has dropped lost owners. The cap preserves r + w > n.
     public func among(_ owners: Int) -> QuorumPolicy {
         var policy = self
         policy.copies = min(copies, owners)
@@ -47,7 +47,8 @@ public struct QuorumPolicy: Hashable, Sendable {
         return policy
     }
 
-    /// Throws, suggesting an alternative, unless the quorums provide the promised guarantees.
+    /// Throws unless both quorums are from 1 to `copies`. Unless `isWeak`, also throws if a read quorum need not
+    /// overlap a write quorum, or is not a majority.
     public func check() throws(DatabaseError) {
         guard copies >= 1, 1...copies ~= writes, 1...copies ~= reads else {
             throw DatabaseError(
@@ -120,7 +121,7 @@ public struct QuorumPlacement: Hashable, Sendable {
 
     public var isSettled: Bool { sets.count == 1 }
 
-    /// The owner being populated, which does not count for reads yet.
+    /// The new owner that is receiving a copy of the data and does not count for reads yet; nil if there is none.
     public var joiningOwner: ReplicaID? {
         guard sets.count == 2 else { return nil }
         return sets[1].first { !sets[0].contains($0) && !readers.contains($0) }
@@ -136,8 +137,8 @@ public struct QuorumPlacement: Hashable, Sendable {
         return next
     }
 
-    /// Lets the joining owner serve reads, once it has all that a read quorum had. Precondition:
-    /// there is a joining owner.
+    /// Returns the next placement, in which the joining owner serves reads. Call it once that owner has all records
+    /// that a read quorum had. Precondition: there is a joining owner.
     public func switched() -> QuorumPlacement {
         precondition(joiningOwner != nil)
         var next = following()
@@ -155,7 +156,8 @@ public struct QuorumPlacement: Hashable, Sendable {
         return next
     }
 
-    /// Abandons the joining owner before it serves reads. Precondition: there is one.
+    /// Returns the next placement, without the joining owner, which has not served reads yet. Precondition: there is a
+    /// joining owner.
     public func withdrawn() -> QuorumPlacement {
         precondition(joiningOwner != nil)
         var next = following()
@@ -184,20 +186,22 @@ public struct QuorumPlacement: Hashable, Sendable {
         return next
     }
 
-    /// Whether the old owners may be dropped: so many have stored this epoch that the rest cannot form a read quorum.
+    /// Whether the old set of owners may be dropped: so many of them have stored this epoch, as listed in `stored`,
+    /// that the rest cannot form a read quorum.
     public func mayFinish(stored: [ReplicaID], _ policy: QuorumPolicy) -> Bool {
         let policy = policy.among(sets[0].count)
         return sets[0].count { stored.contains($0) } >= policy.copies - policy.reads + 1
     }
 
-    /// Whether the members that have not `stored` this epoch are too few to complete a read or write in an earlier one.
+    /// Whether no read or write of an earlier epoch can complete any more, because too few replicas still accept one.
+    /// `stored` lists the replicas that have stored this epoch.
     public func fencesEarlierEpochs(stored: [ReplicaID], _ policy: QuorumPolicy) -> Bool {
         let others = (policy.isSloppy ? members : owners).count { !stored.contains($0) }
         let policy = policy.among(sets[0].count)
         return others < min(policy.reads, policy.writes)
     }
 
-    /// Returns the same replicas under epoch zero, whose requests all of them reject.
+    /// Returns a copy of the placement with epoch zero, so that every replica rejects requests made with it.
     public func withoutEpoch() -> QuorumPlacement {
         var withheld = self
         withheld.epoch = .none

@@ -38,7 +38,8 @@ public struct QuorumRecord: Hashable, Sendable, ByteCodable {
         values = value.map { [QuorumValue(sequencer: sequencer, bytes: $0)] } ?? []
     }
 
-    /// Applies a put to the owner's record. It replaces exactly the values that `context` covers.
+    /// Creates the record that results from applying a put to an owner's current record, `held`. The put replaces
+    /// exactly the values that the version vector `context` covers; a nil `value` adds none.
     init(
         putting value: Bytes?, _ sequencer: Sequencer, context: [Sequencer],
         over held: QuorumRecord?
@@ -54,7 +55,7 @@ public struct QuorumRecord: Hashable, Sendable, ByteCodable {
     /// The total size of the record's values.
     var byteCount: Int { values.reduce(0) { $0 + $1.bytes.count } }
 
-    /// Whether the record contains the write, or a value that replaced it.
+    /// Whether the record contains the write with this sequencer, or a later write that replaced it.
     func covers(_ write: Sequencer) -> Bool { Self.covers(marks, write, conflicts) }
 
     /// Drops the bytes of the values, but keeps the fact that they exist.
@@ -133,15 +134,16 @@ public struct KeyState: Hashable, Sendable {
 
     func covers(_ write: Sequencer) -> Bool { write <= floor || record?.covers(write) == true }
 
-    /// Whether this holds the given version, or one that replaced it.
+    /// Whether this state already reflects every write of `other`: it has the write or a replacement, or the write is
+    /// at or below `floor`.
     func covers(_ other: QuorumRecord) -> Bool { other.marks.allSatisfy(covers) }
 
     private func has(_ write: Sequencer) -> Bool {
         record?.values.contains { $0.sequencer == write } == true
     }
 
-    /// Keeps each value that both sides have, or that the other side has not seen. Merging is
-    /// commutative and idempotent.
+    /// Merges another replica's state of the key into this one. Keeps each value that both sides have, or that one side
+    /// has and the other has not seen, and takes the higher floor. Merging is commutative and idempotent.
     public mutating func merge(_ other: KeyState) {
         var values = (record?.values ?? []).filter {
             other.has($0.sequencer) || !other.covers($0.sequencer)

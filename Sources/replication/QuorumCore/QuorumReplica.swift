@@ -10,8 +10,8 @@ public enum KeyRequest: Hashable, Sendable {
     /// With `CONFLICTS KEEP`: stores a value, or deletes, in place of the versions that `context`
     /// covers. It is the only request that is not idempotent.
     case put(Bytes?, context: [Sequencer])
-    /// Tells a hint replica that all owners have its hint. `marks` identifies the delivered
-    /// version.
+    /// Tells a hint replica to delete its hint for the key, because all owners have it. The hint is deleted only if its
+    /// version vector still equals `marks`.
     case forget(marks: [Sequencer])
 }
 
@@ -38,13 +38,13 @@ public enum KeyReply: Hashable, Sendable {
 /// Invariants: `epoch`, `sealed` and `agreed` never fall; `agreed` is at most `sealed`.
 public struct QuorumReplica: Hashable, Sendable {
     public let id: ReplicaID
-    /// The epoch of the newest placement that the replica knows. It refuses requests of any other.
+    /// The epoch of the newest placement that the replica knows. The replica refuses requests with any other epoch.
     public private(set) var epoch: Epoch
     /// New writes at or below this sequencer are refused. Nil refuses all, until a `RangeRound`
     /// opens the replica for writes.
     public private(set) var sealed: Sequencer?
-    /// The agreed floor: this replica has every write up to this sequencer that some owner holds,
-    /// or a newer version.
+    /// The sequencer up to which the owners are known to agree: this replica has every write up to it that any owner
+    /// holds, or a newer version.
     public private(set) var agreed: Sequencer = .zero
     /// The key below which this replica, as a new owner, has received all records in this epoch;
     /// nil once it has all.
@@ -69,7 +69,8 @@ public struct QuorumReplica: Hashable, Sendable {
     }
 
     /// Records that this new owner has stored the copied records from `start` to `end` of the shard `range`. Returns
-    /// the response, with the key at which the copy continues. That key never passes a gap.
+    /// the response, with the key at which the copy continues. That key does not advance if records before `start` are
+    /// still missing.
     public mutating func didCopy(
         from start: Bytes, to end: Bytes?, of range: KeyRange, epoch: Epoch
     ) -> QuorumReply.Content {
@@ -94,8 +95,9 @@ public struct QuorumReplica: Hashable, Sendable {
         return .refilled(progress)
     }
 
-    /// Applies a step of a `RangeRound`. Returns nil if it cannot be applied now. `isEmpty` says
-    /// that the replica has no records.
+    /// Applies a step of a `RangeRound`, and returns the replica's `sealed` and `agreed` sequencers. Returns nil if the
+    /// epoch differs, the replica is not open for writes, or the step cannot complete yet. `isEmpty` says that the
+    /// replica has no records.
     public mutating func apply(
         _ step: RangeRound.Step, epoch: Epoch, isEmpty: Bool
     ) -> Floors? {
@@ -116,8 +118,9 @@ public struct QuorumReplica: Hashable, Sendable {
 
     // MARK: One key
 
-    /// Returns the response, and the key's new record. `held` is its current record, including
-    /// writes that are not durable yet. `wallClock` is in nanoseconds since 1970.
+    /// Evaluates a request about one key, and returns the response and the record that the caller must then store (nil
+    /// for none). `held` is the key's current record, including writes that are not durable yet. `wallClock` is in
+    /// nanoseconds since 1970.
     public func response(
         _ request: KeyRequest, epoch: Epoch, held: QuorumRecord?, wallClock: UInt64
     ) -> (reply: KeyReply, record: QuorumRecord?) {

@@ -6,7 +6,7 @@ import KVBase
 /// Afterwards each member holds everything that any of them held at the start, or a newer version. This requires one
 /// placement throughout, so the comparison restarts if an owner refuses the epoch or its coordinator dies.
 public struct RangeComparison: Sendable {
-    /// A range with fewer records than this is compared key by key.
+    /// A range in which no member has more records than this is compared key by key.
     static let listedMax = 64
 
     public let members: [ReplicaID]
@@ -24,7 +24,8 @@ public struct RangeComparison: Sendable {
 
     public var isOver: Bool { ranges.isEmpty && repairing.isEmpty }
 
-    /// The range to request from members that have not responded. Nil while keys are repaired.
+    /// The range whose checksums to request from the members that have not responded. Nil while keys await repair, and
+    /// once the comparison is over.
     public var nextRequest: ComparedRange? { repairing.isEmpty ? ranges.last : nil }
 
     public var waiting: [ReplicaID] {
@@ -47,7 +48,8 @@ public struct RangeComparison: Sendable {
         responses = []
     }
 
-    /// Queues the differing subranges, bounded by the start keys that all members share.
+    /// Queues for a finer comparison the subranges of `compared` whose checksums differ. The subranges are divided at
+    /// the start keys that all members' responses share.
     private mutating func narrow(_ compared: ComparedRange) {
         var common = Set(responses[0].parts.map(\.start))
         for response in responses.dropFirst() {
@@ -74,7 +76,7 @@ public struct RangeComparison: Sendable {
     }
 
     /// Chooses `ComparedRange.bits` for a range in which the members have `counts` records, to get about 16 to 32
-    /// parts. It is below `bits`, the previous value, or 0 to list every key.
+    /// parts. The result is below `bits`, the previous value; 0 means a comparison key by key.
     private static func bits(below bits: Int, _ counts: [Int]) -> Int {
         // Where a member has nothing there is nothing to narrow.
         guard let most = counts.max(), let least = counts.min(), least > 0, most > listedMax else {

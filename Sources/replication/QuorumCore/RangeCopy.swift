@@ -4,7 +4,7 @@ import KVBase
 /// repair the sources; the comparison that follows finds later writes and other differences.
 struct RangeCopy {
     let sources: [ReplicaID]
-    /// The range that the joining owner has yet to receive.
+    /// The range that the joining owner has yet to receive; nil once the copy is complete.
     private(set) var rest: KeyRange?
     private var asked: PageRequest?
     private var pages: [(replica: ReplicaID, page: RecordPage)] = []
@@ -20,7 +20,8 @@ struct RangeCopy {
         self.rest = rest
     }
 
-    /// Starts with an empty batch, to read the joining owner's cursor.
+    /// Creates a copy that resumes from the progress that the joining owner has stored. Its first request is an empty
+    /// batch, which reads that progress.
     init(resuming range: KeyRange, from sources: [ReplicaID]) {
         self.init(of: range, from: sources)
         usesCursor = true
@@ -52,7 +53,7 @@ struct RangeCopy {
         batch = (entries, last.map { $0 + [0] })
         asked = nil
         pages = []
-        // The cursor could not pass an empty page that was left out.
+        // With a cursor, an empty page is sent too, unless it is the last: the cursor cannot advance past a gap.
         if entries.isEmpty, !usesCursor || last == nil { stored() }
     }
 

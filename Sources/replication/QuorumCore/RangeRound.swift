@@ -43,8 +43,9 @@ public struct RangeRound: Sendable {
         waiting = self.steps[0].members
     }
 
-    /// Creates a round that purges the tombstones up to `floor`, ideally the highest sequencer that an owner had some
-    /// time ago, so that writes in flight are above it. Precondition: no change of owners is in progress.
+    /// Creates a round that purges the tombstones up to the sequencer `floor`. Ideally `floor` is the highest sequencer
+    /// that an owner had some time ago, so that writes in flight are above it. Precondition: no change of owners is in
+    /// progress.
     ///
     /// Before the comparison, owners stop accepting new writes up to `floor` and hint replicas deliver all hints, so
     /// that no such write can later reach an owner that lacks it.
@@ -61,8 +62,8 @@ public struct RangeRound: Sendable {
         self.init([(.compare, owners)])
     }
 
-    /// Creates a round that gives `joiningOwner` all that `sources` hold, which must be a read
-    /// quorum. Then the placement may be `switched`.
+    /// Creates a round that gives `joiningOwner` all records of `sources`, which must be a read quorum. After the
+    /// round, the placement may be `switched`.
     public init(filling joiningOwner: ReplicaID, from sources: [ReplicaID]) {
         self.init([
             (.tell, sources), (.open(above: .zero), [joiningOwner]),
@@ -89,7 +90,8 @@ public struct RangeRound: Sendable {
         if waiting.isEmpty { advance() }
     }
 
-    /// Records that the comparison which this step began has finished.
+    /// Records that the comparison has finished, and moves to the next step. Does nothing unless the current step is
+    /// `.compare`.
     public mutating func compared() {
         if step == .compare { advance() }
     }
@@ -99,8 +101,8 @@ public struct RangeRound: Sendable {
         waiting = members
     }
 
-    /// Raises the sequencers of the later `open` and `agree` steps to a source's `floors`, so that the new replica also
-    /// treats what it lacks below them as deleted.
+    /// Raises the sequencers of the later `open` and `agree` steps to the `floors` that a source owner reported. The
+    /// new replica then refuses the same old writes, and also treats a missing write up to `agreed` as deleted.
     private mutating func raise(to floors: Floors) {
         for index in steps.indices {
             switch steps[index].step {

@@ -19,7 +19,8 @@ struct RoundSchedule: Sendable {
         dueAt = now + tuning.returnTime
     }
 
-    /// Switches to a new placement. `interrupted` means that a round was running.
+    /// Switches to a new placement. `interrupted` means that a round was running, which makes the next round due at
+    /// once.
     mutating func setPlacement(_ placement: QuorumPlacement, interrupted: Bool) {
         awaited.removeAll { !placement.members.contains($0) }
         unheard = []
@@ -32,8 +33,8 @@ struct RoundSchedule: Sendable {
         wait(for: replicas)
     }
 
-    /// Returns the round that is due, if any. It purges tombstones up to `floor` if all replicas
-    /// are available. Precondition: the placement is settled.
+    /// Returns the round that is due, if any, and schedules the next. The round also purges tombstones up to `floor` if
+    /// all replicas are available and no owner may lack writes. Precondition: no change of owners is in progress.
     mutating func next(
         in placement: QuorumPlacement, floor: Sequencer, now: Instant
     ) -> RangeRound? {

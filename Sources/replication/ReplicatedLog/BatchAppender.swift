@@ -6,13 +6,15 @@ import StorageAPI
 /// Appends batches to the log's segment files, on one thread, and owns them until `close`. After an
 /// error the newest segment's state is unknown, and nothing more may be written.
 final class BatchAppender {
-    /// The number of zeros written after a small batch that reaches never-written space. A file system journals the
-    /// first write to reserved space, so it then does that once instead of at every sync.
+    /// The number of zero bytes written after a small batch that reaches never-written space. A file system journals
+    /// the first write to reserved space, so the zeros make it do that once instead of at every sync.
     static let aheadBytes = 256 << 10
-    /// Only batches up to this size are followed by zeros. Larger ones amortize the cost.
+    /// Only a batch up to this size, in bytes, is followed by `aheadBytes` of zeros. A larger one amortizes the
+    /// journaling cost by itself.
     private static let smallBatchBytes = 64 << 10
 
-    /// Called after a transient error. It waits, and returns whether to try again.
+    /// Called after a write or the creation of a segment fails. It may wait for a transient error to clear, and returns
+    /// whether to try again.
     var waits: (DatabaseError) -> Bool = { _ in false }
 
     private let directory: SegmentDirectory
@@ -25,7 +27,8 @@ final class BatchAppender {
     var offset: Int { segments.end }
     /// The offset up to which the segment has been written, with batches or with zeros.
     private var touchedEnd: Int
-    /// Up to this offset, the file holds data from its use as a former segment.
+    /// If the segment reuses the file of a former segment, the offset up to which the file holds that old data;
+    /// otherwise zero.
     private var staleEnd = 0
     private var nextBatch: UInt64
     private var parts: [iovec] = []
@@ -55,8 +58,8 @@ final class BatchAppender {
 
     func close(through last: UInt64 = .max) { segments.close(through: last) }
 
-    /// Restores deleted segment files, as `HeldSegments.restoreDeleted` does. Writing may continue
-    /// after an error.
+    /// Restores deleted segment files from their open descriptors, and returns the numbers of those segments. Writing
+    /// may continue even if this throws.
     func restoreDeleted() throws(DatabaseError) -> [UInt64] {
         let numbers = try segments.restoreDeleted()
         if numbers.last == segment { (touchedEnd, staleEnd) = (offset, 0) }
@@ -94,7 +97,7 @@ final class BatchAppender {
         return padded
     }
 
-    /// Returns how many zeros to write after the batch at `offset`. They never extend the file.
+    /// Returns how many zero bytes to write after a batch of `batchBytes` at `offset`. The zeros never extend the file.
     private func zerosAfter(batchBytes: Int) -> Int {
         let end = offset + batchBytes
         if end < staleEnd {
@@ -114,9 +117,9 @@ final class BatchAppender {
         try synchronize()
     }
 
-    /// Writes an empty batch (a probe) without a sync. It tells recovery that the batch before it
-    /// was synced, and so cannot be torn. It never waits for disk space, since that batch is
-    /// durable with or without it.
+    /// Writes an empty batch (a probe) without a sync. It tells recovery that the preceding batch was synced, and so
+    /// cannot be torn. Transient errors such as a full disk are ignored, since the preceding batch is durable with or
+    /// without the probe.
     func markSynced() throws(DatabaseError) {
         prepareProbe()
         let written = directory.operations.write(file, parts, Int32(parts.count), Int64(offset))
@@ -138,13 +141,14 @@ final class BatchAppender {
         try check(directory.operations.synchronize(file), "sync", directory.path(of: segment))
     }
 
-    /// Moves past the last written batch once it is durable.
+    /// Advances the write offset by `written`, the padded length of the last batch, and increments the batch number.
+    /// Call it once that batch is durable.
     func advance(past written: Int) {
         segments.end += written
         nextBatch += 1
     }
 
-    /// Continues in a new segment.
+    /// Creates the next segment, reusing a spare file if there is one, and continues writing there.
     func roll() throws(DatabaseError) {
         let header = SegmentHeader(logID: logID, segment: segment + 1, firstBatch: nextBatch)
         let next = try createNext(header)

@@ -93,8 +93,8 @@ func fileNames(in path: String) throws(DatabaseError) -> [String] {
     return names
 }
 
-/// Reads a whole open file, or its first `limit` bytes. The caller frees the buffer. `progress` is
-/// called for each piece.
+/// Reads a whole open file, or its first `limit` bytes. The caller frees the buffer. `progress` is called after each
+/// read with the total bytes read so far.
 func readFile(
     _ file: Int32, _ path: String, limit: Int = .max,
     progress: (_ bytesDone: Int) -> Void = { _ in }

@@ -10,8 +10,8 @@ struct GroupReplay {
     var hardState = HardState()
     var compacted = LogPosition()
     private(set) var entries: [LogEntry] = []
-    /// The last index that is missing from the replayed entries, and must turn out to be compacted;
-    /// zero if none is missing.
+    /// The index just before the first replayed entry, if the entries up to it were not replayed; otherwise zero. The
+    /// log is complete only if later records show that those entries were compacted.
     private var missingUpTo = LogIndex.none
 
     init(replica: ReplicaID) { self.replica = replica }
@@ -45,7 +45,7 @@ struct GroupReplay {
         entries.removeFirst(keep)
     }
 
-    /// The first index that is neither compacted nor in `entries`; nil when all are there.
+    /// The first index of a gap between `compacted` and `entries`; nil if there is no gap.
     var missing: LogIndex? {
         if missingUpTo > compacted.index { return compacted.index.next() }
         if let first = entries.first, first.index != compacted.index.next() {
@@ -60,7 +60,7 @@ public struct RecoveredGroup: Sendable {
     public var group: GroupID
     public var replica: ReplicaID
     public var hardState: HardState
-    /// The entry before the first of `entries`.
+    /// The index and term of the last compacted entry, which precedes the first of `entries`.
     public var compacted: LogPosition
     /// The log entries, contiguous from `compacted.index + 1`.
     public var entries: [LogEntry]

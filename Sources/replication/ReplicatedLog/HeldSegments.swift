@@ -14,14 +14,14 @@ struct HeldSegments {
         var end: Int
     }
 
-    /// Only this many of the newest segments are held, because each takes a descriptor.
+    /// The most segments kept open. Only the newest are, because each takes a file descriptor.
     private static let countMax = 32
     private static let pieceBytes = 1 << 20
 
     private let directory: SegmentDirectory
     /// The open segments, oldest first. The last one is being written.
     private var held: [Held] = []
-    /// The segments that were restored under names which are not known to be durable yet.
+    /// The numbers of the restored segments whose rename into place has not been made durable by a directory sync yet.
     private var renamed: [UInt64] = []
 
     init(_ segments: [LogRecovery.Segment], in directory: SegmentDirectory) throws(DatabaseError) {

@@ -16,7 +16,8 @@ public struct RecoverySummary: Hashable, Sendable {
     public var batches: UInt64 = 0
     public var records: UInt64 = 0
     public var bytes: UInt64 = 0
-    /// Describes the unfinished batch or stale data that was cut off. Nil if there were only zeros.
+    /// A description of the unfinished batch or stale data that recovery truncated from the end of the log. Nil if only
+    /// zeros followed the last batch.
     public var tornTail: String?
     /// Whether the truncated tail began like the next batch, so that it was not just stale bytes.
     public var discardedBatch = false
@@ -70,7 +71,8 @@ struct LogRecovery {
         summary.segments = segments.count
     }
 
-    /// Starts with the first segment of a newly created log, without reading its reserved zeros.
+    /// Initializes the recovery state from the header of a newly created log's first segment, without reading the file,
+    /// which holds only zeros after the header.
     mutating func begin(with header: SegmentHeader) {
         logID = header.logID
         nextBatch = header.firstBatch
@@ -149,7 +151,8 @@ struct LogRecovery {
         precondition(last.number + 1 == number)
     }
 
-    /// Returns the header of the next batch if it and its body are complete and undamaged.
+    /// Returns the header of the batch at `offset`. Returns nil unless that is the expected next batch of this log and
+    /// segment, is not a probe, and is complete and undamaged.
     private func whole(
         _ bytes: UnsafeRawBufferPointer, at offset: Int, segment: UInt64
     ) -> BatchHeader? {
@@ -313,7 +316,8 @@ extension LogRecovery {
         }
     }
 
-    /// Marks all entries of the group that were read so far as no longer needed.
+    /// Marks the group's entries read so far as no longer needed, so that they do not keep their segments from being
+    /// deleted.
     private mutating func forget(_ group: GroupID) {
         for index in segments.indices { segments[index].highest[group] = nil }
     }

@@ -22,9 +22,9 @@ public struct LogScrub: Sendable {
 
     private static let pieceBytes = 256 << 10
 
-    /// Checks every segment. `willRead` may block, and cancels the check by returning false, which
-    /// is then the result. An error names the file and offset, with the fault `.damaged` for
-    /// corruption.
+    /// Checks every segment, and returns true, or false if it was cancelled. `willRead` gets the size of each read
+    /// beforehand; it may block, and cancels by returning false. A thrown error names the file and offset, with the
+    /// fault `.damaged` for corruption.
     public func run(
         willRead: (Int) -> Bool, didRead: (Int) -> Void
     ) throws(DatabaseError) -> Bool {
@@ -40,8 +40,8 @@ public struct LogScrub: Sendable {
         return true
     }
 
-    /// Checks one segment. `end` is where its last durable batch ends, or nil for a finished
-    /// segment.
+    /// Checks one segment, and returns false if `willRead` cancelled the check. `end` is the offset at which its last
+    /// durable batch ends, or nil for a finished segment.
     private func check(
         _ number: UInt64, end: Int?, willRead: (Int) -> Bool, didRead: (Int) -> Void
     ) throws(DatabaseError) -> Bool {
@@ -80,7 +80,8 @@ public struct LogScrub: Sendable {
         return true
     }
 
-    /// Checks that every batch up to the end is intact and in sequence.
+    /// Throws unless the segment's header is valid and its batches are intact and in sequence, up to the offset `end`
+    /// or, if that is nil, up to the next segment's first batch.
     private func verify(
         _ bytes: UnsafeRawBufferPointer, _ number: UInt64, end: Int?, _ path: String
     ) throws(DatabaseError) {

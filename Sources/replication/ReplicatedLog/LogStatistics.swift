@@ -28,7 +28,7 @@ public struct LogWriteLatency: Hashable, Sendable {
     public var endedAt: Instant
     /// When the running write began; nil if none is running.
     public var startedAt: Instant?
-    /// The transient error, such as a full disk, after which the running write is being retried.
+    /// The transient error, such as a full disk, after which the running write is being retried; nil if there is none.
     public var obstacle: DatabaseError?
     /// Whether the last write was a synced empty batch (a probe), which proves that the batch before is durable.
     var endsWithProbe = false
@@ -37,14 +37,14 @@ public struct LogWriteLatency: Hashable, Sendable {
     /// that a client which writes in a loop causes no probes.
     private static let markerSyncDelay = Nanoseconds.milliseconds(100)
 
-    /// Whether a probe write is due. An idle log is probed once per `interval`, and sooner after a
-    /// batch.
+    /// Whether a probe (a synced empty batch) is due. An idle log is probed once per `interval`, and `markerSyncDelay`
+    /// after a batch of records.
     public func wantsProbe(every interval: Nanoseconds, at now: Instant) -> Bool {
         startedAt == nil && now >= endedAt + (endsWithProbe ? interval : Self.markerSyncDelay)
     }
 
-    /// The write latency at `now`. It includes a running write, so that a stalled disk shows while
-    /// it stalls.
+    /// Returns the write latency at `now`: the duration of the latest finished write or, if longer, the age of the
+    /// running write, so that a stalled disk shows while it stalls.
     public func delay(at now: Instant) -> Nanoseconds {
         guard let startedAt, startedAt < now else { return newest }
         return max(newest, now - startedAt)

@@ -13,7 +13,8 @@ import Threads
 struct Submission {
     var number: UInt64
     var buffer: LogBuffer
-    /// Whether the buffer begins with a state table, and so must be the first of a new segment.
+    /// Whether the buffer begins with a state table (the term, vote and compacted position of every group), and so must
+    /// be the first of a new segment.
     var startsSegment: Bool
     /// The segments that can be deleted once this submission is durable.
     var obsolete: ClosedRange<UInt64>?
@@ -56,8 +57,8 @@ final class LogWriter: @unchecked Sendable {
     /// When the writer next checks that its files exist.
     private var filesDue = Instant.origin
     private var lossWarningDue = Instant.origin
-    /// Whether the log failed because its files were deleted. Their content is intact while they
-    /// are open.
+    /// Whether the log failed because its files were deleted and could not be restored. Their content stays readable
+    /// while their descriptors are open.
     private var hasLostFiles = false
     private var thread: NamedThread?
 
@@ -77,7 +78,8 @@ final class LogWriter: @unchecked Sendable {
         writeLatency = LogWriteLatency(endedAt: Instant.monotonic)
     }
 
-    /// Waits briefly after a write ran out of space or descriptors, and returns whether to retry.
+    /// If `error` is a lack of disk space or descriptors and `waitsForSpace` is set, sleeps briefly and returns true,
+    /// to retry. Returns false for any other error, or if the writer is stopping.
     private func wait(after error: DatabaseError) -> Bool {
         guard waitsForSpace, error.fault?.isTransient == true else { return false }
         // The files are not restored here, because a batch may be half written.
@@ -107,8 +109,9 @@ final class LogWriter: @unchecked Sendable {
         monitor.locked { onWritten = body }
     }
 
-    /// Queues a submission for the writer thread. Returns an empty buffer for the next one, and the
-    /// approximate size of `segment`, the newest, once the queue is written.
+    /// Queues a submission for the writer thread, or throws the error that ended the log. Returns an empty buffer for
+    /// the next submission, and the approximate size in bytes that the newest segment, `segment`, will have once the
+    /// queue is written.
     func enqueue(
         _ submission: Submission, segment: UInt64
     ) throws(DatabaseError) -> (empty: LogBuffer, segmentBytes: Int) {
@@ -182,8 +185,9 @@ final class LogWriter: @unchecked Sendable {
         do throws(DatabaseError) { try restoreFiles() } catch { warnOfLoss(error) }
     }
 
-    /// Returns only if the log's files exist, so that nothing is reported durable that a restart would not find.
-    /// While they cannot be restored for lack of space or descriptors, it waits.
+    /// Restores any deleted log files, so that nothing is reported durable that a restart would not find. It checks the
+    /// newest segment on every call, and the others once a second. It may wait for space or descriptors, and throws if
+    /// the files cannot be restored.
     private func requireFiles() throws(DatabaseError) {
         guard batchStartedAt >= filesDue || appender.segments.isNewestDeleted else { return }
         filesDue = batchStartedAt + .seconds(1)
@@ -217,8 +221,8 @@ final class LogWriter: @unchecked Sendable {
             + " if this daemon stops: " + cause.message
     }
 
-    /// Waits for submissions and takes as many as one batch may hold, or none for a probe; false when
-    /// stopped.
+    /// Waits for work, and moves as many submissions into `batch` as one batch may hold. `batch` stays empty if only a
+    /// probe is wanted. Returns false if the writer is stopping and the queue is empty.
     private func dequeueBatch() -> Bool {
         monitor.locked {
             while queue.isEmpty {
@@ -290,7 +294,8 @@ final class LogWriter: @unchecked Sendable {
         try removeObsolete()
     }
 
-    /// Deletes obsolete segments. If descriptors run out, it is retried after a later batch.
+    /// Deletes the obsolete segments, possibly keeping one file for reuse. With `waitsForSpace`, a transient error such
+    /// as a lack of descriptors postpones this until after a later batch.
     private func removeObsolete() throws(DatabaseError) {
         guard let segments = obsolete else { return }
         do throws(DatabaseError) {
@@ -303,7 +308,8 @@ final class LogWriter: @unchecked Sendable {
         monitor.locked { statistics.segmentsRemoved += UInt64(segments.count) }
     }
 
-    /// Counts the batch, recycles its buffers, and returns the callbacks to notify.
+    /// Records a durable batch in the statistics and the log's durable end, recycles its buffers, and returns the
+    /// callbacks to notify.
     private func finish(
         written: Int, syncTook: Nanoseconds
     ) -> (

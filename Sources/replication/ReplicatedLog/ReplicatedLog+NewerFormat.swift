@@ -1,9 +1,8 @@
 import KVBase
 
 extension ReplicatedLog {
-    /// Throws `.newer` if a later release wrote the log in `path`. It changes nothing, and leaves
-    /// damage to `open`. It reads only one sector per segment, because the service manager gets no
-    /// progress reports yet.
+    /// Throws `.newer` if a later release wrote the log in `path`. It changes nothing, and ignores damage, which `open`
+    /// reports. It reads only each segment's header, because it runs before the service manager gets progress reports.
     public static func refuseNewer(in path: String) throws(DatabaseError) {
         let directory = SegmentDirectory(path: path, operations: .system)
         guard let numbers = try? directory.numbers() else { return }

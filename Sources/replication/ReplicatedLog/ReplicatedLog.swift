@@ -10,14 +10,16 @@ import ReplicationCore
 public struct LogOptions: Sendable {
     /// The disk space reserved for a segment. A segment may exceed it by one submission.
     public var segmentBytes = 64 << 20
-    /// While this much space is free, the file of an obsolete segment is kept for reuse.
+    /// The free disk space, in bytes, that is required for an obsolete segment's file to be kept for reuse instead of
+    /// deleted.
     public var spareFreeBytesMin = 2 << 30
     /// The size at which staged records are submitted early, and the most bytes of several
     /// submissions that the writer joins into one batch.
     public var batchBytesMax = 16 << 20
     /// Whether to refuse to start an empty log, because the directory is known to have held one.
     public var expectExisting = false
-    /// Whether to wait out a full disk or a lack of descriptors. Otherwise these end the log.
+    /// Whether writes wait and retry when the disk is full or descriptors run out. Otherwise such an error fails the
+    /// log permanently.
     public var waitsForSpace = false
     public var operations = FileOperations.system
 
@@ -76,11 +78,10 @@ public final class ReplicatedLog {
         didSet { writer.setOnWritten(onWritten) }
     }
 
-    /// Opens the log in `directory`, creating both when they are not there, and reads it back.
-    /// `progress` is called as segments are read, on this thread. Groups come sorted by id.
+    /// Opens the log in `directory`, creating the directory and the log if needed, and returns it with the recovered
+    /// groups, sorted by id. `progress` is called on this thread as segments are read.
     ///
-    /// Throws `.storageFailed` when the disk fails or the log is damaged; the message names file and
-    /// offset.
+    /// Throws `.storageFailed` when the disk fails or the log is damaged; the message names the file and offset.
     public static func open(
         directory path: String, options: LogOptions = LogOptions(),
         progress: (_ bytesDone: UInt64, _ bytesTotal: UInt64) -> Void = { _, _ in }
@@ -160,8 +161,9 @@ public final class ReplicatedLog {
         forgetEntries(of: group)
     }
 
-    /// Copies what a replica wants durable into the pending batch. All of it becomes durable at
-    /// once. Preconditions: the group's replica here is `replica`, and the entries leave no gap.
+    /// Stages a replica's `persist` effect (term and vote, snapshot position, entries) for the next `submit`. All of it
+    /// becomes durable atomically. Preconditions: the group's replica on this disk is `replica`, and the entries leave
+    /// no gap.
     public func stage(group: GroupID, replica: ReplicaID, persist: Persist) {
         beginRecords()
         guard var state = groups[group], state.replica == replica else {
@@ -206,12 +208,11 @@ public final class ReplicatedLog {
     /// Whether records are staged that were not submitted yet.
     public var hasStaged: Bool { !pending.isEmpty }
 
-    /// Releases the group's entries up to `position`, which are durable in its engine or otherwise
-    /// not needed. Their disk space is freed once whole segments are, at the next change of
-    /// segment.
+    /// Releases the group's entries up to `position`, which are durable in its engine or otherwise not needed. Disk
+    /// space is freed in whole segments, when the next segment starts.
     ///
-    /// `position` may lie after the last entry, since a crash while installing a snapshot leaves
-    /// the engine ahead. A staged record then restarts the log after `position`.
+    /// `position` may lie after the last entry, since a crash while installing a snapshot leaves the engine ahead. A
+    /// staged record then restarts the log after `position`.
     public func release(group: GroupID, upTo position: LogPosition) {
         guard var state = groups[group], position.index > state.compacted.index else { return }
         if position.index > state.last.index {
@@ -224,9 +225,9 @@ public final class ReplicatedLog {
         groups[group] = state
     }
 
-    /// Releases all entries of a stopped replica although its engine lacks them, so a later start
-    /// finds the engine behind the log. Returns false, changing nothing, if there are none or if
-    /// one lies after `committed`, up to which other replicas hold them.
+    /// Releases all log entries of a stopped replica even though its engine lacks them, so a later start finds the
+    /// engine behind the log. `committed` is the index up to which other replicas hold the entries. Returns false, and
+    /// changes nothing, if there are no entries or if any lies after `committed`.
     public func releaseAll(group: GroupID, committed: LogIndex) -> Bool {
         guard let state = groups[group], state.last.index > state.compacted.index,
             state.last.index <= committed
@@ -257,11 +258,12 @@ public final class ReplicatedLog {
     public var statistics: LogStatistics { writer.currentStatistics }
     public var writeLatency: LogWriteLatency { writer.currentLatency }
 
-    /// Returns a warning for operators once: recovery discarded a batch, or log files were deleted.
+    /// Returns and clears a pending warning for operators, that recovery discarded a batch or that log files were
+    /// deleted; nil if there is none.
     public func takeWarning() -> String? { recoveryWarning.take() ?? writer.takeWarning() }
 
-    /// Makes an idle log write and sync an empty batch, so that `writeLatency` is fresh and a
-    /// failed disk is noticed. An error is as final as that of any other write.
+    /// Makes an idle log write and sync an empty batch, so that `writeLatency` is fresh and a failed disk is noticed.
+    /// An error fails the log, as it would for any other write.
     public func probe() { writer.probe() }
 
     /// A verification of the segments on disk, to be run on another thread before `close`.
@@ -280,8 +282,8 @@ public final class ReplicatedLog {
         return segments[needed...].reduce(UInt64(pending.count)) { $0 + UInt64($1.bytes) }
     }
 
-    /// The groups that keep the oldest needed segment, at most `limit`, sorted by id: checkpoint
-    /// their engines to get its space back. Empty when only the newest segment is needed.
+    /// Returns the groups whose unreleased entries keep the oldest needed segment from being deleted: at most `limit`,
+    /// sorted by id. Checkpoint their engines to free the segment. Empty when only the newest segment is needed.
     public func groupsHoldingOldest(limit: Int) -> [GroupID] {
         guard let oldest = segments.dropLast().first(where: { !isFree($0) }) else { return [] }
         let holders = oldest.highest.filter { isNeeded($0.key, $0.value) }.keys.sorted()
@@ -290,8 +292,8 @@ public final class ReplicatedLog {
 
     // MARK: Helpers
 
-    /// Called before every record: starts a new segment when the current one is full, and keeps a
-    /// submission within its bound.
+    /// Prepares to stage records: submits the staged ones early if they have reached `batchBytesMax`, and starts a new
+    /// segment if the current one is full and nothing is staged.
     private func beginRecords() {
         precondition(!isClosed)
         if pending.count >= options.batchBytesMax, writer.hasSpace, writer.currentFailure == nil {
@@ -302,7 +304,8 @@ public final class ReplicatedLog {
         startSegment()
     }
 
-    /// Stages the state table that begins a new segment. Precondition: nothing is staged.
+    /// Starts a new segment by staging its state table: the term, vote and compacted position of every group. Also
+    /// schedules the deletion of the oldest segments that no group needs. Precondition: nothing is staged.
     private func startSegment() {
         // The table and the list of free segments are taken at the same moment: what the table says
         // is all that a recovery without those segments needs.

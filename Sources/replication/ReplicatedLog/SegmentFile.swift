@@ -12,7 +12,8 @@ struct SegmentDirectory: Sendable {
     /// The path at which an obsolete segment's file is kept for reuse. All versions delete that file at startup.
     var sparePath: String { path + "/spare.log.tmp" }
 
-    /// Returns all segment numbers in order, and removes what an interrupted creation left.
+    /// Returns all segment numbers in ascending order, and deletes the spare file and any temporary files that an
+    /// interrupted creation left.
     func list() throws(DatabaseError) -> [UInt64] {
         let (numbers, unfinished) = try scan()
         for name in unfinished {
@@ -86,8 +87,8 @@ struct SegmentDirectory: Sendable {
 
     private static let reservedBytesMin = 256 << 10
 
-    /// Like `create`, but reuses the spare file, or returns nil. Its old batches stay up to
-    /// `staleEnd`, and are harmless because each names its own segment.
+    /// Like `create`, but reuses the file at `sparePath`; returns nil if there is none. The file's old batches remain
+    /// up to the offset `staleEnd`, and are harmless because each names its own segment.
     func reuseSpare(
         _ header: SegmentHeader
     ) throws(DatabaseError) -> (file: Int32, staleEnd: Int)? {
@@ -119,8 +120,8 @@ struct SegmentDirectory: Sendable {
         try check(operations.synchronizeDirectory(path), "sync", path)
     }
 
-    /// Like `remove`, but keeps the oldest segment's file for reuse if at least `freeBytes` are
-    /// free.
+    /// Removes the segments, but keeps the oldest one's file at `sparePath` for reuse if the disk has at least
+    /// `freeBytes` free.
     func retire(
         _ segments: ClosedRange<UInt64>, sparingAbove freeBytes: Int
     ) throws(DatabaseError) {
@@ -135,8 +136,8 @@ struct SegmentDirectory: Sendable {
         try remove(segments)
     }
 
-    /// Removes segments, the oldest first so that a kill leaves no hole, and makes that durable. An earlier
-    /// attempt may have removed some.
+    /// Durably deletes the segments' files, oldest first so that a crash leaves no gap. Files that an earlier attempt
+    /// has already deleted are skipped.
     func remove(_ segments: ClosedRange<UInt64>) throws(DatabaseError) {
         for segment in segments {
             let name = path(of: segment)

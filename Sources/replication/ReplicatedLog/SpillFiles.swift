@@ -51,8 +51,8 @@ public struct SpillFiles: Sendable {
         return found
     }
 
-    /// Durably writes `entries` to a new file for `segment`, or appends them to the file of `former` and renames that.
-    /// After a failure the file is gone.
+    /// Writes and syncs `entries` to a new file for `segment` or, if `former` is given, appends them to the file of
+    /// `former` and renames it for `segment`. A failure deletes the file being written, including the file of `former`.
     public func write(
         _ entries: [LogEntry], to segment: SpillSegment, extending former: SpillSegment?,
         of owner: Owner
@@ -86,7 +86,8 @@ public struct SpillFiles: Sendable {
         }
     }
 
-    /// Reads one file's entries from `request.first` on, within the limits. Throws if it is missing or damaged.
+    /// Reads entries from the spill file of `request.segment`, starting at `request.first`, up to the request's count
+    /// and byte limits but at least one. Throws if the file is missing or damaged.
     public func read(_ request: SpillRead, of owner: Owner) throws(DatabaseError) -> [LogEntry] {
         let path = self.path(of: request.segment, owner)
         let file = open(path, O_RDONLY | O_CLOEXEC)
@@ -121,7 +122,7 @@ public struct SpillFiles: Sendable {
         return entries
     }
 
-    /// Deletes a spill file, ignoring failure: the next start finds it again.
+    /// Deletes a spill file. A failure is ignored, since the next start finds the file again.
     public func remove(_ segment: SpillSegment, of owner: Owner) {
         _ = operations.remove(path(of: segment, owner))
     }
@@ -130,7 +131,7 @@ public struct SpillFiles: Sendable {
         for segment in list()[owner] ?? [] { remove(segment, of: owner) }
     }
 
-    /// Removes what a crash during the first write to a file left.
+    /// Deletes the temporary file that remains if the process crashes while writing a new spill file.
     public func removeUnfinished() { _ = operations.remove(unfinishedPath) }
 
     private var unfinishedPath: String { "\(directory)/new.tmp" }

@@ -15,7 +15,8 @@ struct SpillFrame {
     private let first: LogPosition
     private let bodyChecksum: UInt32
 
-    /// Encodes and removes a prefix of `entries`, which must not be empty.
+    /// Removes about 128 KiB of entries from the front of `entries`, and returns them encoded as one frame. `entries`
+    /// must not be empty.
     static func encode(from entries: inout ArraySlice<LogEntry>, group: GroupID) -> Bytes {
         let head = entries[entries.startIndex]
         var body = ByteWriter()
@@ -35,8 +36,8 @@ struct SpillFrame {
         return frame.take()
     }
 
-    /// Decodes `header`, which has `headerBytes`. Fails unless it begins a frame of this group at
-    /// `first`.
+    /// Decodes a frame header of `headerBytes` bytes. Returns nil if it is damaged, or does not belong to a frame of
+    /// `group` whose first entry is at `first`.
     init?(header: Bytes, first: LogPosition, group: GroupID) {
         let fields: [UInt32] = header.withUnsafeBytes { raw in
             (0..<4).map { raw.loadUnaligned(fromByteOffset: $0 * 4, as: UInt32.self).littleEndian }

@@ -12,7 +12,7 @@ struct Durability: Sendable {
 
     // Set during a step, turned into a persist at its end.
     var hardStateChanged = false
-    /// The lowest entry appended in this step.
+    /// The index of the first entry appended in this step; nil if none was.
     var firstNew: LogIndex?
     var snapshot: LogPosition?
     /// This step's outgoing messages that may be sent only once all state so far, including this step's, is durable.
@@ -41,9 +41,8 @@ struct Durability: Sendable {
         if let new = firstNew, new > first { firstNew = first }
     }
 
-    /// Records that a snapshot, which the engine holds durably, replaced the log. It counts as
-    /// durable only once the log records it too, since only the log can reveal an engine that was
-    /// restored from a copy.
+    /// Records that a snapshot at `position`, which the engine holds durably, replaced the log. The snapshot counts as
+    /// durable only once the log records it too, since only the log can reveal an engine that was restored from a copy.
     mutating func reset(to position: LogPosition) {
         index = .none
         for slot in outstanding.indices { outstanding[slot].last = .none }
@@ -74,7 +73,8 @@ struct Durability: Sendable {
         outstanding.removeFirst(count)
     }
 
-    /// Holds this step's messages, or sends them at once if no write is outstanding.
+    /// Moves this step's `waiting` messages to `held` until the outstanding disk writes complete, or sends them at once
+    /// if there are none. Messages beyond `heldMax` are dropped.
     mutating func hold(into effects: inout Effects) {
         for item in waiting {
             if completed == issued {
@@ -86,8 +86,8 @@ struct Durability: Sendable {
         waiting.removeAll(keepingCapacity: true)
     }
 
-    /// Sends the messages whose ticket is complete. Those from before `term` are dropped, and of
-    /// several append acknowledgements to one leader only the last is sent.
+    /// Sends the held messages whose disk writes have completed. Messages of a term before `term` are dropped, and of
+    /// consecutive append acknowledgements to one leader only the last is sent.
     mutating func release(term: Term, into effects: inout Effects) {
         var count = 0
         while count < held.count, held[count].ticket <= completed { count += 1 }

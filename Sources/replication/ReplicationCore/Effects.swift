@@ -74,7 +74,8 @@ public struct Effects: Sendable {
 
     public init() {}
 
-    /// Whether there are effects besides entries and messages, which most steps do not have.
+    /// Whether there are any of the rarer effects: all except `persists`, `messages`, `committed` and `proposed`. Most
+    /// steps have none.
     @inlinable public var hasOutcomes: Bool {
         proposalsRefused || roleChanged || !readsReady.isEmpty || !readsRefused.isEmpty
             || !membershipOutcomes.isEmpty || !snapshotsNeeded.isEmpty || !leadershipChanges.isEmpty

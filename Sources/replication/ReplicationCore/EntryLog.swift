@@ -49,7 +49,7 @@ import KVBase
         entries[offset(of: first)...offset(of: last)]
     }
 
-    /// The payload size of entries `first...last`. Precondition: both are held.
+    /// Returns the total payload size, in bytes, of the entries `first...last`, which must be in memory.
     func payloadBytes(from first: LogIndex, through last: LogIndex) -> Int {
         slice(from: first, through: last).reduce(0) { $0 + $1.payload.count }
     }
@@ -87,7 +87,8 @@ import KVBase
         payloadBytes = 0
     }
 
-    /// The last position at or below `limit` whose term is not above `term`, or the compaction point.
+    /// Returns the position of the last entry at or below `limit` whose term is at most `term`, or the compaction point
+    /// if there is no such entry in memory.
     func lastPosition(atMost limit: LogIndex, term: Term) -> LogPosition {
         var index = min(limit, lastIndex)
         while index > compacted.index {

@@ -15,7 +15,8 @@ public enum Event: Sendable {
     /// Time has passed. The runtime sends this at `Replica.deadline`, or up to about
     /// `Tuning.tickInterval` later.
     case tick
-    /// The disk holds this state durably. Persist effects complete in the order they were issued.
+    /// The `Persist` effect with this ticket is durable on disk. Persist effects complete in the order they were
+    /// issued.
     case persisted(PersistTicket)
     /// Appends payloads for the state machine, in order. A replica that is not the leader sets
     /// `Effects.proposalsRefused`.
@@ -31,8 +32,8 @@ public enum Event: Sendable {
     /// The restarted process begins to receive messages. Its disk may be an older copy, so the replica stays out of
     /// elections until `reminded` arrives or a timeout passes.
     case restarted
-    /// A controller admitted the node, and remembers that this replica had this committed entry.
-    /// The position is the initial one if it remembers nothing.
+    /// A controller has admitted the node after a restart, and reports a committed entry that this replica is known to
+    /// have had. The position is the initial one if the controller knows of none.
     case reminded(of: LogPosition)
     /// The runtime finds this replica unfit to lead, as when its disk hangs. A leader steps down at
     /// once, without a successor; other roles ignore the event.
@@ -47,11 +48,12 @@ public enum Event: Sendable {
     case snapshotInstalled(position: LogPosition, membership: Membership, from: ReplicaID)
     /// A connection to the replica's node broke or was refused.
     case unreachable(ReplicaID)
-    /// The snapshot being sent to this replica will hold everything up to `index`.
+    /// The snapshot that is being sent to the follower `to` will include all entries up to `index`.
     case snapshotAdvanced(to: ReplicaID, index: LogIndex)
-    /// The runtime has finished or abandoned sending a snapshot to this replica.
+    /// The runtime has finished or abandoned sending a snapshot to the follower `to`.
     case snapshotSent(to: ReplicaID, position: LogPosition, succeeded: Bool)
-    /// At a leader: this follower cannot use the log. It appears in `snapshotsNeeded`, unless it awaits one already.
+    /// Tells a leader that this follower cannot catch up from the log and needs a snapshot. The follower then appears
+    /// in `Effects.snapshotsNeeded`, unless it already awaits a snapshot.
     case snapshotRequested(by: ReplicaID)
     /// The engine was emptied to make space for a snapshot, after the runtime durably stored the
     /// end of the log as `RestoredState.owed`. The log is emptied too; term, vote and lease

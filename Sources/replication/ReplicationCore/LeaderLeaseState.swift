@@ -8,14 +8,15 @@ public struct LeaderLeaseState: Sendable {
     /// When the heartbeats that support the lease were sent. Nil while no read may be served.
     private let leaseBasis: Instant?
     private let leaseLength: Nanoseconds
-    /// Every write acknowledged before this instant is applied here. `origin` if that is unknown.
+    /// An instant such that every write acknowledged before it has been applied on this replica; `.origin` if none is
+    /// known.
     private let provenAt: Instant
     private let driftPermille: UInt64
 
     static let none = LeaderLeaseState(
         canPropose: false, lease: nil, tuning: Tuning(), provenAt: .origin)
 
-    /// `lease` is given only for a leader that has applied an entry of its own term.
+    /// Creates the state. `lease` must be nil unless the replica is a leader that has applied an entry of its own term.
     init(canPropose: Bool, lease: Lease?, tuning: Tuning, provenAt: Instant) {
         self.canPropose = canPropose
         leaseBasis = lease.flatMap { $0.isForfeited ? nil : $0.basis }
@@ -34,8 +35,8 @@ public struct LeaderLeaseState: Sendable {
     /// and its lease is valid.
     public func canServeReads(at now: Instant) -> Bool { now < leaseExpiry(at: now) }
 
-    /// Returns an age such that every write acknowledged longer ago is applied here, or nil if
-    /// unknown. It allows for the same clock drift as leases do.
+    /// Returns an upper bound on how stale this replica's state is: every write acknowledged longer ago than that has
+    /// been applied here. Nil if no bound is known. It allows for the same clock drift as leases do.
     public func stateAge(at now: Instant) -> Nanoseconds? {
         if canServeReads(at: now) { return .zero }
         guard provenAt > .origin else { return nil }

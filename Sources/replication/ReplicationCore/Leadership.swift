@@ -16,9 +16,11 @@ struct Leadership: Sendable {
     var lease: Lease
     var reads = QuorumReads()
     var transfer: Transfer?
-    /// The highest index for which a client waits until every voter has it (`ACKS ALL`).
+    /// The index that a client is waiting for every voter to store (`ACKS ALL`); `.none` if no client has waited in
+    /// this term.
     var awaitedByAll = LogIndex.none
-    /// The token to respond to once the membership change that this leader appended is committed.
+    /// The token of the membership change that this leader has appended, whose outcome is reported once the change is
+    /// committed; nil if there is none.
     var pendingChange: UInt64?
     /// The last run of entries sent in this step, cached so that other followers and the log write can share the array.
     var sharedSlice: (first: LogIndex, last: LogIndex, entries: [LogEntry])?
@@ -48,7 +50,8 @@ struct Leadership: Sendable {
         position(of: replica).map { followers[$0].match }
     }
 
-    /// Updates the followers, keeping the progress of those that stay. New ones start at `next`.
+    /// Updates `followers` to match `membership`, keeping the progress of those that stay, and recomputes the lease. A
+    /// new follower's next entry is `next`.
     mutating func follow(_ membership: Membership, next: LogIndex, now: Instant) {
         let known = followers
         followers = membership.all.filter { $0.replica != id }.map { member in
@@ -60,18 +63,20 @@ struct Leadership: Sendable {
 
     // MARK: Majorities
 
-    /// When a majority last responded. The start of the term counts, to give a new leader time.
+    /// Returns the send time of the latest heartbeats that a majority accepted, or the start of the leadership if that
+    /// is later, which gives a new leader time. Nil if there are no voters.
     func heard(_ membership: Membership, now: Instant) -> Instant? {
         reached(membership, own: now, unknown: since) { max(since, $0.acknowledgedAt ?? .origin) }
     }
 
-    /// The highest index that a majority holds durably.
+    /// Returns the highest index that a majority holds durably, where `own` is the leader's durable index. Nil if there
+    /// are no voters.
     func held(_ membership: Membership, own: LogIndex) -> LogIndex? {
         reached(membership, own: own, unknown: .none) { $0.match }
     }
 
-    /// Returns the value that a majority has reached. The leader counts as `own`, and a member
-    /// without progress as `unknown`.
+    /// Returns the highest value that a majority of the voters has reached, or nil if there are no voters. The leader
+    /// counts as `own`, each follower as its `value`, and a member without progress as `unknown`.
     func reached<Value: Comparable>(
         _ membership: Membership, own: Value, unknown: Value, _ value: (FollowerProgress) -> Value
     ) -> Value? {
@@ -84,8 +89,9 @@ struct Leadership: Sendable {
 
     // MARK: Heartbeats
 
-    /// Sends a heartbeat to each follower. With `returnsStamps`, it echoes the follower's last clock reading, which
-    /// bounds that follower's staleness. That requires a valid lease, and that `commit` covers all acknowledged writes.
+    /// Sends a heartbeat to each follower, and schedules the next. With `returnsStamps`, each heartbeat echoes the
+    /// follower's last clock reading, so that the follower can bound its staleness. Pass true only if the lease is
+    /// valid and `commit` covers all acknowledged writes.
     mutating func sendHeartbeats(
         commit: LogIndex, returnsStamps: Bool, tuning: Tuning, now: Instant,
         into effects: inout Effects
@@ -103,7 +109,7 @@ struct Leadership: Sendable {
         }
     }
 
-    /// Records that the follower at index `index` accepted the heartbeat sent at `sentAt`.
+    /// Records that `followers[index]` accepted the heartbeat sent at `sentAt`, and recomputes the lease.
     mutating func acknowledged(_ sentAt: Instant, by index: Int, _ membership: Membership) {
         if let newest = followers[index].acknowledgedAt, newest >= sentAt { return }
         followers[index].acknowledgedAt = sentAt
@@ -208,9 +214,8 @@ struct Leadership: Sendable {
         for position in followers.indices { followers[position].presumedMatch = index }
     }
 
-    /// Announces to the followers, and returns, the index above which some member still needs
-    /// entries. Members that need entries at or below `oldest` do not count: they will get a
-    /// snapshot.
+    /// Returns the index above which some member still needs entries, and announces it to the followers with
+    /// `Message.retain`. Members that need entries at or below `oldest` do not count: they will get a snapshot.
     mutating func announceFloor(
         oldest: LogIndex, commit: LogIndex, tuning: Tuning, now: Instant,
         into effects: inout Effects
@@ -245,7 +250,8 @@ struct Leadership: Sendable {
         effects.spills.append(.read(read))
     }
 
-    /// Sends the entries read from a spill file, unless the follower needs others by now.
+    /// Completes a read from a spill file by sending `entries` to the follower. They are dropped if the follower now
+    /// needs different entries, or is no longer in the `replicate` state.
     mutating func finish(
         _ read: SpillRead, with entries: [LogEntry], commit: LogIndex, now: Instant,
         into effects: inout Effects

@@ -19,13 +19,14 @@ struct Lease: Sendable {
     var isForfeited = false
     /// When the newest heartbeat that asked for a brief lease was sent, or nil.
     private var briefAt: Instant?
-    /// When the term began, or when a lease renewal was last late. Brief leases start `briefLeaseDelay` after this.
+    /// When the term began, or when a lease renewal was last late. Heartbeats ask for brief (shorter) leases from
+    /// `briefLeaseDelay` after this.
     private var troubledAt: Instant
 
     init(since: Instant) { troubledAt = since }
 
-    /// The lease's length from `basis` on. It is brief if the latest heartbeat that a member of the
-    /// majority accepted may have been brief.
+    /// Returns how long the lease lasts from `basis`. It has the brief length unless the heartbeats at `basis` are
+    /// newer than the last that asked for a brief lease.
     func length(_ tuning: Tuning) -> Nanoseconds {
         guard let basis, let briefAt else { return tuning.leaseLength(isBrief: false) }
         return tuning.leaseLength(isBrief: basis <= briefAt)
@@ -38,7 +39,8 @@ struct Lease: Sendable {
         if basis.map({ $0 < now && (now - $0).count > patience }) ?? true { troubledAt = now }
     }
 
-    /// Returns whether the heartbeats sent now ask for a brief lease.
+    /// Decides whether the heartbeats sent at `now` ask for a brief lease, and records the time if they do. Returns
+    /// true if renewals have been prompt for `briefLeaseDelay`.
     mutating func ask(at now: Instant, _ tuning: Tuning) -> Bool {
         recordLateness(at: now, tuning)
         guard now - troubledAt >= tuning.briefLeaseDelay else { return false }
@@ -70,7 +72,8 @@ extension Replica {
         return applied >= termStart
     }
 
-    /// Whether no other leader can exist, and this one has applied all earlier acknowledged writes.
+    /// Whether this replica is the leader with a valid lease at `now`, so that no other leader can exist, and has
+    /// applied all writes that earlier terms committed.
     func holdsLease(at now: Instant) -> Bool {
         guard isSettled, let lease = leadership?.lease, !lease.isForfeited, let basis = lease.basis
         else { return false }
@@ -85,10 +88,9 @@ extension Replica {
         return min(basis, now) + tuning.leaseLength(isBrief: false)
     }
 
-    /// The remaining time of this replica's promise that forbids a vote for `candidate`; zero if
-    /// none does.
+    /// Returns how much longer a lease promise forbids this replica to vote for `candidate`; zero if none does.
     ///
-    /// A promise protects the lease of a leader from a term below the request's. If that leader
+    /// A promise not to vote protects the lease of a leader from a term below the vote request's. If that leader
     /// released the lease for this election, or is itself the candidate, nothing needs protection.
     func promiseLeft(
         against candidate: ReplicaID, leaseReleased: Bool, now: Instant

@@ -25,8 +25,8 @@ public struct LogEntry: Hashable, Sendable {
     }
 }
 
-/// What must survive a crash besides the entries. Invariant: a vote or an acknowledgement leaves
-/// the node only after the state it rests on is durable.
+/// The Raft term and vote, which must survive a crash along with the log entries. Invariant: a vote or an
+/// acknowledgement leaves the node only after the state that it depends on is durable.
 public struct HardState: Hashable, Sendable {
     public var term: Term
     /// The candidate that the replica voted for in `term`, or `.none`.
@@ -58,11 +58,11 @@ public struct RestoredState: Sendable {
     public var membership: Membership
     /// The log entries, contiguous from `compacted.index + 1`.
     public var entries: [LogEntry]
-    /// The entry before the first of `entries`.
+    /// The index and term of the last compacted entry, which precedes the first of `entries`.
     public var compacted: LogPosition
-    /// Where the log ended when it had to be discarded (see `Restart.engineBehind`). Others may
-    /// count on those entries, so until the replica has them again, it votes as if it had them and
-    /// does not campaign.
+    /// The last position of a log that this replica had to discard (see `Restart.engineBehind`); nil if it has
+    /// discarded none. Other replicas may count on those entries, so until the replica has them again, it votes as if
+    /// it had them and does not campaign.
     public var owed: LogPosition?
 
     public init(
@@ -81,8 +81,8 @@ public struct RestoredState: Sendable {
         entries.last.map { LogPosition(index: $0.index, term: $0.term) } ?? compacted
     }
 
-    /// Discards a log that the engine is too far behind to use, and records its end as owed. This
-    /// must be durable before the replica starts and truncates the log.
+    /// Records the log's last position in `owed`, unless `owed` is already later, because the engine is too far behind
+    /// to use the log. `owed` must be durable before the replica starts and truncates the log.
     public mutating func discardLog() {
         if owed.map({ last.isUpToDate(with: $0) }) ?? true { owed = last }
     }
@@ -107,7 +107,7 @@ public enum Restart: Hashable, Sendable {
     case engineBehind
     /// The log lost entries, and perhaps a vote, so this replica's responses cannot be trusted.
     case logBehind
-    /// The entry has a membership in a format that this program does not know.
+    /// The log entry at this index holds a membership that this program cannot decode.
     case unreadable(LogIndex)
 
     /// Classifies a recovered state. `snapshot` is the position of the last snapshot that the

@@ -48,7 +48,7 @@ public struct Membership: Hashable, Sendable, ByteCodable {
     }
 
     public func node(of replica: ReplicaID) -> NodeID? {
-        // Asked for each message: without a list of all.
+        // This runs for every message, so it avoids building the list `all`.
         let matches = { (member: Member) in member.replica == replica }
         let member =
             voters.first(where: matches) ?? outgoing.first(where: matches)

@@ -13,7 +13,7 @@ import KVBase
 
     @usableFromInline func node(of replica: ReplicaID) -> NodeID? { current.node(of: replica) }
 
-    /// The membership in force at `index`, or the oldest known one.
+    /// Returns the membership in effect at `index`, or the oldest known membership if `index` precedes them all.
     func membership(at index: LogIndex) -> Membership {
         (records.last { $0.index <= index } ?? records[0]).membership
     }

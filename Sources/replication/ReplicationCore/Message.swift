@@ -19,22 +19,23 @@ public enum Message: Hashable, Sendable {
     /// next: the follower's last position with a term not above the leader's.
     case appendResponse(term: Term, accepted: Bool, match: LogIndex, hint: LogPosition)
     /// Renews the leader's lease. `sentAt` is the leader's clock, and `round` numbers quorum reads; the response echoes
-    /// both. `heard` is the follower's newest `stamp`, returned by a leader that may serve reads so that the follower
-    /// can bound its staleness (`StateAge`). `isBrief` asks for a shorter promise not to vote (`Lease`).
+    /// both. `heard` echoes the `stamp` of the follower's latest response, if the leader may serve reads, so that the
+    /// follower can bound its staleness (`StateAge`). `isBrief` asks for a shorter promise not to vote (`Lease`).
     case heartbeat(
         term: Term, commit: LogIndex, sentAt: Instant, round: UInt64, heard: UInt64? = nil,
         isBrief: Bool = false)
-    /// If `accepted`, promises not to vote for another replica for the lease duration after
-    /// receipt. `stamp` is the follower's own clock.
+    /// A follower's response to a heartbeat. If `accepted`, the follower promises not to vote for another replica for
+    /// the lease duration after receipt. `stamp` is a reading of the follower's own clock.
     case heartbeatResponse(
         term: Term, accepted: Bool, sentAt: Instant, round: UInt64, match: LogIndex,
         stamp: UInt64? = nil)
     /// Tells the target of a leadership transfer to start an election at once. The sender has given
     /// up its lease for the rest of this term.
     case timeoutNow(term: Term)
-    /// A snapshot as of `position` is complete and durable at the sender, a follower.
+    /// Tells the leader that the sender, a follower, has durably installed a snapshot as of `position`.
     case snapshotInstalled(term: Term, position: LogPosition)
-    /// From the leader: members may need the entries after the committed index `above`, but no earlier ones.
+    /// Tells a follower to keep the entries after the committed index `above`, which some member may still need. No
+    /// member needs earlier ones.
     case retain(term: Term, above: LogIndex)
 
     public var term: Term {

@@ -25,21 +25,23 @@ public struct FollowerProgress: Sendable {
     var isProbing = false
     /// The last index and payload size of each append message in flight, oldest first.
     var inFlight: [(last: LogIndex, bytes: Int)] = []
-    /// When an append was last sent or answered with progress.
+    /// When an append was last sent to the follower, or `match` last advanced.
     var activeAt: Instant
     /// The send time, by the leader's clock, of the latest heartbeat that the follower accepted.
     public internal(set) var acknowledgedAt: Instant?
-    /// Since when the follower has lagged and answered heartbeats without its `match` advancing; otherwise nil.
+    /// The time since which the follower has been behind and has answered heartbeats without its `match` advancing; nil
+    /// if it is not stalled.
     private(set) var stalledSince: Instant?
     /// Entries above this index are retained for the follower while it receives a snapshot and
     /// catches up after it. Nil means normal retention.
     private(set) var keptFrom: LogIndex?
-    /// A lower bound on the follower's log, learned from earlier leaders. It affects only which
-    /// entries are retained.
+    /// An index up to which the follower is presumed to have the log, based on what earlier leaders announced. It
+    /// affects only which entries are retained.
     var presumedMatch = LogIndex.none
-    /// The first index of the spilled entries that are being read from disk for the follower.
+    /// The first index of the spilled entries that are being read from disk for the follower; nil if no read is
+    /// running.
     var reading: LogIndex?
-    /// The last `Message.retain` that was sent to the follower.
+    /// The index in the last `Message.retain` that was sent to the follower, and when it was sent.
     var announced: (floor: LogIndex, at: Instant)?
     /// The follower's clock in its latest heartbeat response, which is echoed so that it can bound its staleness.
     var stamp: UInt64?
@@ -55,7 +57,7 @@ public struct FollowerProgress: Sendable {
     /// Returns the index above which the follower may need entries, or nil if that is below
     /// `oldest`, where the leader's log starts.
     func needsAbove(oldest: LogIndex) -> LogIndex? {
-        // One that requested a snapshot may still go on with the log instead.
+        // A follower that requested a snapshot may still continue from the log instead.
         let index = max(match, presumedMatch, match >= oldest ? LogIndex.none : keptFrom ?? .none)
         return index >= oldest ? index : nil
     }
@@ -83,7 +85,8 @@ public struct FollowerProgress: Sendable {
         inFlight.removeFirst(answered)
     }
 
-    /// Records that the follower's log may differ from `index` on, whatever it acknowledged before.
+    /// Lowers `match` to below `index`, because the follower's log may differ from there on, whatever it acknowledged
+    /// before.
     mutating func retreated(below index: LogIndex) {
         if match >= index { match = index > .none ? index.previous() : .none }
     }
@@ -106,7 +109,8 @@ public struct FollowerProgress: Sendable {
 
     // MARK: Answers
 
-    /// Records an acknowledged quorum-read round, and returns whether it is a new one.
+    /// Records that the follower acknowledged a heartbeat of this quorum-read round. Returns false if it had already
+    /// acknowledged that round or a later one.
     mutating func acknowledged(round: UInt64) -> Bool {
         guard acknowledgedRound < round else { return false }
         acknowledgedRound = round
@@ -129,7 +133,8 @@ public struct FollowerProgress: Sendable {
         if now - activeAt >= interval { isProbing = false }
     }
 
-    /// Handles an accepted append, after which the follower holds `log` up to `index`.
+    /// Handles an accepted append, after which the follower has the leader's log up to `index`. Switches to the
+    /// `replicate` state after a probe, or if the follower no longer needs its snapshot.
     mutating func accepted(
         upTo index: LogIndex, of log: EntryLog, _ spilled: SpilledLog, now: Instant
     ) {
@@ -145,7 +150,8 @@ public struct FollowerProgress: Sendable {
         }
     }
 
-    /// Handles a refused append; the logs agree at most up to `hint`. Returns whether to retry now.
+    /// Handles a refused append by probing from the last position that the logs may share, which is at most `hint`.
+    /// Returns whether to send that probe now; false if the refusal is outdated or the follower awaits a snapshot.
     mutating func refused(
         _ hint: LogPosition, of log: EntryLog, _ spilled: SpilledLog, now: Instant
     ) -> Bool {
@@ -178,7 +184,8 @@ public struct FollowerProgress: Sendable {
         if state == .snapshot { keptFrom = index }
     }
 
-    /// Ends a snapshot transfer. `index` is nil if the snapshot did not arrive.
+    /// Ends a snapshot transfer, and returns to probing the follower. `index` is the snapshot's index, or nil if the
+    /// snapshot did not arrive; `last` is the leader's last index.
     mutating func snapshotSent(upTo index: LogIndex?, last: LogIndex) {
         guard state == .snapshot else { return }
         probe(from: min(index ?? match, last).next())
@@ -187,7 +194,7 @@ public struct FollowerProgress: Sendable {
         activeAt = .origin
     }
 
-    /// Records that a snapshot is durable in the follower's engine.
+    /// Records that a snapshot up to `index` is durable in the follower's engine, and resumes sending entries.
     mutating func installed(_ index: LogIndex, now: Instant) {
         matched(index, now: now)
         if state != .replicate { replicate() }
@@ -199,7 +206,8 @@ public struct FollowerProgress: Sendable {
         if state != .snapshot, match >= index { keptFrom = nil }
     }
 
-    /// Waits for a snapshot that is at least as new as `position`.
+    /// Stops sending entries to the follower until it has a snapshot at least as new as `position`, and retains the
+    /// entries above `position` for it.
     mutating func awaitSnapshot(of position: LogIndex) {
         state = .snapshot
         keptFrom = position

@@ -8,7 +8,7 @@ extension Replica {
         LogPosition(index: durability.index, term: log.term(at: durability.index) ?? .none)
     }
 
-    /// The index that the leader knows to be durable on every voter. `.none` on other replicas.
+    /// The highest index that the leader knows to be durable on every voter; `.none` if this replica is not the leader.
     public var storedByAll: LogIndex {
         guard let leadership else { return .none }
         return otherVoters.reduce(durability.index) {
@@ -16,13 +16,14 @@ extension Replica {
         }
     }
 
-    /// Records that a client waits until `storedByAll` reaches `index`. Only this leader can answer
-    /// it, so a leadership transfer waits too.
+    /// Records that a client waits until `storedByAll` reaches `index`. Only this leader can answer that client, so a
+    /// leadership transfer also waits for the index, up to its drain timeout.
     public mutating func awaitAllVoters(through index: LogIndex) {
         leadership?.awaitedByAll = index
     }
 
-    /// Returns a silent, stalled or lagging voter, which would delay a write to all voters.
+    /// Returns a silent, stalled or lagging voter, which would delay a write to all voters. Nil if there is none, or if
+    /// this replica is not the leader.
     public func straggler(at now: Instant) -> ReplicaID? {
         guard let leadership else { return nil }
         return otherVoters.first { replica in

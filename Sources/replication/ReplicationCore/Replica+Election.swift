@@ -149,8 +149,8 @@ extension Replica {
         }
     }
 
-    /// Ends the election or pre-vote if a majority has granted it. The candidate's own vote counts
-    /// only once it is durable, like any other.
+    /// If a majority has granted its vote, becomes the leader or, after a pre-vote, starts the real election. In a real
+    /// election, the candidate's own vote counts only once it is durable, like any other.
     mutating func maybeWin(now: Instant, into effects: inout Effects) {
         let isPreVote = role == .preCandidate
         let ownVote = isPreVote || durability.term == hardState.term

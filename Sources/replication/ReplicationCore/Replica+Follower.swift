@@ -74,7 +74,8 @@ extension Replica {
         return true
     }
 
-    /// Accepts `from` as the leader of `term`, unless the term is old or this replica leads it.
+    /// Accepts `from` as the leader of `term`, becoming its follower if necessary, and restarts the election timer.
+    /// Returns false, and changes nothing, if the term is old or already has a different leader.
     private mutating func acceptLeader(
         term: Term, from: ReplicaID, now: Instant, into effects: inout Effects
     ) -> Bool {
@@ -147,7 +148,9 @@ extension Replica {
         }
     }
 
-    /// Drops entries that are durable in the engine and that no follower is likely to need.
+    /// Drops entries up to `index` from the log in memory, after spilling those that members still need to files if
+    /// that is enabled. It keeps recent entries for lagging followers up to `retainedBytesMax`, or up to
+    /// `restoreBytesMax` for a follower that is receiving a snapshot.
     mutating func compact(upTo index: LogIndex, now: Instant, into effects: inout Effects) {
         let limit = min(index, min(applied, durability.index))
         updateRetention(now: now, into: &effects)

@@ -24,8 +24,9 @@ extension Replica {
         leadership?.probeAll(with: probe, into: &effects)
     }
 
-    /// Ends the leadership, if there is one. The caller sets the new role. `reason` is nil if
-    /// another replica's term, or a preceding transfer, ends it.
+    /// Ends the leadership, if there is one: refuses its waiting reads, and reports an unknown outcome for a pending
+    /// membership change. The caller sets the new role. A nil `reason` is reported as `.transfer` if the lease was
+    /// given up for a transfer, and otherwise as `.superseded`.
     mutating func abandonLeadership(
         because reason: LeadershipReason?, into effects: inout Effects
     ) {
@@ -70,9 +71,9 @@ extension Replica {
         }
     }
 
-    /// The commit index that is sent to followers, which is limited to what is durable here. Writes
-    /// that this leader could not yet acknowledge are then applied by its successor as leader,
-    /// which can report their outcome.
+    /// The commit index that is sent to followers, capped at the index that is durable on this leader. If this leader
+    /// fails before it can acknowledge a write, its successor then applies that write as leader, and can report the
+    /// outcome.
     private var answerable: LogIndex { min(commit, durability.index) }
 
     mutating func sendHeartbeats(now: Instant, into effects: inout Effects) {
@@ -111,8 +112,8 @@ extension Replica {
         maybeCommit(now: now, into: &effects)
     }
 
-    /// Returns the follower's index in `followers` if its response counts in this term. A response
-    /// with a higher term deposes this leader.
+    /// Returns the index of `from` in `followers`, or nil if `from` is not a follower or its response has a different
+    /// term. A response with a higher term also deposes this leader.
     private mutating func answeringFollower(
         term: Term, from: ReplicaID, now: Instant, into effects: inout Effects
     ) -> Int? {

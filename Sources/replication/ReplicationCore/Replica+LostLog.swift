@@ -9,10 +9,12 @@ extension Replica {
     /// Whether the replica has lost entries that others may count on it to hold.
     public var hasLostEntries: Bool { owed.map { !log.last.isUpToDate(with: $0) } ?? false }
 
-    /// The log position that a candidate must have reached to get this replica's vote.
+    /// The log position that a candidate must have reached to get this replica's vote: the end of its log or, if it has
+    /// lost entries, `owed`.
     var electionFloor: LogPosition { hasLostEntries ? owed ?? log.last : log.last }
 
-    /// Empties the log of a running replica whose records were dropped, and keeps its former end in `owed`.
+    /// Empties the log of a running replica after its engine was emptied (`Event.recordsDropped`), and steps down if it
+    /// leads. The log's former end is kept in `owed`.
     mutating func dropLog(keeping membership: Membership, now: Instant, into effects: inout Effects)
     {
         owed = electionFloor
@@ -34,9 +36,9 @@ extension Replica {
         resetFallback(now)
     }
 
-    /// Handles the committed position `held` that the controller remembers for this replica, since a disk cannot itself
-    /// reveal that it is an old copy. If the log ends before it, the replica does not campaign, and votes only for
-    /// candidates that have it. That excludes no legitimate leader.
+    /// Handles `held`, a committed position that the controller knows this replica to have had, since a disk cannot
+    /// itself reveal that it is an old copy. If the log ends before `held`, the replica does not campaign, and votes
+    /// only for candidates that have reached `held`, which excludes no legitimate leader.
     mutating func remind(of held: LogPosition, now: Instant, into effects: inout Effects) {
         reminderDue = .origin
         guard !electionFloor.isUpToDate(with: held) else { return }

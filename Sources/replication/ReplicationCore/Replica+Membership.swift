@@ -18,7 +18,8 @@ extension Replica {
         }
     }
 
-    /// Returns the membership to append for a change, or nil if it is already in effect.
+    /// Returns the membership to append for a change, or nil if the change is already in effect. Throws if this replica
+    /// is not the leader, if it cannot start a change now, or if the change is invalid.
     private func membership(after change: MembershipChange) throws(DatabaseError) -> Membership? {
         guard let leadership else {
             throw DatabaseError(
@@ -114,8 +115,9 @@ extension Replica {
         sendAppendsToAll(now: now, into: &effects)
     }
 
-    /// Call after the commit index advanced. Leaves joint consensus, responds to a finished change,
-    /// and retires a leader that is no longer a voter.
+    /// Takes the next step once the latest membership is committed: leaves joint consensus, or else reports the change
+    /// as finished and, if this leader is no longer a voter, transfers leadership. Call it after the commit index
+    /// advances.
     mutating func membershipCommitted(now: Instant, into effects: inout Effects) {
         guard memberships.currentIndex <= commit else { return }
         if membership.isJoint {

@@ -3,12 +3,12 @@
 import KVBase
 
 extension Replica {
-    /// Makes `voters`, including this replica, the whole group, and campaigns above `term`. Writes
-    /// that only the other members had or later accept are lost, so only an operator may request
-    /// this. It is ignored by a leader, and while a leader is heard.
+    /// Makes `voters`, which must include this replica, the whole group, and campaigns in the term after `term`. Writes
+    /// that only the other members had or later accept are lost, so only an operator may request this. It is ignored by
+    /// a leader, while a leader is heard, and unless `term` is above the current term.
     ///
-    /// Like any membership, the new one takes effect as soon as it is in the log. It needs no
-    /// majority of the old one; the election is otherwise normal.
+    /// Like any membership, the new one takes effect as soon as it is in the log. It needs no majority of the old one;
+    /// the election is otherwise normal.
     mutating func reform(
         _ voters: [Member], term: Term, now: Instant, into effects: inout Effects
     ) {

@@ -2,12 +2,12 @@
 
 import KVBase
 
-/// Reads that wait for a majority to confirm the leadership. One round is in flight at a time;
-/// reads that arrive meanwhile share the next one.
+/// Reads that wait for a majority to confirm the leadership by answering a round of heartbeats. One round is in flight
+/// at a time; reads that arrive meanwhile share the next one.
 ///
-/// Invariants: a quorum read's round is sent after the read arrived. No read waits while a later
-/// entry is committed: a write must not be acknowledged before an earlier read, which would see the
-/// write if it had to be repeated.
+/// Invariants: a quorum read's round is sent after the read arrived. A read is released as soon as an entry appended
+/// after it commits, because that write must not be acknowledged before the read, which would see the write if it had
+/// to be repeated.
 struct QuorumReads: Sendable {
     /// A waiting read. `index` is the commit index when it arrived, and `last` the end of the log
     /// then.
@@ -19,20 +19,23 @@ struct QuorumReads: Sendable {
     private(set) var confirmed: UInt64 = 0
 
     var count: Int { pending.count }
-    /// Whether reads wait for a round that was not sent, while no round is in flight.
+    /// Whether a heartbeat round should start now: reads are waiting for a round that has not been sent, and no round
+    /// is in flight.
     var needsRound: Bool { confirmed >= sent && (pending.last?.round ?? 0) > sent }
 
     mutating func add(token: UInt64, index: LogIndex, last: LogIndex) {
         pending.append((token, sent + 1, index, last))
     }
 
-    /// Queues a lease read behind the waiting reads, although it needs no round itself.
+    /// Queues a lease read behind the waiting reads, although it needs no heartbeat round itself. If none is waiting,
+    /// the read is ready at once.
     mutating func follow(token: UInt64, into effects: inout Effects) {
         guard let before = pending.last else { return effects.readsReady.append((token, .none)) }
         pending.append((token, before.round, .none, before.last))
     }
 
-    /// Returns the round number for the heartbeats that are sent now.
+    /// Returns the round number for the heartbeats that are sent now. It starts a new round only if reads are waiting
+    /// for one.
     mutating func startRound() -> UInt64 {
         if (pending.last?.round ?? 0) > sent { sent += 1 }
         return sent
@@ -43,8 +46,8 @@ struct QuorumReads: Sendable {
         release(into: &effects) { [confirmed] in $0.round <= confirmed }
     }
 
-    /// Confirms the reads that preceded a committed entry, since a majority followed this leader
-    /// after they arrived.
+    /// Releases the reads that arrived before the committed entry at `commit` was appended. Its commit proves that a
+    /// majority followed this leader after they arrived.
     mutating func confirm(commit: LogIndex, into effects: inout Effects) {
         release(into: &effects) { $0.last < commit }
     }

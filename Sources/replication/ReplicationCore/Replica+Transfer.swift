@@ -33,7 +33,8 @@ extension Replica {
         maybeCompleteTransfer(now: now, into: &effects)
     }
 
-    /// Transfers to the most up-to-date voter once a membership without this leader is committed.
+    /// Starts a leadership transfer to the most up-to-date voter. It is called once a membership in which this leader
+    /// is not a voter is committed.
     mutating func retire(now: Instant, into effects: inout Effects) {
         leadership?.transfer = Transfer(target: nil, tuning: tuning, now: now)
         // Tells followers that their own removal or promotion is committed.
@@ -41,9 +42,10 @@ extension Replica {
         maybeCompleteTransfer(now: now, into: &effects)
     }
 
-    /// Completes a transfer once proposals have drained or timed out and the target has the whole
-    /// log. The lease is first given up for the rest of the term, because the target may then win
-    /// without waiting for it.
+    /// Tells the transfer's target to start an election, once this leader's proposals have been applied or the wait for
+    /// them has timed out, and the target has the whole log. The lease is first given up for the rest of the term,
+    /// because the target may then win without waiting for it. Without a target, it picks the most up-to-date voter and
+    /// steps down.
     mutating func maybeCompleteTransfer(now: Instant, into effects: inout Effects) {
         guard let transfer = leadership?.transfer, isDrained || now >= transfer.drainDeadline
         else { return }
@@ -75,7 +77,7 @@ extension Replica {
 
     mutating func tickTransfer(now: Instant, into effects: inout Effects) {
         guard let pending = leadership?.transfer, let due = leadership?.heartbeatDue else { return }
-        // One without a target always ends in `maybeCompleteTransfer`.
+        // A transfer without a target never times out: it always ends in `maybeCompleteTransfer`.
         if now < pending.deadline || pending.target == nil {
             if now >= due { maybeCompleteTransfer(now: now, into: &effects) }
             return

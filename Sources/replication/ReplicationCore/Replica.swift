@@ -36,22 +36,23 @@ public struct Replica: Sendable {
     var jitter: SeededRandom
     var durability: Durability
     public internal(set) var retention = Retention()
-    /// The end of a log that this replica lost; see `RestoredState.owed`. The controller may raise
-    /// it (`Event.reminded`), in which case the runtime stores it.
+    /// The last position of a log that this replica lost, or nil; see `RestoredState.owed`. The controller may raise it
+    /// (`Event.reminded`), in which case the runtime stores it.
     public internal(set) var owed: LogPosition?
     /// The replica stays out of elections until this time, unless `Event.reminded` arrives first.
     var reminderDue = Instant.origin
 
     // Follower: promises and timers.
-    /// The index up to which the log is known to equal that of the leader of `term`.
+    /// The index up to which this replica's log is known to match the current leader's log.
     var matched: LogIndex
     /// Until this time, the replica votes only for `promisedTo`; see `Lease`.
     var promiseUntil: Instant
-    /// The time until which a leader may rely on this replica's promise not to vote. Brief promises make it earlier
-    /// than `promiseUntil`, which falls back to it if the connection to the leader breaks.
+    /// The time until which a leader may rely on this replica's promise not to vote. It is earlier than `promiseUntil`
+    /// if heartbeats asked for brief leases. If the connection to the leader breaks, `promiseUntil` is lowered to this
+    /// time.
     var boundUntil: Instant
     var promisedTo: ReplicaID = .none
-    /// When the replica nominates itself unless it hears from a leader or a controller.
+    /// When the replica starts a pre-vote by itself, unless it hears from a leader or a controller first.
     var fallbackDeadline: Instant
     /// A nomination by the controller that waits until this replica's own lease promise has
     /// expired.
@@ -60,7 +61,8 @@ public struct Replica: Sendable {
     // Candidate.
     var ballots: [Ballot] = []
     var electionDeadline: Instant = .distantFuture
-    /// Why the replica campaigns. After a transfer, it tells voters that the lease is released.
+    /// Why the replica campaigns. If the reason is `.transfer`, its vote requests say that the former leader has
+    /// released its lease.
     var candidacy = LeadershipReason.silence
 
     /// The leader's state, which is set exactly while `role` is `.leader`.
@@ -124,7 +126,7 @@ public struct Replica: Sendable {
     @inlinable public var lastPosition: LogPosition { log.last }
     /// The position of the last entry that was compacted out of memory.
     public var compacted: LogPosition { log.compacted }
-    /// The index after which entries can be sent to followers, from memory or from spill files.
+    /// The index after which entries are still available to send to followers, from memory or from spill files.
     public var logStart: LogIndex { retention.spilled.start(with: log) }
     /// The membership in effect, which is the latest one in the log, committed or not.
     public var membership: Membership { memberships.current }
@@ -137,8 +139,8 @@ public struct Replica: Sendable {
     /// The membership in force at an applied index that is not compacted.
     public func membership(at index: LogIndex) -> Membership { memberships.membership(at: index) }
 
-    /// Whether a complete snapshot at `position` would bring this replica forward. The runtime asks
-    /// right before the snapshot replaces the engine's state, and otherwise drops it.
+    /// Whether a snapshot at `position` is ahead of the entries already handed to the state machine. The runtime checks
+    /// this right before a received snapshot replaces the engine's state, and drops the snapshot if it is not.
     public func needsSnapshot(at position: LogPosition) -> Bool { position.index > delivered }
 
     /// Handles one event, and appends to `effects`, which the runtime must drain before the next
@@ -274,8 +276,9 @@ public struct Replica: Sendable {
 
     // MARK: Becoming a follower
 
-    /// Becomes a follower in `term`, which must not be lower than the current one. `leader` is
-    /// `.none` if unknown. For `reason`, see `abandonLeadership`.
+    /// Becomes a follower in `term`, or a learner if this replica may not stand for election. `term` must not be lower
+    /// than the current term, and `leader` is `.none` if unknown. If this ends a leadership, `reason` is passed to
+    /// `abandonLeadership`.
     mutating func becomeFollower(
         term: Term, leader: ReplicaID, because reason: LeadershipReason? = nil, now: Instant,
         into effects: inout Effects

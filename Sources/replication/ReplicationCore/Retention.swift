@@ -6,8 +6,8 @@ import KVBase
 public struct Retention: Sendable {
     /// The limit on spilled bytes, or nil if spilling is not in use.
     public private(set) var bytesMax: Int?
-    /// The position above which entries should stay in the durable log, because the last
-    /// `Event.compact` did not spill them.
+    /// The position above which entries must stay in the write-ahead log, because a member may need them and the last
+    /// `Event.compact` did not spill them to files; nil if there is no such need.
     public private(set) var logHold: LogPosition?
     /// The index up to which no member needs entries, except those that need a snapshot anyway. It
     /// is `.none` until a leader announces it.
@@ -18,8 +18,8 @@ public struct Retention: Sendable {
     public var spilledBytes: Int { spilled.byteCount }
     var isEnabled: Bool { bytesMax != nil }
 
-    /// Returns the index above which entries are kept. It never covers the first entry, so that an
-    /// empty replica gets a snapshot instead of the group's history.
+    /// Returns the index above which entries are kept for lagging members. It is at least 1, so that an empty replica
+    /// gets a snapshot instead of the group's whole history.
     func start(with log: EntryLog) -> LogIndex {
         max(floor, spilled.base ?? log.compacted.index, LogIndex(1))
     }
@@ -42,8 +42,8 @@ public struct Retention: Sendable {
         spilled.removeAll(into: &effects.spills)
     }
 
-    /// Spills the entries that members still need. Call it before `log` is compacted, when the
-    /// engine is durable up to `checkpoint`.
+    /// Spills to files the entries up to `checkpoint` that members still need. If those are few and recent, it sets
+    /// `logHold` instead. Call it before `log` is compacted, when the engine is durable up to `checkpoint`.
     mutating func willCompact(
         _ log: EntryLog, upTo checkpoint: LogIndex, tuning: Tuning, into effects: inout Effects
     ) {

@@ -2,7 +2,7 @@ import KVBase
 
 /// One file of compacted log entries that are kept for lagging members. All its entries have the term of `last`.
 public struct SpillSegment: Hashable, Sendable {
-    /// The entry before the first one.
+    /// The index and term of the entry just before the file's first entry.
     public var previous: LogPosition
     public var last: LogPosition
     /// Approximate size of the file.
@@ -15,7 +15,8 @@ public struct SpillSegment: Hashable, Sendable {
     }
 }
 
-/// A request for the entries of one append message: at least one, otherwise within both bounds.
+/// A request to read entries from a spill file, from index `first` on, for one append message to `follower`. It yields
+/// at most `countMax` entries and `bytesMax` payload bytes, but always at least one entry.
 public struct SpillRead: Hashable, Sendable {
     public var follower: ReplicaID
     public var segment: SpillSegment
@@ -47,7 +48,8 @@ public enum SpillTask: Sendable {
 public enum SpillEvent: Sendable {
     /// The files found at startup, in any order. Precondition: nothing has been spilled since.
     case recovered([SpillSegment])
-    /// The most bytes of spill files from now on. A replica without a limit neither spills nor sends `Message.retain`.
+    /// Sets the limit on the total size of the replica's spill files. Until it gets a limit, a replica neither spills
+    /// nor sends `Message.retain`.
     case limit(bytes: Int)
     /// The result of a read; no entries if it should be retried.
     case read(SpillRead, [LogEntry])
@@ -55,8 +57,8 @@ public enum SpillEvent: Sendable {
     case failed
 }
 
-/// The index of the committed entries that a replica keeps in files for members that lack them. The segments are
-/// contiguous, and the last ends at a position of the log in memory.
+/// An in-memory index of the spill files, which hold committed entries for members that lack them. The segments are
+/// contiguous, and the last one ends at a position that the log in memory still has.
 struct SpilledLog: Sendable {
     private static let entryOverhead = 8
 
@@ -86,7 +88,8 @@ struct SpilledLog: Sendable {
         return segment(holding: index)?.last.term
     }
 
-    /// The last known position at or below `limit` whose term is not above `term`.
+    /// Returns the last position in the spill files that is at or below `limit` and whose term is at most `term`; nil
+    /// if there is none.
     func lastPosition(atMost limit: LogIndex, term: Term) -> LogPosition? {
         if let found = segments.last(where: { $0.previous.index < limit && $0.last.term <= term }) {
             return LogPosition(index: min(limit, found.last.index), term: found.last.term)

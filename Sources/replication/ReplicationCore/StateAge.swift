@@ -12,13 +12,15 @@ struct StateAge: Sendable {
     /// still completes some.
     private static let waitingMax = 8
 
-    /// Every write acknowledged before this instant is applied here. `origin` if nothing is proven.
+    /// An instant such that every write acknowledged before it has been applied on this replica; `.origin` if none is
+    /// known.
     private(set) var provenAt = Instant.origin
-    /// Once `index` is applied, this replica has every write acknowledged before `moment`, which then becomes
-    /// `provenAt`. Both ascend.
+    /// Future values of `provenAt`, in ascending order: once `index` is applied, this replica has every write
+    /// acknowledged before `moment`.
     private var waiting: [(moment: Instant, index: LogIndex)] = []
     private let began: Instant
-    /// Added to each stamp, so that stamps from an earlier process mean nothing to this one.
+    /// A random offset added to each clock reading sent to the leader, so that readings from an earlier process mean
+    /// nothing to this one.
     private let salt: UInt64
 
     init(seed: UInt64, now: Instant) {
@@ -26,10 +28,12 @@ struct StateAge: Sendable {
         salt = SeededRandom.mix(seed ^ 0x6167_6520_6F66_2061)
     }
 
-    /// Encodes this replica's clock for the leader.
+    /// Returns this replica's clock reading `now`, salted, to send in a heartbeat response. The leader echoes it in a
+    /// later heartbeat.
     func stamp(_ now: Instant) -> UInt64 { now.nanoseconds &+ salt }
 
-    /// Handles this replica's clock `stamp`, echoed by the leader. `index` covers all writes acknowledged by then.
+    /// Handles this replica's clock reading `stamp`, echoed by the leader, and ignores it if it is not from this
+    /// process. Once `index` is applied, the replica has every write acknowledged before that reading.
     mutating func hear(_ stamp: UInt64, upTo index: LogIndex, applied: LogIndex, now: Instant) {
         let time = Instant(nanoseconds: stamp &- salt)
         guard time >= began, time <= now else { return }

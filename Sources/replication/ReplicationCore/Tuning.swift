@@ -7,7 +7,8 @@ public struct Tuning: Hashable, Sendable {
     public var tickInterval: Nanoseconds = .milliseconds(10)
     public var heartbeatInterval: Nanoseconds = .milliseconds(50)
     public var leaseDuration: Nanoseconds = .milliseconds(250)
-    /// The lease that a leader uses while heartbeats return promptly. At most `leaseDuration`.
+    /// The shorter lease duration that a leader uses while heartbeats return promptly, so that a dead leader is
+    /// replaced sooner. At most `leaseDuration`.
     public var briefLeaseDuration: Nanoseconds = .milliseconds(100)
     /// How long heartbeats must have returned promptly before brief leases are used.
     public var briefLeaseDelay: Nanoseconds = .seconds(1)
@@ -32,16 +33,15 @@ public struct Tuning: Hashable, Sendable {
     public var appendBytesMax = 1 << 20
     public var appendEntriesMax = 1_024
     public var appendsInFlightMax = 64
-    /// The most payload bytes in flight to a follower. One that is far behind gets all of them in
-    /// one turn of the leader's loop, which delays heartbeats.
+    /// The most payload bytes in flight to one follower. A follower that is far behind is sent that much in one turn of
+    /// the leader's event loop, which delays heartbeats.
     public var bytesInFlightMax = 8 << 20
-    /// The most applied log that is replayed to a follower without entries; beyond it, the follower
-    /// gets a snapshot. Unlike the log, a snapshot is throttled, and is read and written off the
-    /// event loop.
+    /// The most payload bytes of applied entries that are replayed to a follower whose log is empty; beyond it, the
+    /// follower gets a snapshot. Unlike the log, a snapshot is throttled, and is read and written off the event loop.
     public var replayBytesMax = 4 << 20
-    /// The payload bytes that are kept behind the compaction point for followers that lag a little.
+    /// The most payload bytes of compactable entries that are kept in memory for followers that lag a little.
     public var retainedBytesMax = 16 << 20
-    /// The retention limit while a follower receives a snapshot. Without it, a large group under
+    /// The limit that replaces `retainedBytesMax` while a follower receives a snapshot. Without it, a large group under
     /// writes would send one snapshot after another.
     public var restoreBytesMax = 256 << 20
     /// The time without responses after which a follower that receives a snapshot loses its extra
@@ -65,7 +65,8 @@ public struct Tuning: Hashable, Sendable {
         isBrief ? briefLeaseDuration : leaseDuration
     }
 
-    /// How long a leader relies on a follower's promise.
+    /// Returns how long a leader relies on a follower's promise not to vote: the promise's duration, less the allowance
+    /// for clock drift.
     func leaseLength(isBrief: Bool) -> Nanoseconds {
         let bond = promiseDuration(isBrief: isBrief)
         return bond - Nanoseconds(bond.count / 1_000 * clockDriftPermille)

@@ -94,7 +94,8 @@ public enum RecordCommands {
         return request
     }
 
-    /// The reply of KV.GET from a table that keeps conflicting values.
+    /// Writes the reply of KV.GET for a table that keeps conflicting values: the values, then the context that a later
+    /// write passes as CONTEXT.
     public static func writeConflicts(
         _ values: [Bytes], _ context: ReadContext, into writer: inout RESPWriter
     ) {

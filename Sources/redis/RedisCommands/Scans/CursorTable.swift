@@ -22,7 +22,7 @@ public struct CursorTable: Sendable {
     private var next: UInt64
 
     /// `first` is the first cursor to assign, from 1 to 2^51 and so below the numbers of `ScanCursor`. It must be
-    /// random, so that a cursor of one router is unknown to the others instead of naming a wrong position.
+    /// random, so that a cursor of one router is unknown to the other routers instead of naming a wrong position there.
     public init(first: UInt64) {
         precondition((1...1 << 51).contains(first))
         next = first

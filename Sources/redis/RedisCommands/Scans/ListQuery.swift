@@ -5,15 +5,15 @@ public struct ListQuery: Sendable {
     public var table: Bytes
     public var from: Bytes = []
     public var isFromExclusive = false
-    /// Exclusive; nil for no end.
+    /// The exclusive upper bound of the keys; nil for no bound.
     public var to: Bytes?
-    /// Most records, and most bytes of keys and values, before the walk stops.
+    /// The most records to return. `bytesMax` likewise limits the total size of their keys and values.
     public var limit = Limits.listPageDefault
     public var bytesMax = Limits.listPageBytesMax
     public var isCountOnly = false
     /// Lets leaders count in routed-key order (`ListRequest.isRoutedCount`). It needs `isCountOnly` and no bounds.
     public var isRoutedCount = false
-    /// Omits values and sequencers. It is meant for a list of one record.
+    /// Whether to omit values and sequencers. It is meant for a query whose `limit` is 1.
     public var isKeyOnly = false
     /// If false, nodes that support it omit the values.
     public var hasValues = true

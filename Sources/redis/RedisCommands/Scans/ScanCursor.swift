@@ -14,26 +14,27 @@ struct ScanCursor: Sendable {
 
     private static let mark: UInt64 = 1 << 52
 
-    /// The sets of bytes that are encoded as one symbol: digits, common text characters, and all bytes. The first is
-    /// used after a digit and the second after other text; the third stays in use once needed. Smaller sets take fewer
-    /// bits.
+    /// The three alphabets in which a key's bytes are encoded, one symbol per byte: digits, common text characters, and
+    /// all bytes. The first is used after a digit and the second after other text; the third stays in use once needed.
+    /// Smaller alphabets take fewer bits.
     private static let alphabets: [Bytes] = [
         Bytes("0123456789".utf8),
         Bytes("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_:./ ".utf8),
         Bytes(0...255),
     ]
-    /// For each alphabet, the longest `Step.shared` that is encoded as one symbol. Those symbols follow the ones for
-    /// bytes, and precede the escapes to a longer `shared` step and to the next alphabet.
+    /// For each alphabet, the longest `Step.shared` that is encoded as one symbol. These symbols are numbered after the
+    /// symbols for bytes, and before the escapes to a longer `shared` step and to the next alphabet.
     private static let shortParts = [0, 8, 0]
     private static let mediumPart: UInt64 = 64
     private static let longPart = UInt64(Limits.keyBytesMax)
 
-    /// The steps so far as a number in mixed radix, the first one lowest. Zero stands for the end.
+    /// The steps appended so far, as a mixed-radix number with the first step least significant. A remainder of zero
+    /// marks the end of the steps.
     private var digits: UInt64 = 0
     private var factor: UInt64 = 1
     private var alphabet = 1
 
-    /// The number for clients, never zero.
+    /// The cursor as it is sent to clients. It is never zero, which would mean the end of the scan.
     var number: UInt64 { digits | Self.mark }
 
     // MARK: Writing

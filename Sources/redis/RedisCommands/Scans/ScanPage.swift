@@ -30,12 +30,13 @@ public struct ScanPage: Sendable {
 
     private var firstKeys: [Bytes: Bytes?] = [:]
     private var asked: Bytes?
-    /// Where the page begins, once that is known.
+    /// The key position at which the page begins; nil until it has been resolved from the cursor.
     private var position: Bytes?
     private var records: [ListedRecord] = []
     private var byteCount = 0
     private var hasMore = true
-    /// Where reading continues, if hidden keys follow the last record.
+    /// Where the next query starts, so that it skips the keys after the last record that the user may not see. If nil,
+    /// it starts after the last record.
     private var continuation: (key: Bytes, isExclusive: Bool)?
     private var hiddenCount = 0
     /// The index of the record that shares the shortest prefix with its predecessor, and that prefix's length. Ending
@@ -57,13 +58,14 @@ public struct ScanPage: Sendable {
         self.steps = steps
     }
 
-    /// Returns the next step. The end of the page is stored in `cursors` if it cannot be encoded.
+    /// Returns the next query to run, or the finished page. If the page's end cannot be encoded as a cursor, it is
+    /// stored in `cursors`.
     public mutating func next(_ cursors: inout CursorTable) -> Step {
         next { [table, user] in cursors.remember($0, of: table, for: user) }
     }
 
-    /// Returns the next step for a caller that keeps no state between pages. The page grows until its end can be
-    /// encoded, if necessary to the last key.
+    /// Returns the next query to run, or the finished page, for a caller that has no `CursorTable`. The page grows
+    /// until its end can be encoded as a cursor, if necessary to the last key.
     public mutating func next() -> Step { next { _ in nil } }
 
     private mutating func next(remember: (Bytes) -> UInt64?) -> Step {
@@ -168,7 +170,8 @@ public struct ScanPage: Sendable {
         return position
     }
 
-    /// Returns the shortest position that is after record `end - 1` and not after the next one.
+    /// Returns the shortest byte string that sorts after the key of record `end - 1`, and not after the key of record
+    /// `end`.
     private func boundary(before end: Int) -> Bytes {
         let (left, right) = (records[end - 1].key, records[end].key)
         return Bytes(right[...Self.common(left, right)])
@@ -211,8 +214,9 @@ public struct ScanPage: Sendable {
         return whole.number
     }
 
-    /// Returns a length such that all keys that share the first `start` bytes of `target` also share that many: the
-    /// greatest such length, or one at which the cursor `head` can be completed. `guess` is the first length to try.
+    /// Returns the length of a prefix of `target` that is shared by all keys that begin with the first `start` bytes of
+    /// `target`. The result is the greatest such length, or a shorter one that already lets the cursor `head` be
+    /// completed. `guess` is the first length to try.
     private func sharedEnd(
         of target: Bytes, from start: Int, guess: Int, _ head: ScanCursor
     ) throws(Unknown) -> Int {

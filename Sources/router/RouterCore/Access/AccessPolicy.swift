@@ -3,7 +3,7 @@ import SecurityCore
 
 /// Maps credentials to accounts, from the cluster's users and this router's settings. It is rebuilt when they change.
 struct AccessPolicy {
-    /// The outcome of a login with a name and password.
+    /// What a login with a given user name requires, as determined before the password is checked.
     enum Claim {
         /// The login succeeds without a password.
         case accepted(Account)
@@ -18,7 +18,8 @@ struct AccessPolicy {
         fileprivate let user: String
         /// The verifier that the password matched; nil if it matched the setting `auth.password`.
         fileprivate let verifier: Bytes?
-        /// The time of the user's latest revocation as of the login. Comparing these needs no synchronized clocks.
+        /// The time of the user's latest revocation as of the login, in milliseconds since 1970, or zero. A later value
+        /// ends the session; this comparison needs no synchronized clocks.
         fileprivate let revokedThrough: UInt64
     }
 
@@ -50,13 +51,14 @@ struct AccessPolicy {
         )
     }
 
-    /// This router just joined a cluster that requires authentication, and has not received its
+    /// Whether this router has just joined a cluster that requires authentication, and has not received the cluster's
     /// users yet.
     var isUninitialized: Bool { state.number == 0 && state.mode == .require }
 
     private var hasDefaultUser: Bool { state.user(named: User.defaultName) != nil }
 
-    /// Whether a user other than an admin exists. Until then, a login may give any user name.
+    /// Whether a user other than an admin exists. Until one does, a login that needs no password may give any unknown
+    /// user name.
     private var hasClients: Bool { state.users.contains { $0.role != .admin } }
 
     /// The account of a client that has presented no credentials; nil if clients must authenticate.
@@ -64,7 +66,8 @@ struct AccessPolicy {
         hasDefaultUser || ownPasswords.isEmpty ? formerAnonymousAccount : nil
     }
 
-    /// The account of a client without credentials that connected before `auth.password` was set.
+    /// The account of a client without credentials if `auth.password` is ignored, as it is for a client that connected
+    /// before that setting was set; nil if such a client must authenticate.
     var formerAnonymousAccount: Account? {
         guard state.mode != .require else { return nil }
         guard let user = state.user(named: User.defaultName) else { return implicitDefault }
@@ -78,7 +81,8 @@ struct AccessPolicy {
             revokedThrough: revokedThrough[account.name] ?? 0)
     }
 
-    /// The current account of an earlier login; nil if the session must end.
+    /// Returns the account that a session with this earlier password login has under the current policy; nil if the
+    /// session must end.
     func successor(of login: PasswordLogin) -> Account? {
         guard revokedThrough[login.user] ?? 0 <= login.revokedThrough else { return nil }
         guard let verifier = login.verifier else {
@@ -113,8 +117,9 @@ struct AccessPolicy {
         return .accepted(anonymousAccount)
     }
 
-    /// The account of a certificate; nil for daemons, which are not clients. Throws
-    /// `.unauthenticated` if the user may not log in.
+    /// Returns the account for a client certificate; nil if it has no identity, or belongs to a node or router. A
+    /// controller's certificate gets all permissions. Throws if the certificate is revoked or no longer trusted, or if
+    /// its user may not log in.
     func account(of certificate: any ClientCertificate) throws(DatabaseError) -> Account? {
         guard let identity = certificate.identity else { return nil }
         func refuse(_ why: String) -> DatabaseError {

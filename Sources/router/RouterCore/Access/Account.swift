@@ -23,11 +23,13 @@ final class Account: Sendable {
     let rules: [AccessRule]
     /// The verifiers of the user's current passwords.
     let verifiers: [Bytes]
-    /// The account belongs to one of the cluster's users, rather than to the implicit default user.
+    /// Whether the account belongs to one of the cluster's users, rather than to the implicit default user or a
+    /// controller.
     let isUser: Bool
-    /// The account has all permissions on all keys and channels, so the keys of its commands are not checked.
+    /// Whether the account has all permissions on all keys and channels, so that the keys of its commands are not
+    /// checked.
     let isFree: Bool
-    /// Indexed by database number.
+    /// The rules and permissions in each database, indexed by database number.
     private let databases: [Grants]
     private let channels: Grants
     private let hasScopes: Bool
@@ -58,19 +60,22 @@ final class Account: Sendable {
 
     var channelPermissions: CompiledPermissions { channels.permissions }
 
-    /// Whether a command may create the database. Database 0 is exempt, since it cannot be declared with other options.
+    /// Whether this account's commands may create the database. Database 0 is always allowed, since it cannot be
+    /// declared with other options.
     func mayCreate(_ database: DatabaseID) -> Bool {
         database == .zero || rules.allowCreating(database: database.number)
     }
 
-    /// Gives a program the rules against which the leader checks the calls of its scripts.
+    /// Attaches this account's access rules to `program`, so that the leader can check the commands that its scripts
+    /// call. Does nothing if the account has all permissions.
     func restrict(_ program: inout Program, in database: DatabaseID) {
         guard !isFree else { return }
         program.rules = databases[Int(database.number)].rules
         if hasScopes { program.channelRules = channels.rules }
     }
 
-    /// Returns a permission that the user lacks on the keys or channels of a command, sent with `database` selected.
+    /// Returns the first permission that the user lacks on the keys or channels of a command sent with `database`
+    /// selected, or nil if it lacks none.
     func denial(ofNamesIn command: ParsedCommand, _ id: CommandID, in database: DatabaseID)
         -> Denial?
     {
@@ -94,7 +99,8 @@ final class Account: Sendable {
 }
 
 extension CommandID {
-    /// The database that the option DB of a valid COPY names; nil for any other command.
+    /// Returns the database that the DB option of a valid COPY names; nil if there is no such option, or for any other
+    /// command.
     fileprivate func destinationDatabase(of command: ParsedCommand) -> DatabaseID? {
         guard traits.handler == .exchange, case .store(.copy(let parse)) = definition.body else {
             return nil

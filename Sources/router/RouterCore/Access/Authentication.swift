@@ -17,23 +17,24 @@ struct Authentication {
         case disconnect
     }
 
-    /// Nil while the client has yet to log in.
+    /// The account that the client uses; nil while the client has yet to log in.
     private(set) var account: Account?
-    /// The client has all permissions on all keys. This copies the account's flag to save a load per command.
+    /// Whether the client has all permissions on all keys. This copies the account's flag to save a memory load per
+    /// command.
     private(set) var isFree = false
-    /// The router has determined whether the client uses TLS, and with which certificate.
+    /// Whether the router has determined if the client uses TLS, and with which certificate.
     private(set) var isIdentified = false
-    /// The client uses plain text although TLS is required.
+    /// Whether the client is refused because it uses plain text although TLS is required.
     private(set) var isBarred = false
-    /// The certificate expired after the login.
+    /// Whether the client's certificate has expired since the login.
     private(set) var hasExpired = false
     private var credential = Credential.none
     /// Tracks the bytes, commands and time that the client has used before logging in; nil unless a login is pending.
     private var allowance: LoginAllowance?
-    /// The client has sent a command that needs an account.
+    /// Whether the client has sent a command that needs an account.
     private var hasRequested = false
 
-    /// As in Redis, anonymous clients are the default user.
+    /// The name of the client's user. As in Redis, a client that has not logged in counts as the default user.
     var userName: String { account?.name ?? User.defaultName }
 
     /// Whether the client has logged in with a password or a certificate.
@@ -70,7 +71,8 @@ struct Authentication {
         return successor == nil ? .disconnect : .proceed(successor, credential)
     }
 
-    /// Returns whether the certificate has expired. `wallClock`: in nanoseconds since 1970.
+    /// Returns whether the certificate that the client logged in with has expired, and records that in `hasExpired`.
+    /// `wallClock` is in nanoseconds since 1970.
     mutating func checkExpiry(at wallClock: UInt64) -> Bool {
         if case .certificate(let certificate) = credential, certificate.hasExpired(at: wallClock) {
             hasExpired = true
@@ -80,7 +82,8 @@ struct Authentication {
 
     mutating func recordRequest() { hasRequested = true }
 
-    /// Whether requiring authentication and TLS would break this client.
+    /// Whether requiring authentication and TLS would break this client: it has sent commands, and has no credential or
+    /// no encryption.
     func reliesOnOpenAccess(isEncrypted: @autoclosure () -> Bool) -> Bool {
         guard hasRequested else { return false }
         if case .none = credential { return true }

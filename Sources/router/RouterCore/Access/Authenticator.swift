@@ -53,7 +53,8 @@ final class Authenticator {
         }
     }
 
-    /// Checks the client again after users or settings have changed. `accountCache` caches accounts by certificate.
+    /// Reevaluates the client's login after users or settings have changed: updates its account, or disconnects it if
+    /// its credential is no longer valid. `accountCache` caches accounts by certificate.
     func accessDidChange(accountCache: inout [Bytes: Account?]) {
         guard connection.authentication.isIdentified else { return classifySilentClient() }
         connection.authentication.identify(isBarred: connection.lacksRequiredTLS)
@@ -69,8 +70,9 @@ final class Authenticator {
         }
     }
 
-    /// Applies a change of permissions to commands that have been accepted, but have not taken effect. A deferred
-    /// command needs nothing, since it passes through the dispatcher again.
+    /// Applies a change of permissions to commands that have been accepted but have not taken effect, by keeping the
+    /// affected requests from being resent, and reauthorizing programs. A deferred command needs nothing, since it
+    /// passes through the dispatcher again.
     private func accountDidChange(from former: Account) {
         let current = connection.account
         guard !pipeline.replies.ring.isEmpty,
@@ -95,8 +97,9 @@ final class Authenticator {
         if !(isPending && pipeline.isClosed) { connection.setLoginPending(isPending) }
     }
 
-    /// Decides whether a client that has sent no command has to authenticate. Connection pools open connections ahead
-    /// of use, and those may stay idle if they have a certificate or need no password.
+    /// Decides whether a client that has sent no command is subject to the login timeout, and calls `identify` if its
+    /// TLS handshake is complete. Connection pools open connections ahead of use, and those may stay idle if they have
+    /// a certificate or need no password.
     func classifySilentClient() {
         guard !connection.authentication.isIdentified, pipeline.mode == .open else { return }
         if connection.transport.isSecure, connection.transport.isOpen,
@@ -128,7 +131,8 @@ final class Authenticator {
         }
     }
 
-    /// Records the refusal, and returns the error with which the caller must discard the input.
+    /// Records that the client sent too much input before authenticating, and returns the error with which the caller
+    /// must discard that input.
     func refuseInputBeforeLogin() -> DatabaseError {
         let cause =
             "the client sent more than \(LoginAllowance.bytesMax >> 10) KiB or"
@@ -144,8 +148,9 @@ final class Authenticator {
 
     // MARK: Passwords
 
-    /// Checks a password without blocking other clients. On success, `onSuccess` gets the command's reply slot and must
-    /// complete it. Precondition: the command is a barrier, so it runs alone on its connection.
+    /// Logs the connection in as `user`, checking the password without blocking other clients. On failure it replies
+    /// with an error. On success, `onSuccess` gets the command's reply slot and must complete it. Precondition: the
+    /// command is a barrier, so it runs alone on its connection.
     func logIn(
         _ user: Bytes, _ password: Bytes, _ onSuccess: @escaping (UInt32) -> Void
     ) {

@@ -43,7 +43,8 @@ public enum PasswordCheck {
         case accepted(match: Bytes)
         /// The result follows through the waiter's `completion`.
         case pending
-        /// The session refuses the client after `overloadDelay`, and closes its connection.
+        /// Too many passwords are waiting to be checked. The session refuses the client after `overloadDelay`, and
+        /// closes its connection.
         case overloaded
     }
 }

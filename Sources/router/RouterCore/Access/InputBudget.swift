@@ -1,10 +1,11 @@
 /// Totals the input that clients have buffered. Unauthenticated clients count separately, so they cannot displace users.
 struct InputBudget {
-    /// The bytes that one client holds.
+    /// The bytes of input that count against the budget for one client.
     struct Share: Equatable {
         /// The bytes of an incomplete or deferred command, of the commands queued by MULTI, and of watched keys.
         var unfinished = 0
-        /// Everything sent before authentication, such as a pipeline behind an AUTH that is being verified.
+        /// All bytes received from a client that has yet to authenticate, such as a pipeline behind an AUTH that is
+        /// being verified.
         var unauthenticated = 0
     }
 
@@ -18,7 +19,8 @@ struct InputBudget {
         invariant(total.unfinished >= 0 && total.unauthenticated >= 0)
     }
 
-    /// Whether to refuse an unauthenticated client: it holds more than a login needs, and the total is over budget.
+    /// Whether to refuse an unauthenticated client, because it has sent more input than a login needs while the total
+    /// of all such clients exceeds `unauthenticatedBytesMax`.
     func refuses(_ share: Share) -> Bool {
         share.unauthenticated > LoginAllowance.bytesMax
             && total.unauthenticated > Self.unauthenticatedBytesMax

@@ -1,10 +1,11 @@
 import KVBase
 
-/// The passwords that one user has logged in with from one address, which skip the login delay. A delay thus tells a
-/// guesser at that address "wrong", so guesses count on arrival, and too many of them suspend the shortcut.
+/// The passwords that one user has logged in with from one address. These skip the login delay, so a delay by itself
+/// tells a guesser at that address that the guess is wrong. Guesses are therefore counted on arrival, and after
+/// `guessesMax` of them, known passwords no longer skip the delay.
 struct KnownPasswords {
     static let guessesMax = 16
-    /// Guesses are forgotten after this long without one. A successful login does not clear them.
+    /// The count of guesses is reset after this long without a guess. A successful login does not reset it.
     static let quietPeriod = Nanoseconds.seconds(60)
 
     private var codes: Set<Bytes> = []

@@ -7,7 +7,7 @@ struct LoginAllowance {
     static let commandsMax = 128
     /// The time that a client has to log in before a router at its connection limit may close it for another client.
     static let gracePeriod = Nanoseconds.seconds(1)
-    /// A read of this size holds a health check and little else.
+    /// The largest socket read, in bytes, that counts as a health check with little else in it.
     private static let healthCheckBytesMax = 64
 
     private(set) var receivedBytes = 0
@@ -27,12 +27,15 @@ struct LoginAllowance {
         return commands <= Self.commandsMax
     }
 
-    /// Whether the client has sent too much. Call after running a read's commands, since AUTH may precede a large pipeline.
+    /// Whether the client has sent more commands or bytes than are allowed before a login. `announcedBytes` is the
+    /// declared size of its unfinished command. Call it after running the commands of a socket read, since AUTH may
+    /// precede a large pipeline.
     func isExceeded(announcedBytes: Int) -> Bool {
         commands > Self.commandsMax || max(receivedBytes, announcedBytes) > Self.bytesMax
     }
 
-    /// Resets the allowance after a small read with KV.READY, which load balancers may poll without a login.
+    /// Records a KV.READY, which load balancers may poll without a login. Resets the allowance if the last socket read
+    /// was at most `healthCheckBytesMax`.
     mutating func countHealthCheck() {
         if lastReadBytes <= Self.healthCheckBytesMax { self = LoginAllowance() }
     }

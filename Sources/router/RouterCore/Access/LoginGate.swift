@@ -6,7 +6,7 @@ import SecurityCore
 public struct LoginGate {
     public struct Source: Hashable, Sendable {
         public let user: String
-        /// The network as `LoginThrottle` groups addresses, without a port.
+        /// The client's network, as `LoginThrottle` groups addresses, with port 0.
         let address: SocketAddress
 
         public init(user: String, host: String) {
@@ -15,7 +15,7 @@ public struct LoginGate {
         }
     }
 
-    /// One password from one source.
+    /// A login attempt: one password, for one user name, from one network.
     public struct Attempt: Hashable, Sendable {
         let code: Bytes
         public let source: Source
@@ -32,7 +32,7 @@ public struct LoginGate {
         case accept(match: Bytes)
         case refuse(after: Nanoseconds)
         case overloaded
-        /// The client shares the result of an equal attempt that is waiting.
+        /// An identical attempt is already waiting. The client's waiter was added to it, and gets the same result.
         case joined
         /// The caller must compare the password at once and `record` the result. The waiter was not stored.
         case compareNow
@@ -41,19 +41,21 @@ public struct LoginGate {
     }
 
     private static let delayMax = Nanoseconds.seconds(10)
-    /// The delay for a password that was wrong before. That is not a new guess, and delays no other client.
+    /// The delay before refusing a password that is already known to be wrong. Such an attempt is not a new guess, and
+    /// delays no other client.
     private static let repeatedDelay = Nanoseconds.seconds(1)
     private static let cachedMax = 10_000
     /// Limits on distinct waiting attempts, which outlive their connections: in total, and from one address.
     static let waitingMax = 4_096
     static let waitingPerAddressMax = 512
-    /// How far `waitingMax` is raised for addresses with nothing waiting, so that a few cannot block all logins.
+    /// How far `waitingMax` is raised for an address with no waiting attempt, so that a few addresses cannot block all
+    /// logins.
     private static let waitingReserve = 4_096
 
     /// Caches correct passwords: maps an attempt's keyed hash to the stored verifier or text that it matched.
     private var right: [Bytes: Bytes] = [:]
     private var wrong: Set<Bytes> = []
-    /// Attempts that succeeded before. Only these skip the delay.
+    /// The passwords that have succeeded before, by user and network. Only these skip the login delay.
     private var trusted: [Source: KnownPasswords] = [:]
     private var trustedCount = 0
     private var throttle = LoginThrottle()

@@ -5,7 +5,7 @@ import ShardCore
 
 /// Runs commands again, in their original slots and order, when an inline hash turns out to have become a table.
 final class CommandReplay {
-    /// How often the map is checked for a table that is being created.
+    /// How often the cluster map is checked for a table that is being created.
     static let tablePollInterval = Nanoseconds.milliseconds(5)
 
     private let router: Router
@@ -18,7 +18,7 @@ final class CommandReplay {
 
     /// The reply slot of the last replayed command that must finish before any other command of the connection starts.
     @exclusivity(unchecked) private var lastAlone: UInt32?
-    /// The next command waits for its table to appear in the map.
+    /// Whether the next command to replay is waiting for its table to appear in the cluster map.
     @exclusivity(unchecked) private var isAwaitingTable = false
 
     init(_ keyspace: Keyspace, _ pipeline: Pipeline) {
@@ -61,14 +61,15 @@ final class CommandReplay {
         if !isEmpty, pipeline.replies.ring.isEmpty { retained.removeAll() }
     }
 
-    /// Schedules the slot's command to run again, because it found that `table` has claimed its key.
+    /// Schedules the command in reply slot `slot` to run again, because its response showed that its key now names the
+    /// table `table`.
     func schedule(_ slot: UInt32, on table: TableID) {
         retained.refuse(slot, by: table)
         pipeline.markResumable()
     }
 
-    /// Handles a command in EXEC that must run alone. A scan of a hash that has become a table since it was queued runs
-    /// after the commit; any other such command is refused.
+    /// Handles a command in EXEC that cannot run inside the transaction. A scan of a hash that has become a table since
+    /// it was queued runs after the commit; any other such command is refused.
     func runAfterTransaction(_ command: ParsedCommand, _ id: CommandID) {
         guard id.traits.scansHash, let named = keyspace.clientTable(named: command[1])
         else { return pipeline.reply(.refusedInTransaction(id.spec)) }
@@ -88,7 +89,8 @@ final class CommandReplay {
             && keyspace.isTable(command[1])
     }
 
-    /// Whether the slot's command found `table` only because an earlier DEL has yet to drop it.
+    /// Whether the command in `slot` found `table` only because an earlier DEL of this connection has yet to drop that
+    /// table.
     func hasOvertakenDrop(of table: TableID, _ slot: UInt32) -> Bool {
         if let alone = runningAlone, pipeline.commandID(alone).traits.deletesKeys,
             pipeline.replies[alone].table == table
@@ -104,7 +106,7 @@ final class CommandReplay {
         }
     }
 
-    /// Accepts no more commands until the running one, replayed or not, is answered.
+    /// Stops the connection from starting further commands until the running one, replayed or not, is answered.
     func runAlone() {
         guard let slot = pipeline.replayedSlot else { return pipeline.beginBarrier() }
         lastAlone = slot
@@ -129,7 +131,8 @@ final class CommandReplay {
         }
     }
 
-    /// Replays or answers one command. Returns false if it must wait.
+    /// Replays one command on its table, or answers it if the table is gone or did not appear in time. Returns false if
+    /// the command must wait, for the table or for earlier commands.
     private func run(
         _ command: ParsedCommand, _ refused: InFlightHashCommands.Refused,
         _ dispatch: (ParsedCommand, CommandID) -> Void

@@ -20,11 +20,11 @@ private struct Exchange {
     var source: Bytes = []
 }
 
-/// Reads keys and then writes on the condition that they are unchanged, for a copy, a move, or a put of absent
-/// keys. Such a command runs alone on its connection, and starts over after a conflict.
+/// Runs COPY, RENAME, RENAMENX and MSETNX by reading the keys first and then writing. Renames and MSETNX write only if
+/// the keys are unchanged. Such a command runs alone on its connection, and starts over after a conflict.
 final class ExchangeExecutor {
-    /// The `Destination.part` of the write, and of the read that confirms both keys exist. Lower values number the
-    /// initial reads, and none may equal `ProgramSender.part`.
+    /// The `Destination.part` of the write, and of the read that confirms that both keys of a RENAMENX exist. Lower
+    /// values number the initial reads, and none may equal `ProgramSender.part`.
     private static let writePart = UInt32.max
     private static let confirmationPart = UInt32.max - 1
 
@@ -172,7 +172,9 @@ final class ExchangeExecutor {
         }
     }
 
-    /// Reads both keys atomically. RENAMENX is refused only if they exist at the same time, which separate reads do not show.
+    /// Reads both keys of a RENAMENX atomically, to confirm that it must be refused: it is refused only if they exist
+    /// at the same time, which separate reads do not show. If they are in different groups, it is refused without this
+    /// read.
     private func confirmBothExist(_ command: ParsedCommand) {
         let destination = pipeline.destination(running!.slot, Self.confirmationPart)
         var plan = TransactionPlan()

@@ -4,8 +4,8 @@ import RedisCommands
 import ShardCore
 import ValueCore
 
-/// Executes operations on the fields of a hash. On a table each field is an operation; any other name goes to
-/// `ProgramExecutor` or, where `EvaluationPolicy` rules that out, to `InlineHashExecutor`.
+/// Executes commands on the fields of a hash. If the hash is a table, each field gets its own operation. Otherwise the
+/// command goes to `ProgramExecutor` or, where `EvaluationPolicy` rules that out, to `InlineHashExecutor`.
 final class HashExecutor {
     private let router: Router
     private let keyspace: Keyspace
@@ -28,8 +28,8 @@ final class HashExecutor {
         (self.collector, self.executors) = (collector, executors)
     }
 
-    /// Whether a command on a hash that is not a table goes to the leader as a program. It is false while a transaction
-    /// is planned, since `CommandDispatcher` has already taken the commands that run as its program.
+    /// Whether a command on a hash that is not a table goes to the leader as a program. It is false while an EXEC is
+    /// being planned, since `CommandDispatcher` has already taken the commands that run in the transaction's program.
     private var runsAsProgram: Bool { !transaction.isPlanning && evaluation.evaluatesHashes }
 
     func get(_ request: GetRequest, _ command: ParsedCommand, _ id: CommandID) throws(DatabaseError)
@@ -148,7 +148,8 @@ final class HashExecutor {
         try executors.inlineHashes.update(fields(), if: condition, command, id)
     }
 
-    /// Runs the command again once its table exists. An inline hash is converted, and a string is an error.
+    /// Has the table that argument 1 names created, and runs the command again once it exists. An inline hash of that
+    /// name is converted, and a string is an error. Throws if the name is not a valid table name.
     func createTable(for command: ParsedCommand) throws(DatabaseError) {
         guard Limits.isValidTableName(command[1]) else { throw .invalidTableName }
         if tableWaiter.isKnownHash(command) { return tableWaiter.awaitOwnTable(command) }
@@ -161,8 +162,8 @@ final class HashExecutor {
         tableWaiter.awaitOwnTable(command)
     }
 
-    /// Runs the command again once the type of its name is known. A transaction, which may have many such names, asks a
-    /// controller instead of reading their records.
+    /// Defers the command, and reads the record of the key in argument 1 to learn its type; the command then runs
+    /// again. A transaction, which may have many such keys, has a controller confirm the cluster map instead.
     func lookUpName(_ command: ParsedCommand) {
         guard !transaction.isPlanning, let route = keyspace.keyRoute(command[1])
         else { return tableWaiter.confirmMap(command) }

@@ -1,8 +1,8 @@
 import KVBase
 import WireProtocol
 
-/// Decides when a large inline hash becomes a table. That applies where hashes cannot have pages: with `hashes.convert`,
-/// while `_keys` is split, and below format version 6.
+/// Decides when a large inline hash becomes a table. It is used where a hash cannot be stored in pages instead: with
+/// the setting `hashes.convert`, while `_keys` is split, and below format version 6.
 struct HashGrowth {
     private enum Stage: Equatable {
         /// The hash is large but not yet converted, since it may still get a TTL, as cached objects do.
@@ -25,9 +25,10 @@ struct HashGrowth {
     /// A large hash is converted after this time, or after `conversionBytes` more have been written to it.
     private static let conversionDelay = Nanoseconds.seconds(1)
     private static let conversionBytes = 64 << 10
-    /// Writes to a large hash beyond this many bytes wait for its table.
+    /// Once this many bytes have been written to a hash since it became large, further writes wait for its conversion
+    /// to a table.
     private static let byteCountMax = 256 << 10
-    /// How long a failed conversion is not retried, and how long a hash counts as large.
+    /// How long to wait before retrying a failed conversion, and how long a hash is remembered as large.
     private static let memory = Nanoseconds.seconds(10)
     private static let hashesMax = 1_000
 
@@ -73,7 +74,8 @@ struct HashGrowth {
         return hashes.count < Self.hashesMax
     }
 
-    /// Records the result of a conversion. Returns true for an error that differs from the last one.
+    /// Records the result of converting the hash `name`; a failure postpones the next attempt. Returns true if `error`
+    /// is set and differs from the previous conversion's result, so that it is worth logging.
     mutating func end(_ name: Bytes, _ error: DatabaseError?, now: Instant) -> Bool {
         hashes[name] = error.map { _ in Hash(stage: .refused(until: now + Self.memory)) }
         defer { lastError = error }

@@ -11,7 +11,7 @@ struct InFlightHashCommands: Sendable {
         var slot: UInt32
         /// The command, encoded in RESP.
         var command: Bytes
-        /// The table that has claimed the command's key.
+        /// The table that the command's key now names.
         var table: TableID
     }
 
@@ -47,14 +47,14 @@ struct InFlightHashCommands: Sendable {
         hasRefused = false
     }
 
-    /// Whether a command in flight was routed by another revision of the map.
+    /// Whether the oldest command in flight was routed with a revision of the cluster map other than `revision`.
     mutating func isBehind(_ revision: Revision, in ring: ReplyRing) -> Bool {
         guard let first = entries.first, first.revision != revision else { return false }
         dropFirstAnswered(ring)
         return entries.first.map { $0.revision != revision } ?? false
     }
 
-    /// Whether more than `byteCountMax` bytes of commands are under way.
+    /// Whether the tracked commands that are still in flight total more than `byteCountMax` bytes.
     mutating func exceeds(_ byteCountMax: Int, in ring: ReplyRing) -> Bool {
         guard byteCount > byteCountMax else { return false }
         dropAnswered(ring)
@@ -72,16 +72,18 @@ struct InFlightHashCommands: Sendable {
         }
     }
 
-    /// Returns the encoded command. Precondition, here and in `refuse`: the slot is open and tracked.
+    /// Returns the command in reply slot `slot`, encoded in RESP. Precondition: the slot is open and tracked.
     func command(of slot: UInt32) -> Bytes { entries[index(of: slot)].command }
 
-    /// Marks the slot's command for a replay, because `table` has claimed its key.
+    /// Marks the command in reply slot `slot` for a replay, because its key now names the table `table`. Precondition:
+    /// the slot is open and tracked.
     mutating func refuse(_ slot: UInt32, by table: TableID) {
         entries[index(of: slot)].table = table
         hasRefused = true
     }
 
-    /// Returns the oldest command that must run again; nil while an earlier one is in flight, which may need a replay too.
+    /// Returns the oldest command that must run again. Returns nil if there is none, or while an earlier command is in
+    /// flight, since that may need a replay too.
     mutating func nextRefused(in ring: ReplyRing) -> Refused? {
         dropFirstAnswered(ring)
         guard let first = entries.first, first.table != .none else {

@@ -7,8 +7,8 @@ import ValueCore
 
 /// Executes operations on Redis keys.
 ///
-/// A key is a record of its database's table, and so is each table's claim on its name. The record therefore tells the
-/// key's type, even if the map is stale.
+/// Each key is a record in its database's table, and so is the record by which a table reserves its name. A key's
+/// record therefore tells its type, even if the cluster map is stale.
 final class KeyExecutor {
     private let router: Router
     private let connection: Connection

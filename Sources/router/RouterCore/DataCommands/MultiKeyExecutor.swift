@@ -11,7 +11,8 @@ import ValueCore
 final class MultiKeyExecutor {
     /// The `Destination.part` of the operation that carries all keys.
     private static let allKeysPart = UInt32.max - 1
-    /// The `Destination.part` of a piece is the index of its first key, counted from the start of this range.
+    /// The values of `Destination.part` for pieces, the operations that each carry a command's keys of one hash slot. A
+    /// piece's value is the start of this range plus the index of its first key.
     private static let pieceParts: Range<UInt32> = 1 << 30..<1 << 31
 
     private let router: Router
@@ -102,7 +103,8 @@ final class MultiKeyExecutor {
         return true
     }
 
-    /// Sends or defers a command across hash slots. `keys` are the hashes of its keys.
+    /// Sends or defers a command whose keys are in several hash slots: one atomic operation for each slot with several
+    /// of its keys, and a plain operation for each other key. `keys` are the hashes of its keys.
     private func execute(
         _ command: ParsedCommand, _ id: CommandID, keys: [UInt64], by slots: SlotGroups
     )
@@ -147,7 +149,8 @@ final class MultiKeyExecutor {
         send(plan, for: queued)
     }
 
-    /// Sends a piece that exceeds the limits of a transaction as one operation per key. `command` has only its keys.
+    /// Sends one operation per key for `piece`, a command's keys of one hash slot, when they cannot run as one atomic
+    /// operation. `command` has only those keys.
     private func sendEachKey(
         of piece: MultiKeyQueue.Command, _ command: ParsedCommand, _ id: CommandID
     ) {
@@ -161,7 +164,8 @@ final class MultiKeyExecutor {
         }
     }
 
-    /// Precondition: the map has the table of the selected database.
+    /// Sends the read or write of the command's key at `index`, counting keys from 0, as its own operation.
+    /// Precondition: the cluster map has the table of the selected database.
     private func send(
         key index: Int, of command: ParsedCommand, _ id: CommandID, _ destination: Destination
     ) {
@@ -174,7 +178,8 @@ final class MultiKeyExecutor {
         }
     }
 
-    /// Whether the command names a key of a multi-key command in flight.
+    /// Whether the command must wait, because it names a key of a multi-key command in flight. Always false for a read
+    /// of several keys, for which `execute` decides.
     func blocks(_ command: ParsedCommand) -> Bool {
         guard !queue.isEmpty, let id = CommandTable.find(command),
             id.definition.spec.accepts(command.count),
@@ -186,8 +191,8 @@ final class MultiKeyExecutor {
             positions.map { stableHash(command[$0]) }, isSnapshotRead: false)
     }
 
-    /// Plans one operation per key of the command; nil if they cannot run as one atomic operation. Writes ignore the
-    /// claim that `droppedTable` may still have on a key.
+    /// Builds the transaction for the command, with one operation per key; nil if they cannot run as one atomic
+    /// operation. Writes ignore a record by which `droppedTable` may still reserve a key as its name.
     private func plan(
         _ command: ParsedCommand, _ id: CommandID, ignoring droppedTable: TableID = .none
     ) -> TransactionPlan? {

@@ -1,11 +1,11 @@
 import KVBase
 
-/// The atomic multi-key commands (MGET, MSET, DEL, EXISTS) that one connection has in flight. It keeps their per-key
-/// order, because nodes and `RequestRouter` order a multi-key operation only if it and the other one are both snapshot
-/// reads (`readRecords`). So only such reads may share a key while in flight.
+/// The atomic multi-key commands (MGET, MSET, DEL, EXISTS) that one connection has in flight. This queue keeps their
+/// per-key order, because nodes and `RequestRouter` order a multi-key operation relative to another operation only if
+/// both are snapshot reads (`readRecords`). So only such reads may share a key while in flight.
 ///
-/// Responses are handled oldest first. A command that is sent again may see newer data than the reads behind it, so
-/// those that share a key with it are sent again too.
+/// Responses are handled oldest first. A command that is sent again may see newer data than the reads behind it, so the
+/// reads that share a key with it are sent again too.
 ///
 /// A command across hash slots has a *piece* here for each hash slot with several of its keys. A piece shares no key
 /// with another command, even if both only read.
@@ -20,13 +20,15 @@ struct MultiKeyQueue: Sendable {
 
     struct ID: Hashable, Sendable {
         let slot: UInt32
-        /// For a piece, the index of its first key in the client's command.
+        /// For a piece (a command's keys of one hash slot), the index of its first key in the client's command; nil for
+        /// a whole command.
         var piece: Int?
     }
 
     struct Command: Sendable {
         let slot: UInt32
-        /// For a piece, the indexes of its keys in the client's command. `encoded` then has only those keys.
+        /// For a piece (a command's keys of one hash slot), the indexes of its keys in the client's command; `encoded`
+        /// then has only those keys. Nil for a whole command.
         let parts: [Int]?
         let encoded: Bytes
         var method: Method
@@ -54,9 +56,10 @@ struct MultiKeyQueue: Sendable {
 
     private var commands: ArraySlice<Command> = []
     private var responses: [ID: Response] = [:]
-    /// The number of keys of each piece.
+    /// The number of keys in each queued piece (a command's keys of one hash slot).
     private(set) var pieces: [ID: Int] = [:]
-    /// For the hash of each key, the newest queued command that names it.
+    /// For the hash of each key, the reply slot of the newest queued command that names it, and whether that command
+    /// keeps even reads of the key waiting.
     private var users: [UInt64: (slot: UInt32, isExclusive: Bool)] = [:]
     /// Keys of the commands that were sent again since the queue was last empty.
     private var retriedKeys: Set<UInt64> = []
@@ -64,11 +67,12 @@ struct MultiKeyQueue: Sendable {
     var isDraining = false
 
     var isEmpty: Bool { commands.isEmpty }
-    /// The number of commands that are not pieces.
+    /// The number of queued commands that are sent whole, rather than in pieces by hash slot.
     var wholeCount: Int { commands.count - pieces.count }
     var first: Command? { commands.first }
 
-    /// Whether a new command on `keys` must wait for those in the queue.
+    /// Whether a new command on the keys with these hashes must wait for queued commands. A snapshot read may share
+    /// keys with other whole reads, but waits for the queue to empty once any command has been resent.
     func blocks(_ keys: [UInt64], isSnapshotRead: Bool) -> Bool {
         // Otherwise each read of a steady pipeline would outdate the next one.
         if isSnapshotRead, !retriedKeys.isEmpty { return true }
@@ -88,7 +92,7 @@ struct MultiKeyQueue: Sendable {
         responses[id] = response
     }
 
-    /// The response to the first command, if it has arrived.
+    /// Removes and returns the response to the first command; nil if it has not arrived.
     mutating func takeResponse() -> Response? {
         first.flatMap { responses.removeValue(forKey: $0.id) }
     }
