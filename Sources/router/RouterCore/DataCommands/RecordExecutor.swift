@@ -12,8 +12,8 @@ enum RecordDetail: UInt32 {
     case level = 1
     /// All conflicting values of a quorum table's key, and the context token with which a write replaces them.
     case conflicts
-    /// Nothing extra. It marks a read that runs alone on its connection, so that it can start over as a program if the
-    /// hash turns out to be paged.
+    /// No extra information. Marks a read that is the only command in flight on its connection, so that the router can
+    /// restart it as a program if the hash turns out to be stored in pages.
     case runsAlone
 }
 
@@ -79,7 +79,7 @@ final class RecordExecutor {
         var acks = options.acks
         if acks != nil, !router.knowsRequestLevels {
             guard acks != .all else { throw .needsFormatVersion4 }
-            // That includes the leader.
+            // A majority also satisfies a request for the leader's acknowledgement.
             acks = .majority
         }
         guard var route = keyspace.tableRoute(command, key: command[2]) else {
@@ -125,7 +125,8 @@ final class RecordExecutor {
             try collector.open(command, id))
     }
 
-    /// Replaces the conflicting values that a read has returned. A nil `value` deletes them.
+    /// Writes `value` to a quorum table's key in place of the conflicting values that an earlier read returned with
+    /// `context`. A nil `value` deletes those values.
     private func replace(
         _ context: ReadContext, with value: UnsafeRawBufferPointer?, _ route: ClusterMap.Route,
         _ command: ParsedCommand, _ id: CommandID

@@ -1,11 +1,11 @@
 /// The indexes of a command's keys, grouped by hash slot.
 struct SlotGroups {
-    /// The keys of each slot that has several, in the command's order.
+    /// The key indexes of each hash slot that has more than one key, in the command's order.
     private(set) var shared: [[Int]] = []
-    /// The keys that have a slot to themselves.
+    /// The indexes of the keys that share their hash slot with no other key.
     private(set) var alone: [Int] = []
 
-    /// `slots` has the hash slot of each key.
+    /// Groups the keys by hash slot. `slots[i]` is the hash slot of the key with index `i`.
     init(_ slots: [UInt16]) {
         let sorted = slots.indices.sorted { (slots[$0], $0) < (slots[$1], $1) }
         var start = 0

@@ -41,7 +41,8 @@ struct CommandArgument: Equatable {
         return sequence(&words).arguments
     }
 
-    /// Parses and removes the words up to the closing bracket.
+    /// Parses and removes `words` up to and including the closing bracket, or to the end. `isRepeated` in the result is
+    /// true if the words include `...` outside nested brackets.
     private static func sequence(_ words: inout ArraySlice<Substring>)
         -> (arguments: [CommandArgument], isRepeated: Bool)
     {
@@ -54,7 +55,7 @@ struct CommandArgument: Equatable {
                 let inner = sequence(&words)
                 var argument = joined(inner.arguments[...])
                 if inner.isRepeated {
-                    // Stands before the brackets, too.
+                    // In `key [key ...]` the repeated arguments also precede the brackets. Drop that first occurrence.
                     found.removeLast(inner.arguments.count)
                     argument.isMultiple = true
                 } else {

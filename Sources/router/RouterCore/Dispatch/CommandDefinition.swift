@@ -10,7 +10,7 @@ struct CommandDefinition: Sendable {
     enum Body {
         /// A `DataCommand`, which reads or writes keys or fields.
         case store(StoreOperation)
-        /// Evaluated by the leader of its shard.
+        /// A command that the leader of its keys' shard evaluates as a program.
         case program(ProgramCommand)
         /// A command about the connection, the router or the cluster.
         case session(Handler)
@@ -26,7 +26,7 @@ struct CommandDefinition: Sendable {
     let spec: CommandSpec
     let body: Body
     var traits: CommandTraits
-    /// The name that the slow log shows, which for an alias is that of the original command.
+    /// The command name that the slow log shows. An alias shows the name of the command that it stands for.
     let canonicalName: String
     private(set) var reply = ReplyFormat.ok
     private(set) var afterMulti = AfterMulti.queue

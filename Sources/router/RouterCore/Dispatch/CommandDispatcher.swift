@@ -33,13 +33,15 @@ final class CommandDispatcher {
         (self.hashes, self.records, self.executors) = (hashes, records, executors)
     }
 
-    /// Whether the command could overtake an earlier one that may be sent again.
+    /// Returns whether the command must wait, because it could overtake an earlier command of the connection that may
+    /// have to be sent again.
     func mustWait(_ command: ParsedCommand) -> Bool {
         replay.blocks(command) || multiKey.blocks(command)
             || executors.existing.programs?.blocks(command) { isEvaluated(command, $0) } ?? false
     }
 
-    /// Checks the name, the arity and the permissions. Nil after an error reply.
+    /// Looks up the command, checks its argument count and the user's permissions, and returns its ID. If a check
+    /// fails, replies with an error or disconnects the client, and returns nil.
     func resolve(_ command: ParsedCommand) -> CommandID? {
         let id = CommandTable.find(command)
         pipeline.recorder.begin(id)
@@ -63,7 +65,8 @@ final class CommandDispatcher {
         return pipeline.checkPermissions(command, id) ? id : nil
     }
 
-    /// Runs a command that `resolve` has accepted. `runLocally` gets the handler of a command that the router answers.
+    /// Runs a command that `resolve` has accepted, or defers it if it must wait. If the router answers the command
+    /// itself, its handler is passed to `runLocally`, which must call it.
     func run(
         _ command: ParsedCommand, _ id: CommandID, runLocally: (CommandDefinition.Handler) -> Void
     ) {
@@ -141,7 +144,8 @@ final class CommandDispatcher {
         return positions.contains { ReservedKey.isReserved(command[$0]) }
     }
 
-    /// Passes the operation to the executor for its target. Executors throw only before they open a slot.
+    /// Parses the command and passes it to the executor for its target: keys, hash fields or table records. Executors
+    /// throw only before they open a reply slot.
     private func perform(_ operation: StoreOperation, _ command: ParsedCommand, _ id: CommandID)
         throws(DatabaseError)
     {

@@ -11,8 +11,8 @@ extension DatabaseError {
         .invalidRequest, "tables exist only in database 0: send SELECT 0 first")
     static let conversionPending = DatabaseError(
         .unavailable, "the hash is being converted to a table, which is not ready yet; try again")
-    /// The error for a paged hash that this router's map does not allow yet: another router has learned first that the
-    /// cluster was upgraded, or that `_keys` was merged into one shard.
+    /// The retryable error for a hash that is stored in pages although this router's outdated map does not allow that.
+    /// Another router has learned first that the cluster was upgraded, or that `_keys` was merged into one shard.
     static let mapLacksPages = DatabaseError(
         .unavailable,
         "the hash is stored in pages, and this router's map was out of date; try again")

@@ -9,7 +9,7 @@ struct CommandIndex: Sendable {
     private static let bucketBits = 10
     private static let bucketCount = 1 << bucketBits
 
-    /// A name in lower case, as a number.
+    /// A command name in lower case, packed into integers.
     private struct Key: Equatable {
         private var low: UInt64 = 0
         private var high: UInt128 = 0
@@ -42,7 +42,7 @@ struct CommandIndex: Sendable {
         name.count <= Self.nameBytesMax ? buckets[position(of: Key(name))]?.id : nil
     }
 
-    /// The key's bucket, or the empty one where it belongs.
+    /// Returns the index of the bucket that contains `key`, or of the empty bucket where `key` would be inserted.
     private func position(of key: Key) -> Int {
         var position = key.bucket
         while let entry = buckets[position], entry.key != key {

@@ -9,7 +9,7 @@ struct CommandID: Equatable {
     /// The internal command that reads a key's record, to learn the type of a name that is not a table in the map.
     static let nameLookup = CommandID(rawValue: 1)
     static let keyMemoryUsage = CommandID(rawValue: 2)
-    /// Reads a stored script that the router's cache lacks.
+    /// The internal command that reads a stored script that the router's cache lacks.
     static let scriptLookup = CommandID(rawValue: 3)
 
     let rawValue: UInt16
@@ -75,7 +75,8 @@ enum CommandTable {
 
     static func find(_ name: String) -> CommandID? { Bytes(name.utf8).withUnsafeBytes { find($0) } }
 
-    /// The command or subcommand that the arguments from `start` on name.
+    /// Returns the ID of the command whose name is argument `start`, or of its subcommand if the next argument names
+    /// one. Returns nil for an unknown command.
     static func find(_ command: ParsedCommand, from start: Int = 0) -> CommandID? {
         guard let id = commandIndex[command[start]] else { return nil }
         // Commands on keys have no subcommands.

@@ -3,7 +3,7 @@
 import RedisCommands
 
 struct CommandTraits: Sendable {
-    /// The executor that receives the responses.
+    /// The component that receives the nodes' responses to a command.
     enum Handler { case collector, scan, exchange, transaction, watch, nameLookup, program }
 
     /// What a successful response contains.
@@ -19,7 +19,7 @@ struct CommandTraits: Sendable {
 
     var operationClass = OperationClass.other
     var handler = Handler.collector
-    /// The command reads or writes records, and so is subject to quotas.
+    /// Whether the command reads or writes records, and so is subject to quotas.
     var usesRecords = false
     /// How the command treats a key that is a hash or a table; nil unless it reads the records of keys.
     var typeRules: (inlineHash: TypeRule, table: TypeRule)?
@@ -27,14 +27,14 @@ struct CommandTraits: Sendable {
     var payload = Payload.nothing
     /// The part of a record that the command reads; nil unless it is a get.
     var projection: Projection?
-    /// The command's responses count against the limits on buffered replies.
+    /// Whether the command returns stored values, whose size counts against the limits on buffered replies.
     var returnsValues = false
     /// Whether `ReplyCollector` must store state for the reply, such as array elements, that a reply slot cannot hold.
     var needsCollection = false
     var createsHash = false
     /// Whether the command scans a hash. On a table it runs alone on its connection; on an inline hash it need not.
     var scansHash = false
-    /// Takes any number of keys, which `MultiKeyExecutor` may send as one operation.
+    /// Whether the command takes any number of keys, as MGET does, which `MultiKeyExecutor` may send as one operation.
     var isMultiKey = false
     var isDelete = false
 

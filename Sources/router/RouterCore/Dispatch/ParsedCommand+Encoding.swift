@@ -4,7 +4,7 @@ import KVBase
 import RESP
 
 extension ParsedCommand {
-    /// The positions of the keys in a command that has no other arguments.
+    /// The positions of all arguments after the command name. For a command that takes only keys, these are its keys.
     var names: Range<Int> { 1..<count }
 
     func encode(into bytes: inout Bytes) {
@@ -14,7 +14,7 @@ extension ParsedCommand {
 }
 
 extension CommandReader {
-    /// Calls `body` with a command that `ParsedCommand.encode` wrote.
+    /// Parses the commands that `ParsedCommand.encode` wrote to `encoded`, and calls `body` with each.
     static func read(_ encoded: Bytes, _ body: (ParsedCommand) -> Void) {
         var reader = CommandReader()
         do throws(DatabaseError) {

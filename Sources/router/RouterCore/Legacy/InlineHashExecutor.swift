@@ -57,7 +57,8 @@ final class InlineHashExecutor {
         try read(nil, isQuorum: isQuorum, command, id)
     }
 
-    /// Reads the fields whose names are at `positions`, or all fields if that is nil.
+    /// Reads fields of the inline hash in argument 1 and replies to the command. `positions` are the indexes of the
+    /// arguments that name the fields; nil reads all fields.
     private func read(
         _ positions: Range<Int>?, isQuorum: Bool, _ command: ParsedCommand, _ id: CommandID
     ) throws(DatabaseError) {
@@ -67,7 +68,7 @@ final class InlineHashExecutor {
             return pipeline.reply { write(read, command, id, InlineFields(), .zero, &$0) }
         }
         if id.traits.target != .records { try checkLength(command) }
-        // It starts over if the hash has pages, so it runs alone.
+        // A `KV.` read restarts as a program if the hash has pages, so no other command may be in flight.
         let runsAlone = id.traits.target == .records && evaluation.canReadPages
         if runsAlone {
             guard pipeline.replies.ring.isEmpty else {
@@ -145,7 +146,9 @@ final class InlineHashExecutor {
 
     // MARK: Responses
 
-    /// Handles the response to a hash command whose slot `CommandReplay.open` has opened.
+    /// Handles a node's response to a command on an inline hash: writes the reply to the reply slot `slot`, or has the
+    /// command run again if the hash has become a table or is stored in pages. `CommandReplay.open` must have opened
+    /// the slot.
     func receive(_ slot: UInt32, _ id: CommandID, _ response: OperationResponse) {
         let isRead = id.traits.scansHash || id.traits.operationClass == .get
         let error = response.databaseError

@@ -2,8 +2,8 @@
 /// and then KV.DESCRIBE for the large ones. It needs an error for a paged hash, whereas programs written for release
 /// 0.3 need a description. No single reply suits both, and kvctl does not identify itself.
 struct TableProbeDetector {
-    /// The IDs of OBJECT ENCODING and KV.DESCRIBE; nil before SELECT 0. Caching them saves two global reads per
-    /// command.
+    /// The IDs of OBJECT ENCODING and KV.DESCRIBE; nil until the client sends SELECT 0. Caching them saves two global
+    /// reads per command.
     private var ids: (encoding: CommandID, describe: CommandID)?
     /// Whether the client behaves like kvctl 0.4: after SELECT 0 it sent OBJECT ENCODING, and since then only
     /// KV.DESCRIBE.

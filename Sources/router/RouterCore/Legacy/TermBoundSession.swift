@@ -1,8 +1,9 @@
 import KVBase
 import PubSubCore
 
-/// A router's side of the hub protocol below format version 7, in which subscriptions end with the hub's Raft term.
-/// One batch is in flight at a time, so a refused request can be resent in order.
+/// A router's side of the protocol with the pub/sub hub (the node that relays messages) below format version 7, in
+/// which subscriptions end with the hub's Raft term. One batch is in flight at a time, so a refused request can be
+/// resent in order.
 struct TermBoundSession {
     typealias Effect = HubMember.Effect
 
@@ -24,12 +25,15 @@ struct TermBoundSession {
     }
 
     private var flight: Flight?
-    /// The hub of the last batch was lost before it responded, which undoes the batch's changes of subscriptions.
+    /// Whether the router lost the pub/sub hub while the last batch was in flight. The loss undoes that batch's
+    /// subscription changes.
     private(set) var isOrphaned = false
     private var serial: UInt64 = 0
-    /// The last known hub. It stays during an election, until the map names another.
+    /// The node and term of the last known pub/sub hub. It is kept during an election, until the cluster map names
+    /// another hub.
     private var address: Address?
-    /// The clients that may have subscriptions at the hub, and those whose departure has yet to be sent to it.
+    /// The IDs of the clients that may have subscriptions at the hub. `departures` lists the clients whose departure
+    /// the hub has not been told of yet.
     private var registered: Set<UInt32> = []
     private var departures: [UInt32] = []
     private var retryAt = Instant.origin
@@ -73,7 +77,9 @@ struct TermBoundSession {
         }
     }
 
-    /// Sends the departures and the next batch. `location` is nil unless the connection to `node` is open.
+    /// Tells the hub which clients have left, and sends it the next batch from `takeRequests`, unless a batch is in
+    /// flight or a retry is not yet due. `location` is the hub's shard; it is nil unless the connection to `node` is
+    /// open.
     mutating func flush(
         to location: (group: GroupID, shard: ShardID, epoch: Epoch)?, deadline: Instant,
         now: Instant, takeRequests: (_ withPublications: Bool) -> [HubRequest],
@@ -127,7 +133,9 @@ struct TermBoundSession {
         }
     }
 
-    /// `hasFinished` means that the node has responded to all that it executed, so an unanswered batch can be resent.
+    /// Handles the closing of the connection to `node`: ends all subscriptions if the node is the hub, and ends any
+    /// batch in flight to it. `hasFinished` means that the node has responded to everything that it executed, so an
+    /// unanswered batch can be resent.
     mutating func nodeDidClose(
         _ node: NodeID, hasFinished: Bool, now: Instant, into effects: inout [Effect]
     ) {

@@ -11,9 +11,10 @@ final class ControllerRequests {
     private let connection: Connection
     private let pipeline: Pipeline
 
-    /// The slot of the last command that sent a request. Such commands run alone.
+    /// The reply slot of the last command that sent a request to a controller. Such a command is the only one in flight
+    /// on its connection.
     private var slot: UInt32?
-    /// A flush waits for a controller to confirm which databases exist.
+    /// Whether a flush command is waiting for a controller to confirm which databases exist.
     private var isConfirmingFlush = false
 
     init(_ connection: Connection, _ pipeline: Pipeline) {
@@ -24,7 +25,8 @@ final class ControllerRequests {
     /// Whether a command waits for a controller, including the pauses between its requests.
     var isWaiting: Bool { isConfirmingFlush || slot.map(pipeline.replies.ring.isOpen) ?? false }
 
-    /// Confirms the cluster map for a command that deletes data afterwards.
+    /// Asks a controller to confirm that the cluster map is current, before a flush command deletes data. While the
+    /// request waits for a controller, it is withdrawn if the client's input ends.
     func confirmMapForFlush(_ completion: @escaping (DatabaseError?) -> Void) {
         isConfirmingFlush = true
         let objection: () -> DatabaseError? = { [weak self] in
@@ -36,8 +38,9 @@ final class ControllerRequests {
         }
     }
 
-    /// Sends a request that needs the permissions `wanted`, on its table or, for a flush, on its database. `completion`
-    /// runs in a later event, unless the destination's slot is gone by then.
+    /// Sends a table request to the controller, if the user has the permissions `wanted` on its table or, for a flush,
+    /// on its database. `completion` gets the error, or nil on success. It runs in a later event, and not at all if the
+    /// reply slot of `destination` is gone by then.
     func send(
         _ request: TableRequest, needing wanted: TablePermissions, for destination: Destination,
         _ completion: @escaping (DatabaseError?) -> Void

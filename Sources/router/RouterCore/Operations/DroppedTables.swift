@@ -4,8 +4,9 @@ import ShardCore
 
 /// Answers operations whose table was dropped while they were in flight.
 ///
-/// The router may learn of the drop long after the name was reused. So a record is reported missing only if the name is
-/// still free. One lookup serves all operations on the table, since they began before it.
+/// The router may learn of the drop long after the table's name was reused. So a record is reported missing only if the
+/// name is still unused. One lookup of the name serves all waiting operations on the table, since they began before the
+/// lookup.
 final class DroppedTables {
     /// The retryable error for an operation on a dropped table. A retried write recreates the table, and a retried read
     /// finds whatever has the name now.
@@ -20,7 +21,8 @@ final class DroppedTables {
     /// For each dropped table, the operations that wait to learn whether its name is unused. The response to the lookup
     /// of the name is addressed to the first of them.
     @exclusivity(unchecked) private var waiting: [TableID: [Destination]] = [:]
-    /// Called instead of responding "missing" if the waiting operation belongs to the running scan.
+    /// Continues the running scan. It is called instead of responding "missing" if the operation on the dropped table
+    /// belongs to that scan.
     @exclusivity(unchecked) private var continueScan: (() -> Void)?
 
     init(_ keyspace: Keyspace, _ pipeline: Pipeline, _ sender: OperationSender) {
@@ -39,7 +41,9 @@ final class DroppedTables {
         reportMissingIfNameIsFree(destination)
     }
 
-    /// Responds "missing" if the table's name is unused, and otherwise fails. Precondition: the table has left the map.
+    /// Answers an operation on a dropped table. Looks up the table's name, and responds "missing" if the name is
+    /// unused, or otherwise with `tryAgain`. For the running scan, `continuingScan` is called in place of responding
+    /// "missing". Precondition: the table has left the map.
     func reportMissingIfNameIsFree(_ destination: Destination, continuingScan: (() -> Void)? = nil)
     {
         if let continuingScan { continueScan = continuingScan }
@@ -72,7 +76,8 @@ final class DroppedTables {
         }
     }
 
-    /// Handles the response to the lookup of a name. Returns false for any other response.
+    /// Handles the response to the lookup of a dropped table's name, by answering the operations that waited for it.
+    /// Returns false, and does nothing, for any other response.
     func receiveLookup(_ destination: Destination, _ response: OperationResponse) -> Bool {
         guard !isEmpty, let table = table(lookedUpBy: destination) else { return false }
         let isMissing = !response.isFound && !mayHaveFreedName(after: destination.slot)
@@ -80,7 +85,8 @@ final class DroppedTables {
         return true
     }
 
-    /// Whether a later command may have deleted the name, which the command in `slot` must not observe.
+    /// Returns whether a later command of this connection may have deleted the key with the dropped table's name. The
+    /// command in the reply slot `slot` must not observe that deletion.
     private func mayHaveFreedName(after slot: UInt32) -> Bool {
         let names = router.core.map.table(of: keyspace.database)
         return (Int(slot &- pipeline.replies.ring.head) + 1..<pipeline.replies.ring.count).contains

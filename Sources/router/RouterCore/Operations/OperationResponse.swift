@@ -35,7 +35,8 @@ extension OperationResponse {
     /// Which replicas are known to have a successful write: only the leader, a majority, or all.
     var holders: WriteAcks { flags.holders }
 
-    /// The value of a stale read, and how outdated it may be. A leader's response has no age, and counts as current.
+    /// The payload of a stale read, split into the value and its `age`: how outdated the value may be. A response from
+    /// the leader has age zero.
     var agedValue: (age: Nanoseconds, value: UnsafeRawBufferPointer) {
         guard flags.contains(.aged), payload.count >= 8 else { return (.zero, payload) }
         return (
@@ -49,7 +50,8 @@ extension OperationResponse {
         isFound && payload.first.map { $0 & StoredValue.kindBits != 0 } ?? false
     }
 
-    /// The table whose name is the key, if the response is the record that reserves the name or an `isTable` error.
+    /// The ID of the table that has the requested key as its name, if the response is an `isTable` error or the record
+    /// that reserves the table's name. Nil otherwise.
     var claimant: TableID? {
         error == .isTable ? databaseError?.table : isOfOtherType ? try? storedValue()?.table() : nil
     }

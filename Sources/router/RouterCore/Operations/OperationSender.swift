@@ -3,7 +3,7 @@ import RedisCommands
 import ShardCore
 import ValueCore
 
-/// Sends an operation to its group, or adds it to the transaction that is being planned.
+/// Sends an operation to the replica group of its key, or adds it to the transaction that EXEC is planning.
 final class OperationSender {
     /// An encoded empty list.
     private static let noFields = Bytes(repeating: 0, count: 4)
@@ -85,7 +85,8 @@ final class OperationSender {
     }
 
     /// Reads the record of the Redis key `name`. If the database has no system table yet, the router responds itself:
-    /// with a table's claim if the map has a table of that name, and otherwise with "missing".
+    /// with a record that reserves the name for a table, if the map has a table of that name, and otherwise with
+    /// "missing".
     func look(
         at name: UnsafeRawBufferPointer, _ projection: Projection, _ destination: Destination,
         flags: OperationFlags = []

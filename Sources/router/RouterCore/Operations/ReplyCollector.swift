@@ -9,7 +9,8 @@ private struct PartialReply {
     /// For `ReplyFormat.each`: the encoded elements, and their total size.
     private(set) var elements: [Bytes]
     private(set) var byteCount = 0
-    /// The first error, unless a later one leaves the outcome unknown.
+    /// The first error among the command's responses. A later `unknownOutcome` error replaces an error of any other
+    /// kind.
     private(set) var error: DatabaseError?
     /// Maps the index of a repeated key's first occurrence in the command to the indexes of its later occurrences.
     var repeats: [Int: [Int]] = [:]
@@ -44,7 +45,7 @@ final class ReplyCollector {
     private let pipeline: Pipeline
     private let droppedTables: DroppedTables
 
-    /// The incomplete replies, by slot.
+    /// The incomplete replies, by the serial number of their reply slot.
     @exclusivity(unchecked) private var partial: [UInt32: PartialReply] = [:]
     @exclusivity(unchecked) private var byteCount = 0 {
         didSet { pipeline.collectedBytes += byteCount - oldValue }
@@ -60,7 +61,8 @@ final class ReplyCollector {
 
     // MARK: Requests
 
-    /// Opens the command's slot, and returns the destination of its first part.
+    /// Opens a reply slot for a command that expects `parts` responses, and returns the destination of the first
+    /// response.
     func open(_ command: ParsedCommand, _ id: CommandID, parts: Int = 1) throws(DatabaseError)
         -> Destination
     {
@@ -81,8 +83,9 @@ final class ReplyCollector {
         pipeline.reply { format.write(count: count, into: &$0) { _ in StoreResult(exists: false) } }
     }
 
-    /// Calls `read` for the keys at `positions`, the parts of `slot`. If the reply could exceed its limit, a repeated key
-    /// is read only once: otherwise a short command could make a node send gigabytes.
+    /// Calls `read` with each key at the argument `positions`, and with the destination of its response in the reply
+    /// slot `slot`. If the reply could exceed its size limit, a repeated key is read only once: otherwise a short
+    /// command could make a node send gigabytes.
     @inline(__always)
     func forEachDistinct(
         _ positions: Range<Int>, of command: ParsedCommand, _ slot: UInt32,
@@ -107,7 +110,9 @@ final class ReplyCollector {
         }
     }
 
-    /// Returns the indexes of those parts in `candidates` that must be read. The others repeat a key, and get its value too.
+    /// Removes repeated keys from a read: returns the indexes into `candidates`, a list of the command's part numbers,
+    /// at which each key first occurs. A part that repeats a key gets the value of the first occurrence, and the reply
+    /// slot no longer waits for its response.
     func distinct(_ candidates: [Int], of slot: UInt32, key: (_ index: Int) -> Bytes) -> [Int] {
         var firstParts = [Bytes: Int](minimumCapacity: candidates.count)
         let indexes = candidates.indices.filter { index in
@@ -191,7 +196,8 @@ final class ReplyCollector {
         pipeline.complete(slot, as: id.traits.operationClass, error, success)
     }
 
-    /// Writes the reply for the last response, or one element of an array. `tally` excludes this response.
+    /// Writes the command's reply from its last response or, for the format `each`, one array element from `response`.
+    /// `tally` is the reply slot's counter before this response is counted.
     private func write(
         _ format: ReplyFormat, _ id: CommandID, _ response: OperationResponse, tally: UInt32,
         _ writer: inout RESPWriter

@@ -34,7 +34,8 @@ final class ResponseHandler: PipelineDelegate {
         pipeline.delegate = self
     }
 
-    /// Accounts for a node's response, and then handles it.
+    /// Charges the size of a node's response to the client's usage, and passes the response to the executor that waits
+    /// for it. Ignores a response that no command waits for.
     func receiveFromNode(_ destination: Destination, _ response: OperationResponse) {
         invariant(destination.client == pipeline.client)
         guard pipeline.isWaiting(for: destination) else { return }
@@ -104,7 +105,8 @@ final class ResponseHandler: PipelineDelegate {
         if replay.isPending { pipeline.markResumable() }
     }
 
-    /// Handles an error of the router itself as if a node had responded with it.
+    /// Handles an error that arose in the router as if a node had responded with it. A `tableNotFound` error goes to
+    /// `DroppedTables` instead, unless it answers a program.
     func receive(_ destination: Destination, _ error: DatabaseError) {
         if error.code == .tableNotFound, pipeline.isWaiting(for: destination),
             executors.existing.programs?.isWaiting(for: destination) != true,
@@ -129,9 +131,11 @@ final class ResponseHandler: PipelineDelegate {
             receive(destination, .tableIsBeingDropped)
         case (.table, .watch): receive(destination, .cannotWatchTable)
         case (.table, _): apply(rule, destination, id, response)
-        // A condition that the key is missing would fail until the claim is released.
+        // The dropped table still reserves its name, so a condition that the key is missing would fail until the name
+        // is released.
         case (.gone, .exchange): receive(destination, .tableIsBeingDropped)
-        // Releasing the claim counts as a change: until then the node cannot certify that the key is missing.
+        // Releasing the dropped table's name counts as a change: until then the node cannot certify that the key is
+        // missing.
         case (.gone, .watch):
             var unknown = OperationResponse.nothing
             unknown.sequencer = WatchedKey.neverMatches
@@ -272,7 +276,7 @@ extension Router {
         // A field has only the condition of `put(ifAbsent:)`, whose failure is a result.
         case .conditionFailed where id.traits.target == .fields: return nil
         case .isTable:
-            // Outside transactions, `RequestRouter` handles the claims of dropped tables.
+            // Outside transactions, `RequestRouter` handles names that dropped tables still reserve.
             if let table = error.table, core.claimant(table) != .table {
                 return .tableIsBeingDropped
             }

@@ -26,11 +26,12 @@ final class TableWaiter {
         self.controllerRequests = controllerRequests
     }
 
-    /// Runs the command again once the table of the selected database exists.
+    /// Has the system table that stores the selected database's keys created, and then runs the command again. Refuses
+    /// the command if its user may not create the database.
     func awaitKeyspace(_ command: ParsedCommand) { awaitDatabase(keyspace.database, command) }
 
-    /// Has the table of a database created, and then runs the command again. Refuses the command if its user may not
-    /// create the database.
+    /// Has the system table that stores the keys of `database` created, and then runs the command again. Refuses the
+    /// command if its user may not create the database.
     func awaitDatabase(_ database: DatabaseID, _ command: ParsedCommand) {
         if connection.account?.mayCreate(database) == true {
             return awaitTable(command, database.encodedTableName)
@@ -42,7 +43,8 @@ final class TableWaiter {
         pipeline.refuse(.creation(database))
     }
 
-    /// Whether the key in argument 1, which is not a table, was found to be a hash before the command was run again.
+    /// Returns whether an earlier attempt to run the command, or its transaction, found that the key in argument 1 is a
+    /// hash. The key must not be a table.
     func isKnownHash(_ command: ParsedCommand) -> Bool {
         transaction.isPlanning ? transaction.tables.isHash(command.bytes(1)) : pipeline.isHashFound
     }
@@ -55,7 +57,7 @@ final class TableWaiter {
                 DatabaseError(.unavailable, "a table could not be created; nothing was applied"))
         }
         awaitTable(command, name, isHash: isKnownHash(command))
-        // It was refused at once, and planning goes on.
+        // Still planning means that the request was refused at once.
         if transaction.isPlanning { transaction.tables.cancelRequest() }
     }
 
@@ -128,7 +130,8 @@ final class TableWaiter {
         }
     }
 
-    /// Returns false, and defers the write, if its hash has grown so far that it must become a table first.
+    /// Returns true if the write to a hash may proceed now. If the hash has grown so large that it must become a table
+    /// first, defers the command and returns false.
     func admitsGrowth(by command: ParsedCommand) -> Bool {
         guard evaluation.convertsByGrowth, !pipeline.isHashFound,
             !router.growth.admits(command.byteCount, to: command[1], now: router.now)
@@ -137,7 +140,8 @@ final class TableWaiter {
         return false
     }
 
-    /// Executes the command again when its hash has become a table, or is known to stay as it is.
+    /// Defers the command, and requests the conversion of the hash in argument 1 to a table. Runs the command again
+    /// when the hash has become a table, or is known to stay a hash.
     func awaitGrowth(_ command: ParsedCommand) {
         pipeline.postpone(command, .waitingForTable)
         router.grow(command.bytes(1), for: connection.origin) { [weak self] in
@@ -147,8 +151,8 @@ final class TableWaiter {
         }
     }
 
-    /// Restarts EXEC once the map may have `table`. The transaction had no effect, since one of its hashes is becoming
-    /// that table.
+    /// Polls until `table` is no longer being created or the request times out, and then restarts EXEC. Called when a
+    /// transaction had no effect because one of its hashes is being converted to `table`.
     func awaitTableOfHash(_ table: TableID) {
         router.host.schedule(after: CommandReplay.tablePollInterval) { [weak self] in
             guard let self, pipeline.mode == .working, transaction.isOpen else { return }
@@ -187,7 +191,9 @@ final class TableWaiter {
         confirmMap(deletesData: deletesData)
     }
 
-    /// Asks a controller for the current map. `claimant` is the table that has the command's name, if that is known.
+    /// Asks a controller for the current map, and then runs the deferred command again, or fails it if no controller is
+    /// available. `claimant` is the table that has the command's key as its name, if known; the command also waits
+    /// while that table is being created.
     private func confirmMap(claimant: TableID = .none, deletesData: Bool = false) {
         let confirmed: (DatabaseError?) -> Void = { [weak self] error in
             guard let self, pipeline.mode == .waitingForTable else { return }
@@ -209,8 +215,9 @@ final class TableWaiter {
         router.host.request(.confirmMap, for: nil, unless: nil, confirmed)
     }
 
-    /// Runs the deferred command again once `table` is no longer being created. The fields of the former inline hash
-    /// are in that table already, and must not be reported missing meanwhile.
+    /// Runs the deferred command again once `table` is no longer being created, or fails the command on a timeout. If
+    /// the table is converted from an inline hash, the hash's fields are in the table already, and must not be reported
+    /// missing meanwhile.
     private func awaitAppearance(of table: TableID) {
         guard keyspace.isAppearing(table) else { return pipeline.proceed() }
         guard pipeline.admitsRetry() else { return pipeline.giveUp(.conversionPending) }
@@ -243,8 +250,8 @@ final class TableWaiter {
         pipeline.proceed()
     }
 
-    /// Fails the running command, or within EXEC the whole transaction, since an outage must not commit only a part of
-    /// it.
+    /// Fails the running command. Within EXEC it fails the whole transaction, since an outage must not let only some of
+    /// its commands commit.
     private func failWithoutWaiting(_ error: DatabaseError) {
         if transaction.isPlanning {
             pipeline.abortTransaction(error)

@@ -8,20 +8,23 @@ import WireProtocol
 /// attempt is in flight.
 struct BlockedCommand {
     private enum Phase {
-        /// The current or next request attempts the command.
+        /// The current or next request tries to run the command.
         case attempting
-        /// The current or next request is a `wait`, which the leader holds.
+        /// The current or next request is a `wait`, whose response the leader delays until a write or a timeout. Used
+        /// below the format version `registeredWaits`.
         case waiting
         /// The current or next request is a `wait`, which registers the command at the leader.
         case registering
-        /// The command is registered, and has no request.
+        /// The command is registered at the leader, and has no request in flight until it is woken.
         case asleep
     }
 
     let slot: UInt32
-    /// The reply for a timeout; nil until an attempt has found nothing.
+    /// The encoded reply to send if the command times out; nil until an attempt to run the command has found no
+    /// element.
     private(set) var timeoutReply: Bytes?
-    /// The slot that was charged with the first attempt's program, once that has found nothing.
+    /// The reply slot of the command whose quota was charged with the bytes of the first attempt's program; nil until
+    /// that attempt has found no element.
     private(set) var chargedSlot: UInt32?
 
     private let router: Router
@@ -30,7 +33,7 @@ struct BlockedCommand {
     private let since: UInt64
     private var phase = Phase.attempting
 
-    /// A `timeout` of zero is no limit.
+    /// Creates the state of a blocking command with the reply slot `slot`. A `timeout` of zero means no time limit.
     init(slot: UInt32, timeout: Nanoseconds, client: UInt32, _ router: Router) {
         (self.slot, self.client, self.router) = (slot, client, router)
         let isUnlimited = timeout == .zero || timeout >= Instant.distantFuture - router.now
@@ -38,7 +41,8 @@ struct BlockedCommand {
         since = router.host.wallClock
     }
 
-    /// Whether no attempt is in flight or due, so that the command can end without losing an element.
+    /// Whether the command is only waiting for a write, with no attempt to run it in flight or due. It can then end
+    /// without losing an element.
     var isWaiting: Bool { phase != .attempting }
     var isAsleep: Bool { phase == .asleep }
     var hasTimedOut: Bool { router.now >= deadline }
@@ -53,7 +57,8 @@ struct BlockedCommand {
         phase = router.formatVersion >= .registeredWaits ? .registering : .waiting
     }
 
-    /// Turns the command's next program into a `wait`, unless an attempt is due. Precondition: it has not timed out.
+    /// Turns the command's next program into a `wait` request, which waits at the leader for a write instead of running
+    /// the command. Does nothing if an attempt to run the command is due. Precondition: the command has not timed out.
     func prepare(
         _ program: inout Program, key: Bytes, in database: DatabaseID, at location: ShardLocation
     ) {
@@ -67,8 +72,9 @@ struct BlockedCommand {
             for: client, key: key, in: database, at: location, deadline: deadline, router.core.map)
     }
 
-    /// Handles the response to a `wait`, and throws if the leader has refused to register the command. After any other
-    /// failure the command is attempted, which reports an error that persists.
+    /// Handles the leader's response to a `wait` request: the command waits again, sleeps, or is due for another
+    /// attempt. Throws if the leader has refused to register the command. Any other failure leads to an attempt, which
+    /// reports the error if it persists.
     mutating func receive(_ response: OperationResponse) throws(DatabaseError) {
         let result = response.error == nil ? try? ProgramResult(response.payload) : nil
         switch result?.ending {
@@ -82,13 +88,14 @@ struct BlockedCommand {
         }
     }
 
-    /// Ends the sleep if the registry has woken the command, and returns whether it has.
+    /// Checks whether the router's registry of waits has woken the sleeping command. If so, returns true, and the
+    /// command's next request is an attempt after a write, or otherwise a new registration at the leader.
     mutating func wake() -> Bool {
         guard let cause = router.waits.cause(of: client) else { return false }
         phase = cause == .written ? .attempting : .registering
         return true
     }
 
-    /// Call when the command is answered or dropped.
+    /// Cancels the command's registered wait, if any. Call this when the command is answered or dropped.
     func end() { router.waits.cancel(client, router.core.map) }
 }

@@ -12,10 +12,12 @@ struct CollectionCopy {
     private let request: CopyRequest
     private let slot: UInt32
     private let pipeline: Pipeline
-    /// Unowned, because the program's completion retains this copy while a step runs.
+    /// Runs the dump and the restore. Unowned, because its completion handler retains this `CollectionCopy` while
+    /// either runs.
     private unowned let standalone: StandaloneProgram
 
-    /// Precondition: the request names a database.
+    /// Prepares the copy of the key in argument 1 to the key in argument 2. Precondition: `request` names a destination
+    /// database.
     init(
         _ command: ParsedCommand, _ request: CopyRequest, slot: UInt32, _ pipeline: Pipeline,
         _ standalone: StandaloneProgram

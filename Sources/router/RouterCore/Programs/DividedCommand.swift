@@ -14,9 +14,10 @@ struct DividedCommand {
     }
 
     private enum Kind {
-        /// A command that names fields. `isRead`: all parts must see the same hash.
+        /// A command that names fields, such as HSET or HMGET. If `isRead`, the command fails when the hash is deleted
+        /// or replaced between its parts.
         case fields(FieldList, ReplyFormat, isRead: Bool)
-        /// HRANDFIELD, which draws from the first fields as it does on a table.
+        /// HRANDFIELD, which draws its random fields from the first fields of the hash, as it does on a table.
         case sample(FieldSample, ScanReply)
         case all(ScanReply)
         case page(ScanPage, ScanOptions, ScanReply)
@@ -31,10 +32,11 @@ struct DividedCommand {
     /// Whether the command is HGETDEL or HGETEX, whose reply may have the only copy of the values that it has removed.
     private var takesValues = false
     private let key: Bytes
-    /// Where KV.LIST continues, and how many records it is asked for.
+    /// The cursor at which the next internal KV.LIST command continues, if any. `limit` is the number of records that
+    /// it asks for.
     private var cursor: Bytes?
     private var limit = Limits.listPageMax
-    /// The entries of the reply so far.
+    /// The encoded elements of the reply so far.
     private var body: RESPWriter
     /// The number of entries in the reply so far, or the sum of the counts that the writes have returned.
     private var count = 0
@@ -46,7 +48,8 @@ struct DividedCommand {
         if case .sample(let sample, _) = kind { sample.bufferedBytes } else { body.count }
     }
 
-    /// Fails if the command cannot be divided.
+    /// Prepares to run a hash command in parts. Returns nil if the command cannot be divided, and throws if its
+    /// arguments are invalid.
     init?(
         _ command: ParsedCommand, _ id: CommandID, version: RESPVersion, router: Router,
         user: UserKey
@@ -90,12 +93,13 @@ struct DividedCommand {
             return
         default: return nil
         }
-        // Before the first part is written.
+        // Check all sizes before the first part is written.
         try list.checkSizes(allowsLarge: router.formatVersion >= .largeFields)
         kind = .fields(list, id.definition.reply, isRead: !id.spec.isWrite)
     }
 
-    /// Makes the parts smaller after one has exceeded a limit. Returns false if they cannot be smaller.
+    /// Reduces the number of fields per part, after a part has exceeded a limit. Returns false if the parts cannot be
+    /// made smaller.
     mutating func shrinkParts() -> Bool {
         guard case .fields(var list, let format, let isRead) = kind, list.shrinkParts() else {
             return false
@@ -104,8 +108,9 @@ struct DividedCommand {
         return true
     }
 
-    /// The reply of an HGETDEL or HGETEX that cannot continue: the values so far, the encoded `error` for each field of the current
-    /// part, and TRYAGAIN for the others. Nil if there are no such values, so that the error alone is the reply.
+    /// Returns the reply for an HGETDEL or HGETEX that failed midway: the values so far, the encoded `error` for each
+    /// field of the current part, and TRYAGAIN for the remaining fields. Returns nil for other commands, or if no
+    /// values have been received; the error alone is then the reply.
     func interruptedReply(error: Bytes) -> Bytes? {
         guard takesValues, count > 0, case .fields(let list, .each, _) = kind else { return nil }
         if let finalReply { return finalReply }
@@ -200,7 +205,8 @@ struct DividedCommand {
         finalReply = writer.take()
     }
 
-    /// Writes the elements again, because parts are answered in RESP2.
+    /// Appends the elements of one part's reply to `body`. They are encoded again in the client's RESP version, because
+    /// parts are answered in RESP2.
     private mutating func append(_ elements: [RESPReply]) {
         for element in elements {
             switch element {
@@ -220,7 +226,7 @@ struct DividedCommand {
         return [Bytes("KV.LIST".utf8), key, Bytes("LIMIT".utf8), Bytes("\(limit)".utf8)] + position
     }
 
-    /// Decodes the reply to KV.LIST, and keeps its cursor.
+    /// Returns the records in a reply to KV.LIST, and stores the reply's cursor for the next page in `cursor`.
     private mutating func takePage(_ reply: RESPReply) throws(DatabaseError) -> [ListedRecord] {
         guard let parts = reply.elements, parts.count == 2, let words = parts[1].elements,
             words.count.isMultiple(of: 3)

@@ -5,7 +5,8 @@ import RedisCommands
 import ShardCore
 import ValueCore
 
-/// Decides which commands and transactions the leader evaluates.
+/// Decides which commands and transactions run as programs on the leader, and which the router turns into plain
+/// operations.
 final class EvaluationPolicy {
     /// Why a transaction runs as a program on the leader. Unless the reason is `required`, its commands on tables are
     /// sent with the program as plain operations, and the whole transaction can fall back to a `TransactionPlan` of
@@ -16,7 +17,8 @@ final class EvaluationPolicy {
         /// The transaction has `KV.` commands on names that are not tables. If none of its keys is a paged hash, it
         /// falls back to a `TransactionPlan`, in which those commands can create tables.
         case records
-        /// The transaction has only commands that a plan could carry, but too many or too large ones.
+        /// The router could send all of the transaction's commands as plain operations in a `TransactionPlan`, but they
+        /// are too many or too large for it.
         case size
     }
 
@@ -67,23 +69,24 @@ final class EvaluationPolicy {
             && router.core.map.table(of: .zero) != nil && router.core.map.isUndivided(.zero)
     }
 
-    /// Whether the running command can have the leader read a paged hash. That is never so while EXEC plans its
-    /// commands.
+    /// Whether the running command can be sent as a program to read a hash that is stored in pages. Always false while
+    /// EXEC is turning its commands into plain operations.
     var canReadPages: Bool { !transaction.isPlanning && hasPages }
 
-    /// Whether large hashes of the selected database get pages.
+    /// Whether large hashes of the selected database are stored in pages, rather than in a single record.
 
     var hasPages: Bool {
         router.formatVersion >= .programs && router.core.map.table(of: keyspace.database) != nil
             && largeHashes(in: keyspace.database) != .inline
     }
 
-    /// Whether a large hash becomes a table. Otherwise it gets pages with the next write that the leader evaluates.
+    /// Whether a hash that grows large is converted to a table, which requires that implicit tables are enabled and
+    /// that hashes cannot be stored in pages.
     var convertsByGrowth: Bool { hasImplicitTables && !hasPages }
 
-    /// Whether a write that may overflow an inline hash's record converts the hash to a table. Where hashes can be
-    /// paged, only a transaction above the limits of a program does so, because earlier releases accepted it in this
-    /// way.
+    /// Whether a write that may overflow an inline hash's record converts the hash to a table. If hashes can be stored
+    /// in pages, this is true only for a transaction that exceeds the limits of a program, because earlier releases
+    /// accepted such a transaction by converting its hashes.
     var convertsToFit: Bool {
         convertsByGrowth
             || hasImplicitTables
@@ -112,7 +115,8 @@ final class EvaluationPolicy {
                 && router.core.map.table(of: keyspace.database) != nil
     }
 
-    /// Whether the command is an MSET within one shard or slot that may exceed a plan, and is atomic only as a program.
+    /// Returns whether the command is an MSET that must run as a program to be atomic: its keys are in one shard or
+    /// hash slot, but they may exceed the limits on an atomic batch of plain operations.
     func needsProgram(_ command: ParsedCommand, _ id: CommandID) -> Bool {
         // A plan takes less than 64 bytes for each key, besides the key and its value.
         let keyCount = command.count / 2
@@ -132,7 +136,8 @@ final class EvaluationPolicy {
 
     // MARK: Transactions
 
-    /// Returns why the leader must evaluate the transaction's commands; nil if the router plans them instead.
+    /// Returns why the transaction with the encoded `commands` must run as a program on the leader, or nil if the
+    /// router sends it as plain operations instead.
     func need(of commands: Bytes) -> Need? {
         var need: Need?
         let allowsHashes = evaluatesHashes && transaction.evaluationFailure == nil
@@ -155,7 +160,9 @@ final class EvaluationPolicy {
         return need == .records && !hasPages ? nil : need
     }
 
-    /// Handles a plan that failed on a paged hash. Returns the error for EXEC, or nil if it can run again as a program.
+    /// Decides what to do after a transaction that was sent as plain operations has failed on a paged hash. Returns the
+    /// error for EXEC, or nil if the transaction can run again as a program. Clears the transaction's
+    /// `evaluationFailure` unless it is final.
     func planDidMeetPagedHash() -> DatabaseError? {
         if let failure = transaction.evaluationFailure, failure.isFinal { return failure.error }
         // The hash may have got its pages since the leader was asked, or since the map was read.

@@ -9,17 +9,17 @@ struct FieldList {
 
     /// The arguments that precede the fields, except the number of fields, which differs for each part.
     private let head: [Bytes]
-    /// The fields follow their count, as in `FIELDS 2 a b`.
+    /// Whether the number of fields precedes the fields, as in `FIELDS 2 a b`.
     private let isCounted: Bool
     /// The number of arguments per field: 2 if each has a value, and otherwise 1.
     private let stride: Int
     private var unsent: ArraySlice<Bytes>
-    /// The most fields in one part. It is low because each field may change a page and its parent in both of a hash's
-    /// trees.
+    /// The maximum number of fields in one part. It is low because each field may change a page and its parent in both
+    /// of a paged hash's trees.
     private var partFieldsMax = 500
 
-    /// `positions` are the indexes of the fields and any values. They end the command, and follow its key or a field
-    /// count.
+    /// Prepares to split `command`. `positions` are the argument indexes of its fields and, if `hasValues`, their
+    /// values. These must be the last arguments, and directly follow the key or a field count.
     init(_ positions: Range<Int>, of command: ParsedCommand, hasValues: Bool = false) {
         isCounted = positions.lowerBound > 2
         head = (0..<positions.lowerBound - (isCounted ? 1 : 0)).map(command.bytes)
@@ -39,7 +39,7 @@ struct FieldList {
         return head + (isCounted ? [Bytes("\(count / stride)".utf8)] : []) + unsent.prefix(count)
     }
 
-    /// Call when `nextPart` has been applied.
+    /// Removes the fields of `nextPart` from the list. Call this when that part has been applied.
     mutating func removePart() { unsent.removeFirst(partCount) }
 
     /// Makes further parts an eighth as large. Returns false if no field is left or the limit is already one field.
@@ -49,7 +49,8 @@ struct FieldList {
         return true
     }
 
-    /// Throws if a value does not fit into a page with its field.
+    /// Throws if a field, or a field together with its value, exceeds the size limits of a paged hash. `allowsLarge`
+    /// selects the higher limit of format version 7. Checks nothing if the command has no values.
     func checkSizes(allowsLarge: Bool) throws(DatabaseError) {
         guard stride == 2 else { return }
         for index in Swift.stride(from: unsent.startIndex, to: unsent.endIndex, by: 2) {

@@ -5,13 +5,13 @@ import RedisCommands
 import ShardCore
 
 struct FieldSample {
-    /// As in HRANDFIELD: a negative count allows repeats.
+    /// The number of fields to draw. As in HRANDFIELD, a negative count allows repeats.
     private let count: Int
     private let hasValues: Bool
     private var generator: SeededRandom
     private var sample: RecordSample
     private var candidates: [ListedRecord] = []
-    /// The size of all listed fields, including values that were not retained.
+    /// The total size in bytes of all fields listed so far, including values that were not retained.
     private var listedBytes = 0
     private(set) var bufferedBytes = 0
 
@@ -22,7 +22,8 @@ struct FieldSample {
         (self.count, self.hasValues, self.generator) = (count, hasValues, generator)
     }
 
-    /// Returns the drawn fields, or nil if it needs the next page.
+    /// Adds one page of the hash's fields to the candidates. Returns the randomly drawn fields, or nil if the caller
+    /// must supply the next page first.
     mutating func receive(_ page: [ListedRecord], hasMore: Bool) throws(DatabaseError)
         -> [ListedRecord]?
     {

@@ -4,18 +4,21 @@ import SecurityCore
 import ShardCore
 import WireProtocol
 
-/// Fetches the replies that nodes hold in pieces. A program stays in flight until its replies are complete, so the next
-/// leader is asked about it as usual if its node fails meanwhile.
+/// Fetches from the nodes, piece by piece, the replies of programs that are too large for one frame. A program stays in
+/// flight until its replies are complete, so if its node fails meanwhile, the router asks the next leader for the
+/// outcome as usual.
 struct IncomingReplies {
-    /// A response that has been set aside.
+    /// A node's response to a program, which announces replies that must be fetched in pieces. The router keeps the
+    /// response until that fetch ends.
     struct Announcement {
         let node: NodeID
-        /// The program's index and serial in `RequestRouter`.
+        /// The index of the program's operation in `RequestRouter`. `serial` is that operation's serial number.
         let token: UInt32
         let serial: UInt64
         let client: UInt32
         let user: UserKey
-        /// Set if a successor has reported the outcome, instead of the node that got the program.
+        /// The group and term in which a later leader reported the program's outcome; nil if the node that received the
+        /// program has responded itself.
         let reportedBy: (group: GroupID, term: Term)?
         let flags: ResponseFlags
         let sequencer: Sequencer
@@ -31,7 +34,7 @@ struct IncomingReplies {
         let announcement: Announcement
         var progress: PieceFetch
         var assembler = ReplyAssembler()
-        /// False while it waits for its user's share of the memory.
+        /// Whether the fetch has started. It waits until its replies fit into its user's share of the memory limit.
         var hasStarted = false
     }
 
@@ -44,7 +47,8 @@ struct IncomingReplies {
     var isEmpty: Bool { fetches.isEmpty }
     var announcements: [Announcement] { fetches.map(\.announcement) }
 
-    /// Returns false if those replies are already being fetched from that node.
+    /// Queues a fetch of the announced replies. Returns false, and changes nothing, if the same transfer from the same
+    /// node is already queued or running.
     mutating func add(_ announcement: Announcement) -> Bool {
         guard position(of: announcement.transfer.id, at: announcement.node) == nil else {
             return false
@@ -54,7 +58,8 @@ struct IncomingReplies {
         return true
     }
 
-    /// Starts the fetches for which there is room, and returns the requests to send.
+    /// Starts the queued fetches that fit into their user's share of the memory limit, and returns the requests for
+    /// further pieces that must be sent to the nodes.
     mutating func takeRequests() -> [(node: NodeID, request: PieceRequest)] {
         var requests: [(node: NodeID, request: PieceRequest)] = []
         for index in fetches.indices {
@@ -78,14 +83,16 @@ struct IncomingReplies {
         return requests
     }
 
-    /// The clients whose replies advance with a piece: its own, and those that wait for memory.
+    /// Returns the IDs of the clients for which the arrival of `piece` is progress: the client whose replies it belongs
+    /// to, and all clients whose fetches wait for memory. Returns none if the piece belongs to no fetch.
     func clients(advancedBy piece: Piece, from node: NodeID) -> [UInt32] {
         guard let index = position(of: piece.transfer, at: node) else { return [] }
         return fetches.indices.filter { $0 == index || !fetches[$0].hasStarted }
             .map { fetches[$0].announcement.client }
     }
 
-    /// Adds a piece. Its fetch ends with the last one, with an invalid one, or once it `isWanted` no more.
+    /// Adds a received piece to its fetch. Returns the fetch's result if this ends the fetch: the piece is the last one
+    /// or is invalid, or `isWanted` returns false. Returns nil if more pieces are needed or the fetch is unknown.
     mutating func receive(_ piece: Piece, from node: NodeID, isWanted: (Announcement) -> Bool)
         -> Ending?
     {

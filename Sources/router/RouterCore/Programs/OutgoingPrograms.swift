@@ -2,10 +2,12 @@ import KVBase
 import LeaderCommands
 import SecurityCore
 
-/// The commands of the programs in flight that exceed a frame. Each leader that admits such a program fetches them.
+/// Stores the commands of in-flight programs that are too large for one frame. A leader that admits such a program
+/// fetches its commands from here, piece by piece.
 struct OutgoingPrograms {
     private let bytesMax: Int
-    /// The order of iteration has no effect.
+    /// The commands and user of each program, by the destination of its response. No behavior depends on the order of
+    /// iteration.
     private var programs: [Destination: (pieces: Pieces, user: UserKey)] = [:]
     private var shares = FairShares<UserKey>()
 

@@ -4,7 +4,8 @@ import KVBase
 import LeaderCommands
 
 struct ProgramBatch {
-    /// The most bytes of pipelined commands in one program, unless the first alone is larger. Others wait for the next.
+    /// The maximum size in bytes of the pipelined commands in one program, unless the first command alone is larger.
+    /// Commands that do not fit wait for the next program.
     static let pipelineBytesMax = 256 << 10
 
     /// The commands, encoded in RESP. If they exceed a frame, they are in `pieces` instead.
@@ -13,7 +14,8 @@ struct ProgramBatch {
     private(set) var scripts = ProgramScripts()
     private(set) var inlinedScriptBytes = 0
     private(set) var count = 0
-    /// The program writes or reads at a quorum, so it must pass through the log.
+    /// Whether any command of the batch is a write or a quorum read, so that the program must pass through the Raft
+    /// log.
     private(set) var isLogged = false
     private(set) var needsRules = false
     private(set) var needsAllReplicas = false
@@ -23,8 +25,9 @@ struct ProgramBatch {
     /// Creates an empty batch for a transaction.
     init(allowsPieces: Bool) { self.allowsPieces = allowsPieces }
 
-    /// Takes the first command of the queue, and those after it as long as they fit and `mayJoin` accepts them. One
-    /// that needs all replicas (`ACKS ALL`) goes alone, since a missing replica fails its whole program.
+    /// Creates a batch of the first command of `queue`, and of the following commands as long as they fit and `mayJoin`
+    /// accepts them. A command with `ACKS ALL` gets a batch of its own, since a missing replica fails its whole
+    /// program.
     init(
         pipeline queue: ArraySlice<QueuedCommand>, allowsPieces: Bool,
         mayJoin: (QueuedCommand) -> Bool
@@ -50,7 +53,8 @@ struct ProgramBatch {
         return command.byteCount + script.byteCount
     }
 
-    /// Adds a command, unless the batch already exceeds what a frame can carry of it.
+    /// Adds a command to the batch. Does nothing if the batch's `commands` and `scripts` already exceed
+    /// `Limits.programBytesMax`.
     mutating func append(_ command: QueuedCommand) {
         guard byteCount <= Limits.programBytesMax else { return }
         if let script = command.script { scripts.insert(script) }

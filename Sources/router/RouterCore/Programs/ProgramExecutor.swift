@@ -5,11 +5,11 @@ import RESP
 import RedisCommands
 import ShardCore
 
-/// Admits the commands that a leader evaluates: collections, hashes and scripts. It queues them in lanes, or within
-/// EXEC hands them to `TransactionEvaluator`.
+/// Accepts a connection's commands that a leader evaluates: commands on collections and hashes, and scripts. Queues
+/// each in a `ProgramLane`, or within EXEC hands it to `TransactionEvaluator`.
 ///
-/// While commands are queued, a connection runs beside them only commands on tables. That keeps the commands on each
-/// key in order through any retry.
+/// While commands are queued, the only other commands that the connection runs are commands on tables. That keeps the
+/// commands on each key in order through any retry.
 final class ProgramExecutor {
     static let needsFormatVersion6 = DatabaseError(
         .refused,
@@ -25,9 +25,10 @@ final class ProgramExecutor {
     private let evaluator: TransactionEvaluator
 
     @exclusivity(unchecked) private var lanes: ProgramLanes
-    /// The map's revision when the lanes were last empty.
+    /// The revision of the cluster map when a command was last added to an empty queue.
     @exclusivity(unchecked) private var revision = Revision.none
-    /// The size of the commands that were queued since the lanes were last empty.
+    /// The total size in bytes of the commands that were queued since all lanes were last empty, including answered
+    /// commands.
     @exclusivity(unchecked) private var queuedBytes = 0
 
     init(
@@ -48,13 +49,15 @@ final class ProgramExecutor {
         destination.part == ProgramSender.part && lane(of: destination.slot).hasProgramInFlight
     }
 
-    /// In a sharded database, the `tally` of a command's reply slot is the virtual range of its key.
+    /// Returns the lane that has the command with the reply slot `slot`. In a sharded database, it is found by the
+    /// virtual range of the command's key, which the slot stores in `tally`.
     private func lane(of slot: UInt32) -> ProgramLane {
         lanes.others.isEmpty
             ? lanes.main : lanes.lane(of: UInt16(truncatingIfNeeded: pipeline.replies[slot].tally))
     }
 
-    /// Whether the queue ends with a `KV.` command on this key, which has therefore just been found to have pages.
+    /// Returns whether the last queued command is a `KV.` command on `key`. If so, the key has just been found to be a
+    /// paged hash.
     func endsWithRecords(of key: UnsafeRawBufferPointer) -> Bool {
         guard let last = lanes.main.last, last.lookup == nil else { return false }
         return pipeline.commandID(last.slot).traits.target == .records
@@ -67,7 +70,7 @@ final class ProgramExecutor {
 
     func isBlocked(_ slot: UInt32) -> Bool { lanes.main.isBlocked(slot) }
 
-    /// Forgets the queued commands. Call when all slots are dropped.
+    /// Discards the queued commands. Call this when the connection drops all its reply slots.
     func reset() {
         lanes.main.reset()
         lanes.removeOthers()
@@ -76,7 +79,8 @@ final class ProgramExecutor {
 
     // MARK: Choosing commands
 
-    /// Whether the command must wait until the queue is answered.
+    /// Returns whether `command` must wait until all queued commands are answered. `isEvaluated` tells whether a
+    /// command runs as a program, and so can join the queue instead.
     func blocks(_ command: ParsedCommand, isEvaluated: (CommandID) -> Bool) -> Bool {
         guard !isEmpty else { return false }
         guard !hasBlocked, let id = CommandTable.find(command),
@@ -85,7 +89,9 @@ final class ProgramExecutor {
         return !isEvaluated(id) && !passes(command, id)
     }
 
-    /// Whether the command may run beside the queue: it is on a table, which no queued command can name unless the map changed.
+    /// Returns whether the command may run without waiting for the queued commands. It may if it works on a table's
+    /// records, need not run alone, and the map has not changed since the queue was empty, so that no queued command
+    /// can name that table.
     private func passes(_ command: ParsedCommand, _ id: CommandID) -> Bool {
         id.traits.target != .keys && !id.definition.spec.isBarrier && keyspace.isTable(command[1])
             && revision == router.core.map.revision
@@ -155,7 +161,9 @@ final class ProgramExecutor {
             }
     }
 
-    /// Returns false, and defers the command, if it could overflow the record of a hash that is to become a table.
+    /// Returns true if a write to a hash may be queued now. Where large hashes are converted to tables, a write that
+    /// could overflow the hash's record must first wait for earlier commands or for the conversion; it is then
+    /// deferred, and the result is false.
     private func admitsHashWrite(_ command: ParsedCommand) -> Bool {
         guard programSender.convertsHashes, evaluator.need != .required else { return true }
         // In the record, a field and its value take about 8 bytes more than their content.
@@ -195,7 +203,8 @@ final class ProgramExecutor {
         }
     }
 
-    /// `range` is the virtual range of the command's key in a sharded database.
+    /// Adds a command to its lane, and marks the connection as having work to send. `range` is the virtual range of the
+    /// command's key in a sharded database; `timeout` is set if the command can block.
     private func append(
         _ queued: QueuedCommand, range: UInt16?, in partitioning: Partitioning,
         timeout: Nanoseconds?
@@ -226,12 +235,13 @@ final class ProgramExecutor {
         lane(of: destination.slot).receive(destination, response)
     }
 
-    /// Checks the queued commands against the session's new account.
+    /// Checks the permissions of the queued commands again, after the session's account has changed.
     func reauthorize() {
         lanes.main.reauthorize()
         for lane in lanes.others { lane.reauthorize() }
     }
 
-    /// The client has ended its input, or the router is stopping: a blocked command times out now, and takes nothing.
+    /// Makes a blocked command such as BLPOP time out now instead of waiting for an element. Called when the client has
+    /// ended its input or the router is stopping.
     func stopBlocking() { lanes.main.stopBlocking() }
 }

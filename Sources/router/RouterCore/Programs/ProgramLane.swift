@@ -10,8 +10,8 @@ final class ProgramLane {
     private static let becameTable = DatabaseError(
         .overloaded, "the hash became a table while its fields were changed in parts; try again")
 
-    /// Whether programs are sent while earlier commands of the connection are unanswered. Set it only if all of those
-    /// are in other lanes.
+    /// Whether this lane may send programs while earlier commands of the connection are unanswered. Set it only if all
+    /// of those commands are in other lanes.
     @exclusivity(unchecked) var mayOvertake = false
 
     private let router: Router
@@ -26,9 +26,11 @@ final class ProgramLane {
     @exclusivity(unchecked) private var queue: ArraySlice<QueuedCommand> = []
     /// The number of commands at the front of the queue that the program in flight carries; nil if none is in flight.
     @exclusivity(unchecked) private var sentCount: Int?
-    /// The last command of the queue, if it can block.
+    /// The state of the queue's blocking command, such as BLPOP, which is always last in the queue; nil if there is
+    /// none.
     @exclusivity(unchecked) private(set) var blocked: BlockedCommand?
-    /// The first command of the queue, if it runs in parts.
+    /// The state of the first queued command while it runs in parts because it is too large for one program; otherwise
+    /// nil.
     @exclusivity(unchecked) private var divided: DividedCommand? {
         didSet { byteCount = divided?.bufferedBytes ?? 0 }
     }
@@ -48,7 +50,8 @@ final class ProgramLane {
         mayBlock = !pipeline.hasInputEnded && pipeline.mode != .closing
     }
 
-    /// Creates an empty lane that runs beside `other`.
+    /// Creates another, empty lane for the connection of `other`. The new lane does not wait for commands in other
+    /// lanes.
     convenience init(beside other: ProgramLane) {
         self.init(
             other.connection, other.keyspace, other.pipeline, other.usage, other.replay,
@@ -65,7 +68,8 @@ final class ProgramLane {
 
     func isBlocked(_ slot: UInt32) -> Bool { blocked?.slot == slot }
 
-    /// Queues a command. `timeout` is set if it can block, in which case none may follow until it is answered.
+    /// Queues a command. `timeout` is non-nil for a blocking command such as BLPOP, after which no other command may be
+    /// queued until it is answered.
     func append(_ queued: QueuedCommand, timeout: Nanoseconds?) {
         queue.append(queued)
         guard let timeout else { return }
@@ -73,7 +77,8 @@ final class ProgramLane {
             slot: queued.slot, timeout: timeout, client: pipeline.client, router)
     }
 
-    /// Forgets the queued commands. Call when all slots are dropped.
+    /// Discards the queued commands, and cancels the wait of a blocked command. Call this when the connection drops all
+    /// its reply slots.
     func reset() {
         blocked?.end()
         (queue, sentCount, blocked, divided) = ([], nil, nil, nil)
@@ -81,8 +86,8 @@ final class ProgramLane {
 
     // MARK: Sending
 
-    /// Sends the next program, if the connection's earlier commands are answered. `dispatch` runs a command whose key
-    /// has become a table.
+    /// Sends the next queued commands as a program, unless a program is in flight or the lane must wait for earlier
+    /// commands of the connection. `dispatch` runs a command whose key has become a table.
     func send(_ dispatch: (ParsedCommand, CommandID) -> Void) {
         while sentCount == nil, let slot = nextSlot {
             if isBlocked(slot) {
@@ -152,7 +157,9 @@ final class ProgramLane {
         return first.key?.withUnsafeBytes(keyspace.isTable) == true
     }
 
-    /// Runs the first command on its table. Others follow at once only if `RequestRouter` keeps them in order.
+    /// Removes the first queued command, whose key has become a table, and runs it on that table through `dispatch`.
+    /// Does the same for the following commands as long as they are on table records, which `RequestRouter` keeps in
+    /// order.
     private func runOnTables(_ dispatch: (ParsedCommand, CommandID) -> Void) {
         func isOnRecords(_ command: QueuedCommand) -> Bool {
             let id = pipeline.commandID(command.slot)
@@ -179,7 +186,9 @@ final class ProgramLane {
             && !(id.spec.isWrite && programSender.convertsHashes)
     }
 
-    /// Continues the first command in smaller parts, or fails it with `error`. Precondition: its last attempt had no effect.
+    /// Splits the first queued command into parts, or makes its parts smaller, after it has exceeded a limit. Fails the
+    /// command if that is impossible: with `error`, or with the error in its arguments. Precondition: its last attempt
+    /// had no effect.
     private func divideFirst(after error: DatabaseError) {
         let first = queue.first!
         if let didShrink = divided?.shrinkParts() {
@@ -201,8 +210,9 @@ final class ProgramLane {
         if divided == nil { programSender.finish(removeFirst(), error) }
     }
 
-    /// If the first command is an HGETDEL or HGETEX in parts that has already taken values, replies with them, followed
-    /// by errors from `writeError`, and returns true. An error alone would lose those values.
+    /// Answers an interrupted HGETDEL or HGETEX that runs in parts and has already received values: replies with those
+    /// values, followed by errors from `writeError`, and returns true. An error alone would lose the values. Returns
+    /// false, and does nothing, if the first queued command is not such a command.
     private func returnsDeletedValues(before writeError: (inout RESPWriter) -> Void) -> Bool {
         guard let divided = self.divided else { return false }
         var error = RESPWriter(version: pipeline.version)
@@ -321,7 +331,8 @@ final class ProgramLane {
         pipeline.markResumable()
     }
 
-    /// Sends the program again, or fails it with `error` if its time is up. Precondition: it had no effect.
+    /// Lets the next `send` resend the commands in flight, or fails them with `error` if their deadline has passed. A
+    /// blocking command whose client may be gone is ended instead. Precondition: the program had no effect.
     private func retry(_ destination: Destination, after error: DatabaseError) {
         if isAbandoned(destination.slot) {
             // With a reply for its timeout, `send` answers it.
@@ -351,7 +362,8 @@ final class ProgramLane {
         }
     }
 
-    /// Retries after a delay, so that `send` runs the first command on its table once the map has that.
+    /// Retries the first queued command, whose key names a table, so that `send` runs it on that table. Pauses first if
+    /// the map does not have the table yet. Fails the command if it cannot work on a table.
     private func awaitTable(_ destination: Destination) {
         guard queue.first!.acceptsTable else { return fail(ProgramSender.usesTable) }
         let delay = namesTable ? .zero : CommandReplay.tablePollInterval
@@ -362,7 +374,8 @@ final class ProgramLane {
 
     // MARK: Permissions
 
-    /// Checks the queue against the session's new account. A command in flight fails only if it has to be sent again.
+    /// Checks the permissions of the queued commands again, after the session's account has changed. A denied command
+    /// that is in flight fails only if it has to be sent again; a denied command that is blocked fails at once.
     func reauthorize() {
         for index in queue.indices
         where queue[index].lookup == nil {
@@ -383,7 +396,8 @@ final class ProgramLane {
 
     // MARK: Blocking
 
-    /// The client has ended its input, or the router is stopping: a blocked command times out now, and takes nothing.
+    /// Makes a blocked command such as BLPOP time out now instead of waiting for an element, and keeps later commands
+    /// from blocking. Called when the client has ended its input or the router is stopping.
     func stopBlocking() {
         mayBlock = false
         guard let blocked = self.blocked else { return }
@@ -398,12 +412,15 @@ final class ProgramLane {
     /// because the client may have closed only its sending side.
     private func isAbandoned(_ slot: UInt32) -> Bool { !mayBlock && isBlocked(slot) }
 
-    /// Makes the program fail instead of being retried, if it is waiting for a leader or for a move.
+    /// Keeps this client's pending programs from being resent: instead of a retry, as after waiting for a leader or a
+    /// shard move, they fail with `staleEpoch`.
     private func recallProgram() {
         router.core.recallPlanned(of: pipeline.client) { $0.part == ProgramSender.part }
     }
 
-    /// True if the blocked command, which is the first, has timed out and was answered.
+    /// Sends the timeout reply of the blocked command, and returns true, if an attempt has found no element and the
+    /// command has timed out or may no longer block. Otherwise returns false. The blocked command must be first in the
+    /// queue.
     private func endsBlocking() -> Bool {
         guard let blocked = self.blocked, let reply = blocked.timeoutReply,
             blocked.hasTimedOut || !mayBlock
@@ -414,7 +431,9 @@ final class ProgramLane {
         return true
     }
 
-    /// Whether the blocked command, which is the first, is registered at its leader and has not been woken.
+    /// Returns true if the blocked command is registered at its leader and has not been woken, so that nothing must be
+    /// sent for it. If it has been woken, ends its sleep and restarts its deadline for retries. The blocked command
+    /// must be first in the queue.
     private func staysAsleep() -> Bool {
         guard blocked!.isAsleep else { return false }
         guard blocked!.wake() else { return true }

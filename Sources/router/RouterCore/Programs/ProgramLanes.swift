@@ -1,20 +1,22 @@
 import KVBase
 import ShardCore
 
-/// Assigns a connection's commands to lanes, which run side by side.
+/// Assigns a connection's commands to lanes (`ProgramLane`): queues that each keep their commands in order, and run
+/// concurrently with each other.
 ///
 /// A sharded database gets a lane for each virtual range in use. A key's virtual range never changes and is never
 /// divided between shards, so its commands share a lane, and keep their order, through any split, merge or move. Other
 /// databases need only the main lane.
 struct ProgramLanes {
-    /// The lane that takes the first command while all are empty, and every command that runs alone.
+    /// The lane that always exists. It takes every command of an unsharded database. In a sharded database it takes the
+    /// first command while all lanes are empty, and every command that has no key or can block.
     let main: ProgramLane
 
     /// The partitioning of the database when the lanes were last empty.
     private var partitioning = Partitioning.range
     /// The virtual range of the main lane's commands; nil if they have no key.
     private var mainRange: UInt16?
-    /// The other lanes, in order of their creation. `removeEmpty` removes those that have no more commands.
+    /// The lanes other than `main`, in order of creation. `removeEmpty` removes lanes that have no more commands.
     private(set) var others: [ProgramLane] = []
     private var othersByRange: [UInt16: ProgramLane] = [:]
 
@@ -23,11 +25,12 @@ struct ProgramLanes {
     var isEmpty: Bool { main.isEmpty && others.isEmpty }
     var isSharded: Bool { partitioning.usesSlots }
 
-    /// The lane that has the commands of a virtual range.
+    /// Returns the lane that has the commands of the virtual range `range`, or the main lane if no other lane has them.
     func lane(of range: UInt16) -> ProgramLane { othersByRange[range] ?? main }
 
-    /// Whether a command may be queued now, or must wait until the earlier ones are answered. One that has no key or
-    /// can block shares the connection only with commands of its own lane, so it overtakes none and none overtakes it.
+    /// Returns true if a command may be queued now, and false if it must wait until the queued commands are answered.
+    /// `range` is its key's virtual range, or nil if it has no key. A command that has no key or can block is admitted
+    /// only while no other lane is in use, so that it overtakes no command and none overtakes it.
     func admits(range: UInt16?, canBlock: Bool, in partitioning: Partitioning) -> Bool {
         guard !isEmpty else { return true }
         // The database was dropped and created again.

@@ -5,7 +5,7 @@ import ShardCore
 /// Routes and sends programs, handles keys that turn out to be tables, and writes replies, for pipelines and EXEC
 /// alike.
 final class ProgramSender {
-    /// The state of a table whose name a program used as a key, which stopped the program.
+    /// What the router found out about a table after a program had stopped because it used the table's name as a key.
     enum Claim {
         case table
         /// The table is dropped. The program can be sent again.
@@ -38,8 +38,8 @@ final class ProgramSender {
     private let sender: OperationSender
     private let scripts: ScriptResolver
 
-    /// A dropped table whose name the next program may use as a key, although a record still reserves it; `.none` for
-    /// none.
+    /// A dropped table whose name the next program may use as a key, although a record still reserves the name; `.none`
+    /// if there is no such table.
     @exclusivity(unchecked) private var droppedTable = TableID.none
 
     init(
@@ -58,7 +58,8 @@ final class ProgramSender {
     /// Whether the results of programs ask this router to convert large hashes to tables.
     var convertsHashes: Bool { evaluation.convertsInPrograms }
 
-    /// Whether the commands of a program may exceed a frame.
+    /// Whether the cluster's format version allows a program whose commands exceed one frame, and which the leader
+    /// therefore fetches in pieces.
     var allowsPieces: Bool { router.formatVersion >= .largeCommits }
 
     /// Returns the route of a key. Commands without a key go to the shard that stores the scripts.
@@ -76,7 +77,9 @@ final class ProgramSender {
         return program
     }
 
-    /// Encodes a program for `database`, or for the selected database if that is nil.
+    /// Encodes a program, with the router's settings for large hashes in `database`, or in the selected database if
+    /// that is nil. `unchargedBytes` in the result is the number of bytes that quotas do not count. Throws if the
+    /// program is too large.
     func encode(_ program: consuming Program, for database: DatabaseID? = nil) throws(DatabaseError)
         -> (bytes: Bytes, unchargedBytes: Int)
     {
@@ -107,14 +110,16 @@ final class ProgramSender {
         }
     }
 
-    /// Decodes the response that is being handled, and adds the replies that came in pieces.
+    /// Decodes the payload of the program response that is being handled. If its replies were fetched separately in
+    /// pieces, moves them from the router into the result.
     func result(in payload: UnsafeRawBufferPointer) throws(DatabaseError) -> ProgramResult {
         var result = try ProgramResult(payload)
         if let fetched = router.fetchedReplies.take() { result.replies = fetched.replies }
         return result
     }
 
-    /// Call when EXEC has planned its last command.
+    /// Discards the script sources that were looked up for the transaction's EVALSHA commands. Call this when EXEC has
+    /// planned its last command.
     func forgetLookups() { scripts.forgetLookups() }
 
     func mayRetry(_ destination: Destination) -> Bool {
@@ -125,7 +130,9 @@ final class ProgramSender {
 
     // MARK: Claims
 
-    /// Finds out whether a claiming table still exists. `completion` is not called once the destination's slot is gone.
+    /// Finds out whether `table`, whose name a program used as a key, still exists or was dropped, asking a controller
+    /// if the map does not tell. For a dropped table, the next program may ignore the record that reserves its name.
+    /// `completion` is not called once the reply slot of `destination` is gone.
     func resolveClaim(
         of table: TableID, for destination: Destination,
         _ completion: @escaping (Claim) -> Void
@@ -148,7 +155,8 @@ final class ProgramSender {
         }
     }
 
-    /// Stops ignoring the claim of a dropped table. Call when a program will not be sent again.
+    /// Stops letting programs ignore the record that reserves a dropped table's name. Call this when a program will not
+    /// be sent again.
     func forgetClaim() { droppedTable = .none }
 
     // MARK: Replies
@@ -176,7 +184,9 @@ final class ProgramSender {
         }
     }
 
-    /// Sends a command's reply. `chargedSlot` is that of the command that was charged with the bytes of the whole program.
+    /// Sends a command's reply to the client, and charges its keys to the quotas. `chargedSlot` is the reply slot of
+    /// the command that was already charged with the bytes of the whole program, whose first key is not charged again.
+    /// The reply to an internal script lookup goes to `ScriptResolver` instead.
     func finish(_ command: QueuedCommand, with reply: Bytes, chargedSlot: UInt32?) {
         if let digest = command.lookup { return scripts.didLookUp(digest, reply, command.slot) }
         let uncharged = (command.slot == chargedSlot ? 1 : 0)..<1 + command.additionalKeyCount

@@ -10,21 +10,24 @@ struct QueuedCommand {
     var slot: UInt32 = 0
     /// The key that determines the shard; nil if the command has none.
     let key: Bytes?
-    /// The keys after the first, each of which counts as a request. A script counts once.
+    /// The number of the command's keys after the first, each of which counts as another request for quotas. Zero for a
+    /// script.
     let additionalKeyCount: Int
     let isWrite: Bool
-    /// The leader checks permissions for it, because it is a script or lists keys.
+    /// Whether the program must carry the user's access rules, so that the leader can check them: true for a script or
+    /// a command that lists keys.
     let needsRules: Bool
-    /// The command names only `key`, and also works on a table of that name.
+    /// Whether the command names only `key`, and can also run on a table of that name.
     private(set) var acceptsTable = false
-    /// The command must pass through the log, even if it only reads.
+    /// Whether the command is a quorum read, which must pass through the Raft log although it writes nothing.
     private(set) var needsQuorum = false
     private(set) var needsAllReplicas = false
-    /// Set if this is the router's own request for the source of the script with this digest.
+    /// The digest of the script whose source this command fetches, if the router issued the command itself for that
+    /// purpose; nil for a client's command.
     let lookup: Bytes?
     /// The digest of the script in hexadecimal, for EVAL and EVALSHA.
     var scriptDigest: Bytes?
-    /// Set if its user has lost a permission for it since it was queued.
+    /// The reason to refuse the command, if its user has lost a permission for it since it was queued; otherwise nil.
     var denial: Denial?
     private(set) var encoded: Bytes = []
     /// The script that the program must carry, because `encoded` calls it by its digest.
@@ -66,12 +69,13 @@ struct QueuedCommand {
 
     var subject: SlowLog.Subject { SlowLog.Subject(key: key, scriptDigest: scriptDigest) }
 
-    /// The size in a program, without `script`.
+    /// The approximate size of the encoded command in a program, in bytes, not counting `script`.
     var byteCount: Int {
         encoded.count + (inlined.map { $0.head.count + $0.source.count + 16 } ?? 0)
     }
 
-    /// How much longer the command is with the source of `script` in place of its digest.
+    /// The number of bytes by which the encoded command would grow if it had the source of `script` in place of its
+    /// digest; 0 without a script.
     var inlinedScriptBytes: Int {
         guard let script else { return 0 }
         func argumentBytes(_ count: Int) -> Int { count + String(count).utf8.count }
@@ -124,6 +128,6 @@ struct QueuedCommand {
         }
     }
 
-    /// Frees the encoding, once a batch has it that is kept for retries.
+    /// Frees the command's encoding and script. Call this once a batch that is kept for retries has a copy of them.
     mutating func dropEncoding() { (encoded, inlined, script) = ([], nil, nil) }
 }

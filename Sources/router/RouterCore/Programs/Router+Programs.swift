@@ -10,7 +10,8 @@ import WireProtocol
 extension Router {
     // MARK: Programs in pieces
 
-    /// A leader asks for commands of a program. It gets empty pieces if no client waits for that any more.
+    /// Handles a leader's request for pieces of a large program's commands, by sending them. Sends empty pieces if no
+    /// client waits for the program any more.
     public func receivePieceRequest(from node: NodeID, _ body: UnsafeRawBufferPointer)
         throws(DatabaseError)
     {
@@ -31,8 +32,9 @@ extension Router {
 
     // MARK: Replies in pieces
 
-    /// Sets a response aside, and returns true, if it announces replies in pieces that a client waits for. `resolution`
-    /// is set if it is a successor's report on the write with that serial.
+    /// Starts fetching the replies that `response` announces in pieces, and returns true; the response is handled when
+    /// the fetch ends. Returns false if the response is not the successful response to a program in flight.
+    /// `resolution` is set if the response is a later leader's report on the outcome of the write with that serial.
     func fetchesReplies(
         of response: Response, from node: NodeID,
         resolution: (serial: UInt32, group: GroupID, term: Term)? = nil
@@ -80,8 +82,9 @@ extension Router {
         requestPieces()
     }
 
-    /// Call before `RequestRouter` learns that the connection has ended. Returns whether the node owed replies, in which
-    /// case it has executed programs that are still in flight.
+    /// Cancels the fetches of replies from a node whose connection has ended. Returns true if there were any, in which
+    /// case the node has executed programs that are still in flight. Call this before `RequestRouter` learns of the
+    /// disconnection.
     func cancelFetches(from node: NodeID) -> Bool {
         guard !incoming.isEmpty else { return false }
         let owesReplies = incoming.announcements.contains { $0.node == node }
@@ -101,7 +104,8 @@ extension Router {
         host.send(.pieceRequest, to: node) { request.encode(into: &$0) }
     }
 
-    /// Handles the response that was set aside. Without its replies, the outcome counts as unknown.
+    /// Delivers a program's response after the fetch of its replies has ended. If the fetch failed, the response
+    /// becomes an `unknownOutcome` error.
     private func end(_ ending: IncomingReplies.Ending) {
         let (held, node) = (ending.announcement, ending.announcement.node)
         let error: ErrorCode? = ending.replies == nil ? .unknownOutcome : nil

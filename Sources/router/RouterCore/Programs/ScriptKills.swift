@@ -9,18 +9,20 @@ struct ScriptKills {
         case unknown
     }
 
-    /// The order of iteration has no effect.
+    /// For each SCRIPT KILL, by request number: the nodes that have not responded yet, and where the reply goes. No
+    /// behavior depends on the order of iteration.
     private var pending: [UInt64: (silent: Set<NodeID>, destination: Destination)] = [:]
     private var lastNumber: UInt64 = 0
 
-    /// Returns the number under which to ask the nodes.
+    /// Registers a SCRIPT KILL that waits for the responses of `nodes`, and returns the request number to send to them.
     mutating func begin(asking nodes: Set<NodeID>, for destination: Destination) -> UInt64 {
         lastNumber += 1
         pending[lastNumber] = (nodes, destination)
         return lastNumber
     }
 
-    /// Returns the command's destination and reply, once that is certain.
+    /// Records a node's response to a SCRIPT KILL. Returns the command's destination and verdict once a node has killed
+    /// a script or all nodes have responded. Returns nil until then, or if the command has already ended.
     mutating func receive(_ outcome: ScriptKill.Outcome, from node: NodeID) -> (
         destination: Destination, verdict: Verdict
     )? {
@@ -32,12 +34,13 @@ struct ScriptKills {
         return (kill.destination, outcome.didKill ? .killed : .notBusy)
     }
 
-    /// Gives up waiting. Returns nil if the command has ended.
+    /// Stops waiting for responses to the SCRIPT KILL with the request number `number`, and returns the destination of
+    /// its reply. Returns nil if the command has already ended.
     mutating func cancel(_ number: UInt64) -> Destination? {
         pending.removeValue(forKey: number)?.destination
     }
 
-    /// Forgets the commands of a client that has left, whose number may be used again.
+    /// Forgets the SCRIPT KILL commands of a client that has disconnected, since its client ID may be reused.
     mutating func removeAll(of client: UInt32) {
         if !pending.isEmpty { pending = pending.filter { $0.value.destination.client != client } }
     }

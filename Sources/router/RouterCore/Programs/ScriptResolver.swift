@@ -3,7 +3,7 @@ import LeaderCommands
 import RESP
 import SecurityCore
 
-/// The scripts that this router has seen, by their digests in hexadecimal.
+/// A router's cache of script sources, by their SHA-1 digests in hexadecimal.
 struct ScriptCache {
     private static let bytesMax = 32 << 20
     private static let overheadBytes = 256
@@ -14,7 +14,7 @@ struct ScriptCache {
         sources.use(HashedBytes(digest), as: user)
     }
 
-    /// A digest that is known keeps its source.
+    /// Caches a script's source for `user`. If the digest is already cached, its existing source is kept.
     mutating func insert(_ source: Bytes, for digest: Bytes, of user: UserKey) {
         sources.insert(
             source, for: HashedBytes(digest), weight: source.count + Self.overheadBytes, as: user)
@@ -41,10 +41,13 @@ final class ScriptResolver {
         self.pipeline = pipeline
     }
 
-    /// Call when a command has run without being deferred.
+    /// Discards the script sources that were looked up for a deferred command. Call this when a command has run without
+    /// being deferred.
     func forgetLookups() { if !found.isEmpty { found = [:] } }
 
-    /// Adds a script's source to the command. Returns false if it was answered or deferred. `enqueue` sends a lookup.
+    /// Prepares a scripting command for sending: caches its script, or finds the source for EVALSHA, and adds it to
+    /// `queued`. Returns true if the command should be queued, and false if it has been answered or deferred. `enqueue`
+    /// queues the internal command that reads a source that the cache lacks.
     func prepare(
         _ queued: inout QueuedCommand, _ command: ParsedCommand, _ id: CommandID,
         enqueue: (QueuedCommand) -> Void
@@ -132,7 +135,8 @@ final class ScriptResolver {
         enqueue(queued)
     }
 
-    /// Handles the reply to a lookup, which is a bulk string, a null or an error.
+    /// Handles the reply to the lookup of a stored script: caches the source if there is one, and runs the deferred
+    /// command again. `reply` is a bulk string with the source, a null or an error.
     func didLookUp(_ digest: Bytes, _ reply: Bytes, _ slot: UInt32) {
         let source = try? RESPReply(parsing: reply).bytes
         if let source { router.scriptCache.insert(source, for: digest, of: connection.user) }

@@ -4,11 +4,13 @@ import RESP
 import RedisCommands
 import ShardCore
 
-/// Has a leader evaluate one internal command for a barrier (a client command that runs alone), and returns the reply.
+/// Has a leader evaluate one internal command on behalf of a client command that runs alone on its connection, and
+/// passes the reply to a completion handler.
 ///
-/// The barrier must be the session's deferred command: it starts over if the key's shard has changed.
+/// The client command must be the session's deferred command, because it starts over if the key's shard has changed.
 final class StandaloneProgram {
-    /// Gets the command's reply in RESP2, which may be an error too. A key that is a table gives `keyIsTable`.
+    /// A handler that receives the command's reply in RESP2, which may itself be an error reply, or the failure of the
+    /// program. A key that is a table fails with `keyIsTable`.
     typealias Completion = (Result<Bytes, DatabaseError>) -> Void
 
     struct Request {
@@ -16,7 +18,8 @@ final class StandaloneProgram {
         var command: [Bytes]
         var database: DatabaseID
         var isWrite: Bool
-        /// The program fails with `refused`, and has no effect, unless the key is a hash with pages.
+        /// If true, the program fails with `refused`, and has no effect, unless the key is a hash that is stored in
+        /// pages.
         var requiresPagedHash = false
     }
 
@@ -36,7 +39,8 @@ final class StandaloneProgram {
         destination.part == ProgramSender.part && running != nil
     }
 
-    /// Forgets the running program. Call when all slots are dropped.
+    /// Forgets the running program without calling its completion handler. Call this when the connection drops all its
+    /// reply slots.
     func reset() { running = nil }
 
     func run(_ request: Request, slot: UInt32, _ completion: @escaping Completion) {

@@ -2,9 +2,10 @@ import KVBase
 import ShardCore
 import WireProtocol
 
-/// The blocked commands that a router has registered at leaders, at most one per client. A sleeping command has no
-/// pending operation. It wakes for a leader's notice, at its timeout, or when the leader can no longer be relied on to
-/// send a notice: the connection has ended, or the map names another leader or another place for the key.
+/// Tracks the blocked commands, such as BLPOP, that a router has registered at leaders: at most one per client. A
+/// registered command sleeps, with no operation in flight. It wakes on a leader's notice, at its timeout, or when the
+/// leader can no longer be relied on to send a notice: the connection has ended, or the map names another leader or
+/// another location for the key.
 final class WaitRegistry {
     private struct Entry {
         let number: UInt64
@@ -12,7 +13,7 @@ final class WaitRegistry {
         let key: Bytes
         let location: ShardLocation
         let deadline: Instant
-        /// The node that has last confirmed the registration.
+        /// The node that last confirmed the registration; `.none` before the first confirmation.
         var node = NodeID.none
         var isAsleep = false
         var cause: WaitNotice.Cause?
@@ -21,7 +22,7 @@ final class WaitRegistry {
     private var entries: [UInt32: Entry] = [:]
     private var clientsByNumber: [UInt64: UInt32] = [:]
     private var lastNumber: UInt64 = 0
-    /// The deadlines of the sleeping commands that have one, the earliest last.
+    /// The timeout and registration number of each sleeping command that has a timeout, sorted with the earliest last.
     private var deadlines: [(at: Instant, number: UInt64)] = []
     /// The value of `RequestRouter.routeVersion` at which all sleeping commands were last checked against the map.
     private var checkedRouteVersion: UInt64 = 0
@@ -33,8 +34,9 @@ final class WaitRegistry {
 
     // MARK: Commands
 
-    /// Returns the number under which the client's next `wait` registers its command. A number is never used after
-    /// its cancellation, since leaders would refuse it.
+    /// Returns the registration number that the client's next `wait` request carries to the leader. Reuses the client's
+    /// number if the key's `location` is unchanged, and otherwise cancels it and assigns a new one. A cancelled number
+    /// is never used again, since leaders would refuse it.
     func number(
         for client: UInt32, key: Bytes, in database: DatabaseID, at location: ShardLocation,
         deadline: Instant, _ map: ClusterMap
@@ -49,7 +51,8 @@ final class WaitRegistry {
         return lastNumber
     }
 
-    /// Puts the client's command to sleep, because `node` has confirmed its registration.
+    /// Records that `node` has confirmed the registration of the client's blocked command, and puts the command to
+    /// sleep. Wakes it again at once if `map` shows that its key or leader has moved.
     func didRegister(_ client: UInt32, at node: NodeID, _ map: ClusterMap) {
         guard var entry = entries[client], !entry.isAsleep else { return }
         (entry.node, entry.isAsleep, entry.cause) = (node, true, nil)
@@ -60,10 +63,11 @@ final class WaitRegistry {
         if !Self.isCurrent(entry, in: map) { wake(client, .lapsed) }
     }
 
-    /// Why the client's command was woken; nil while it sleeps.
+    /// Returns why the client's blocked command was woken; nil if it has not been woken or is not registered.
     func cause(of client: UInt32) -> WaitNotice.Cause? { entries[client]?.cause }
 
-    /// Ends the client's registration, if it has one. The leader then passes on a wake-up that the client has not used.
+    /// Removes the client's registered wait, if it has one, and queues a cancellation for the leader. If the leader has
+    /// sent a wake-up that the client has not used, the leader then wakes another waiter.
     func cancel(_ client: UInt32, _ map: ClusterMap) {
         guard !entries.isEmpty, let entry = entries.removeValue(forKey: client) else { return }
         clientsByNumber[entry.number] = nil
@@ -78,7 +82,8 @@ final class WaitRegistry {
 
     // MARK: Events
 
-    /// A notice for a command that is not asleep is outdated: its next `wait` examines the keys again.
+    /// Wakes the blocked command that a leader's notice names. Ignores the notice if the command is registered at
+    /// another node, or is not asleep: its next `wait` request examines the keys again.
     func receive(_ notice: WaitNotice, from node: NodeID) {
         guard let client = clientsByNumber[notice.number], entries[client]!.node == node else {
             return
@@ -94,7 +99,8 @@ final class WaitRegistry {
         }
     }
 
-    /// Wakes the commands whose key or leader has moved. `routeVersion` must differ whenever that may have happened.
+    /// Wakes the sleeping commands whose key or leader has moved according to `map`. Does nothing if `routeVersion` is
+    /// the same as in the last call, so it must change whenever a key or leader may have moved.
     func follow(_ map: @autoclosure () -> ClusterMap, routeVersion: UInt64) {
         guard routeVersion != checkedRouteVersion else { return }
         checkedRouteVersion = routeVersion
@@ -134,10 +140,11 @@ final class WaitRegistry {
 
     // MARK: The end of the turn
 
-    /// Returns the clients whose sessions must resume.
+    /// Returns the clients whose blocked commands were woken since the last call. The caller must resume their
+    /// sessions.
     func takeWoken() -> [UInt32] { exchange(&woken, with: []) }
 
-    /// Passes this turn's cancellations to `send`, once for each node.
+    /// Removes the queued cancellations of waits and passes them to `send`, in one call for each node.
     func flush(_ send: ([WaitCancellation], NodeID) -> Void) {
         while let node = cancellations.first?.node {
             send(cancellations.filter { $0.node == node }.map(\.cancellation), node)

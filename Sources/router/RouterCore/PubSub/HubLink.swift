@@ -2,21 +2,24 @@ import KVBase
 import PubSubCore
 import ShardCore
 
-/// A router's link to the pub/sub hub, which is the leader of the first shard of `_keys`. It queues the requests of
-/// clients, finds the hub in the cluster map, and carries out the effects of the protocol.
+/// A router's link to the pub/sub hub, the node that relays messages between routers. The hub is the leader of the
+/// first shard of `_keys`. The link queues the requests of clients, finds the hub in the cluster map, and carries out
+/// the effects of the hub protocol.
 final class HubLink {
     /// The pause between attempts to create `_keys`.
     private static let creationDelay = Nanoseconds.milliseconds(20)
 
     private unowned let router: Router
     private let memberID: MemberID
-    /// The protocol, from the router's first use of pub/sub at format version 7. Until then, `legacy` runs.
+    /// The state of the hub protocol of format version 7 and later; nil until the router first uses pub/sub at that
+    /// version. While it is nil, `legacy` runs the older protocol.
     private var member: HubMember?
     private var legacy = TermBoundSession()
 
     private var queue = HubQueue()
     private var inFlight: [HubCall] = []
-    /// Calls that failed at submission. They complete at the end of the turn.
+    /// The requests that were rejected on submission, with their errors. `settle` calls their completion handlers at
+    /// the end of the turn.
     private var rejected: [(call: HubCall, error: DatabaseError)] = []
     private var isCreatingTable = false
     private var createAt = Instant.origin
@@ -28,7 +31,8 @@ final class HubLink {
     var isIdle: Bool { !hasCalls && !mustLeave }
     var hasRejected: Bool { !rejected.isEmpty }
 
-    /// Since when the hub has been unreachable, if a call has just timed out.
+    /// The time since which the hub has been unreachable: when the last request that timed out was submitted. Nil if no
+    /// request has timed out within the last `requestDeadline`, or if the hub has responded since.
     var outage: Instant? { timeout.flatMap { now - $0.at <= requestDeadline ? $0.since : nil } }
 
     var nextWake: Instant {
@@ -44,7 +48,8 @@ final class HubLink {
     private var isInUse: Bool { member != nil || legacy.node != nil || hasCalls }
     private var hasCalls: Bool { !(queue.isEmpty && rejected.isEmpty && inFlight.isEmpty) }
 
-    /// Whether the router is about to exit, and has yet to give up its lease.
+    /// Whether the router is shutting down, has no clients or hub requests left, and has yet to give up its lease at
+    /// the hub.
     private var mustLeave: Bool {
         router.shutdown != .none && member != nil && router.clients.count == 0 && !hasCalls
     }
@@ -54,8 +59,9 @@ final class HubLink {
 
     // MARK: Requests
 
-    /// Queues a request for the hub. `completion` never runs during this call. If `pipeline` closes it may not run at
-    /// all, unless the request is a publication. `isCommitted` means that the client does not wait for the result.
+    /// Queues a request for the hub. `completion` never runs during this call. If `pipeline` closes, `completion` may
+    /// never run, unless the request is a publication. `isCommitted` means that the client does not wait for the
+    /// result.
     func submit(
         _ request: HubRequest, of pipeline: Pipeline?, user: String, isCommitted: Bool = false,
         completion: @escaping (HubResult) -> Void
@@ -109,7 +115,9 @@ final class HubLink {
         }
     }
 
-    /// Sends the departures and the next batch.
+    /// Sends the hub the next batch of queued requests, and the IDs of clients that have left. Requests the creation of
+    /// `_keys` if requests are waiting and the table does not exist. Leaves the hub if the router has finished shutting
+    /// down.
     func flush() {
         guard isInUse, router.formatVersion >= .pubSub else { return }
         let location = keys?.index.locate(.noBytes)
@@ -224,7 +232,8 @@ final class HubLink {
         for (call, result) in zip(calls, results) where !isUndone(call) { call.completion(result) }
     }
 
-    /// Gives up the batch in flight. Its publications may have been delivered, so they are never sent again.
+    /// Gives up the batch in flight, whose outcome is unknown. Its publications may have been delivered, so they fail
+    /// with `unknownOutcome` and are never sent again. Its other requests are queued again.
     private func abandon() {
         let calls = exchange(&inFlight, with: [])
         for call in calls { call.isInDoubt = true }

@@ -2,22 +2,24 @@ import KVBase
 import PubSubCore
 import SecurityCore
 
-/// A request to the hub, from its submission to its result.
+/// One request to the pub/sub hub, tracked from its submission until its result arrives.
 final class HubCall {
     /// The approximate memory of a call, without its names and message.
     private static let overheadBytes = 512
 
     let request: HubRequest
-    /// The user whose share of the queue it takes. Below format version 7, all count as one user, nil.
+    /// The user whose share of `HubQueue` the request counts against. Nil below format version 7, where all users count
+    /// as one.
     let user: String?
-    /// Whether it is a message of a script or transaction whose client has its reply already.
+    /// Whether the request publishes a message from a script or transaction that has committed, so that no client waits
+    /// for the result.
     let isCommitted: Bool
     let submitted: Instant
     /// The call fails if it is still unsent at this time.
     let deadline: Instant
     let weight: Int
     let completion: (HubResult) -> Void
-    /// Whether a hub may have executed it without responding.
+    /// Whether a hub may have executed the request without responding.
     var isInDoubt = false
     private weak var pipeline: Pipeline?
 
@@ -50,13 +52,15 @@ final class HubCall {
 /// neither fails nor delays the requests of another.
 struct HubQueue {
     static let weightMax = 64 << 20
-    /// The approximate bytes of publications, and separately of other requests, after which a batch takes no more of
-    /// them. Each request has a fixed overhead, so this also bounds their number.
+    /// The approximate size in bytes up to which a batch takes publications, and separately other requests. It is
+    /// divided equally among the users that have requests. Each request has a fixed overhead, so this also bounds their
+    /// number.
     private static let batchWeight = 512 << 10
-    /// The size after which no further user is added to a batch, which keeps the largest requests within a frame.
+    /// The approximate size in bytes of a batch after which no further user's requests are added, which keeps a batch
+    /// with the largest requests within a frame.
     private static let batchWeightMax = 2 << 20
 
-    /// The users that have calls. The first is next to start a batch.
+    /// The queued calls of each user that has any. The first user's calls start the next batch.
     private var lanes: [(user: String?, calls: UserCalls)] = []
 
     var isEmpty: Bool { lanes.isEmpty }
@@ -66,7 +70,8 @@ struct HubQueue {
         lanes.reduce(into: FairShares()) { $0.add($1.calls.weight, to: $1.user ?? "") }
     }
 
-    /// False if the call's user has used its share.
+    /// Queues a call. Returns false, without queuing it, if the queue is full and the call's user has used up their
+    /// share of it.
     mutating func append(_ call: HubCall) -> Bool {
         // The shares are collected only for a full queue.
         guard
@@ -78,7 +83,7 @@ struct HubQueue {
         return true
     }
 
-    /// Queues calls of the last batch again, because they had no effect.
+    /// Returns calls of the last batch to the front of the queue, so that they are sent again.
     mutating func putBack(_ calls: [HubCall]) {
         var rest = calls[...]
         // A batch has the calls of each user together.
@@ -90,7 +95,8 @@ struct HubQueue {
         }
     }
 
-    /// Removes and returns the next batch. Users take turns to come first, since the hub may execute only its start.
+    /// Removes and returns the next batch of calls, with publications only if `withPublications`. Users take turns at
+    /// coming first, since the hub may execute only the start of a batch.
     mutating func takeBatch(withPublications: Bool) -> [HubCall] {
         guard !lanes.isEmpty else { return [] }
         let share = max(1, Self.batchWeight / lanes.count)
@@ -113,7 +119,8 @@ struct HubQueue {
         return expired
     }
 
-    /// Returns the index of the user's lane. A new lane comes first, ahead of the users that have a backlog.
+    /// Returns the index of the user's entry in `lanes`, adding an entry if there is none. A new entry comes first,
+    /// ahead of the users that have a backlog.
     private mutating func lane(of user: String?) -> Int {
         if let index = lanes.firstIndex(where: { $0.user == user }) { return index }
         lanes.insert((user, UserCalls()), at: 0)
@@ -121,8 +128,8 @@ struct HubQueue {
     }
 }
 
-/// The unsent requests of one user. Publications keep their order. Other requests may overtake them, since each of
-/// those runs alone on its connection.
+/// The unsent hub requests of one user. Publications keep their order. Other requests may overtake publications, since
+/// such a request is the only command in flight on its connection.
 private struct UserCalls {
     private var publications: [HubCall] = []
     private var others: [HubCall] = []
@@ -141,7 +148,7 @@ private struct UserCalls {
         if call.isPublication { publications.append(call) } else { others.append(call) }
     }
 
-    /// Queues calls of the last batch again, because they had no effect.
+    /// Returns calls of the last batch to the front of this user's queue, so that they are sent again.
     mutating func putBack(_ calls: [HubCall]) {
         weight += calls.reduce(0) { $0 + $1.weight }
         publications.insert(contentsOf: calls.filter(\.isPublication), at: 0)

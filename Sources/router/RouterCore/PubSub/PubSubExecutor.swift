@@ -17,7 +17,8 @@ final class PubSubExecutor {
     private let pipeline: Pipeline
     private let pushes: PushWriter
 
-    /// Whether the client was last informed that it has subscriptions. The loss of the hub does not reset this.
+    /// Whether the client has subscriptions, according to the last confirmation that it was sent. The loss of the
+    /// pub/sub hub does not reset this.
     @exclusivity(unchecked) private(set) var isSubscribed = false
 
     init(
@@ -31,8 +32,8 @@ final class PubSubExecutor {
 
     // MARK: Subscribed mode
 
-    /// Whether the client is subscribed in RESP2, and so may run only commands whose replies look like messages. That
-    /// protocol cannot tell the two apart.
+    /// Whether the client has subscriptions and uses RESP2. That protocol cannot distinguish replies from pub/sub
+    /// messages, so the client may run only commands whose replies look like messages.
     var isRestricted: Bool { isSubscribed && pipeline.version == .two }
 
     /// Whether a subscribed RESP2 client may run the command. If not, this replies with an error.
@@ -47,7 +48,7 @@ final class PubSubExecutor {
         return false
     }
 
-    /// The reply to PING if `isRestricted`.
+    /// Replies to the PING of a subscribed RESP2 client, with an array that looks like a pub/sub message.
     func pong(_ command: ParsedCommand) {
         pipeline.reply { writer in
             writer.array(count: 2)
@@ -136,7 +137,7 @@ final class PubSubExecutor {
         func remaining() -> Int {
             kind == .shardChannel ? count(.shardChannel) : count(.channel) + count(.pattern)
         }
-        // They arrived before the change.
+        // Write the pending messages first, since they arrived before the change.
         pushes.release()
         for name in names {
             if isSubscribing {

@@ -2,16 +2,17 @@ import KVBase
 import PubSubCore
 import RESP
 
-/// Writes messages and confirmations of subscriptions between a connection's replies.
+/// Writes pushes (pub/sub messages and subscription confirmations) to a connection, between its replies.
 ///
-/// A push has no reply slot. It is written at once, unless that could put it inside a reply.
+/// A push has no reply slot. It is written at once, unless that could put it inside a partly written reply.
 final class PushWriter {
     struct Message {
         /// A bound on the RESP framing of a message, and the approximate memory overhead of holding one.
         private static let overheadBytes = 64
 
         let publication: Publication
-        /// The pattern that it matched; nil for a subscription to its channel.
+        /// The subscribed pattern that the message's channel matched; nil if the client subscribed to the channel
+        /// itself.
         let pattern: Bytes?
 
         var weight: Int { publication.byteCount + (pattern?.count ?? 0) + Self.overheadBytes }
@@ -21,7 +22,8 @@ final class PushWriter {
     private let connection: Connection
     private let pipeline: Pipeline
 
-    /// The messages that wait for a reply to end. They are not encoded, because that command may change the protocol version.
+    /// The messages that are held back until a partly written reply is complete. They are not encoded yet, because the
+    /// running command may change the protocol version.
     @exclusivity(unchecked) private var held: [Message] = []
     @exclusivity(unchecked) private var heldWeight = 0
 
@@ -35,7 +37,8 @@ final class PushWriter {
         connection.transport.pendingWriteBytes + pipeline.replies.readyBytes + heldWeight
     }
 
-    /// Whether a reply may be partly written, as those of EXEC and scans are. `ClientSession.resume` follows each such command.
+    /// Whether a reply may be only partly written, as happens with EXEC and scans, so that messages must be held back.
+    /// `ClientSession.resume` runs after each such command.
     private var mayBeInsideReply: Bool {
         !pipeline.replies.ring.isEmpty
             && (pipeline.mode != .open && pipeline.mode != .congested || pipeline.hasPartialReply)
@@ -50,10 +53,11 @@ final class PushWriter {
         heldWeight += message.weight
     }
 
-    /// Writes the held messages, unless a reply is still partly written. Call when a wait of the session has ended.
+    /// Writes the messages that were held back, unless a reply is still partly written. Call this whenever the session
+    /// resumes after a wait.
     func resume() { if !held.isEmpty, !mayBeInsideReply { release() } }
 
-    /// Writes the held messages. Call only between replies.
+    /// Writes the messages that were held back during a reply. Call this only between replies.
     func release() {
         guard !held.isEmpty else { return }
         heldWeight = 0
@@ -66,7 +70,9 @@ final class PushWriter {
         _ = pipeline.replies.takeReady()
     }
 
-    /// Confirms a change that leaves `count` subscriptions. Call only between replies.
+    /// Writes the confirmation of one subscription change. `verb` is the command, such as `subscribe`, `name` is the
+    /// channel or pattern, if any, and `count` is the number of subscriptions that the client has afterwards. Call this
+    /// only between replies.
     func confirm(_ verb: String, _ name: Bytes?, count: Int) {
         write { writer in
             writer.push(count: 3)

@@ -3,13 +3,15 @@
 import KVBase
 import PubSubCore
 
-/// The messages of one connection that have no result yet. They all wait as the user that published the first, because
-/// the hub's queue keeps the order only within a user.
+/// Tracks the messages that one connection has published and that have no result yet. They are all queued under the
+/// user who published the first of them, even if the connection's user changes, because `HubQueue` keeps the order only
+/// within a user.
 struct PendingPublications {
     private var user = ""
     private var count = 0
 
-    /// Adds a message, and returns the user in whose share it waits.
+    /// Counts a new pending message, and returns the user under whom it must be queued: `current`, unless earlier
+    /// messages are still pending under another user.
     mutating func begin(as current: String) -> String {
         if count == 0 { user = current }
         count += 1
@@ -20,9 +22,9 @@ struct PendingPublications {
 }
 
 extension Router {
-    /// Publishes in the order of the calls, without checking permissions. `then` gets the number of receivers in the
-    /// cluster. It runs exactly once, and never during this call. Without it, nobody learns of a failure, as when a
-    /// script has published the message.
+    /// Publishes a message through the hub, without checking permissions. A connection's messages are published in the
+    /// order of the calls. `then` gets the number of receivers in the cluster, or the error. It runs exactly once, and
+    /// never during this call. If `then` is nil, as for a message from a script, failures go unreported.
     func publish(
         _ message: Bytes, to channel: Bytes, isSharded: Bool, from connection: Connection,
         then: ((Result<Int, DatabaseError>) -> Void)? = nil

@@ -2,12 +2,13 @@ import KVBase
 import PubSubCore
 import SecurityCore
 
-/// The subscriptions of this router's clients. They change when the hub confirms a request, and so in the hub's order.
+/// The pub/sub subscriptions of this router's clients. A subscribe or unsubscribe request takes effect here when the
+/// hub confirms it, so changes apply in the hub's order.
 final class Subscribers {
     /// Unread bytes above which a subscriber is disconnected.
     static let unreadBytesMax = 32 << 20
     /// The limit on the unread bytes of all subscribers together. Above it, subscribers of the users with the most
-    /// are disconnected until a quarter of it is free.
+    /// unread bytes are disconnected until a quarter of the limit is free.
     static let totalUnreadBytesMax = 512 << 20
 
     private unowned let router: Router
@@ -60,8 +61,8 @@ final class Subscribers {
         close(receivers.sorted().map { UInt32($0) })
     }
 
-    /// Disconnects those of the clients that have subscriptions, which is the only way to show a Redis client that it
-    /// may have missed messages.
+    /// Ends the subscriptions of the given clients and disconnects them, which is the only way to show a Redis client
+    /// that it may have missed messages. Skips clients that have no subscriptions.
     func close(_ clients: [UInt32]) {
         var closing: [ClientSession] = []
         for client in clients where contains(client) {
@@ -80,7 +81,8 @@ final class Subscribers {
         }
     }
 
-    /// Disconnects the subscribers that have unread messages, for which a shutdown must not wait.
+    /// Disconnects the subscribers that have unsent output and no command in progress, so that a shutdown does not wait
+    /// for them to read their messages.
     func disconnectBacklogged() {
         for session in sessions
         where session.pipeline.replies.ring.isEmpty
@@ -115,7 +117,8 @@ final class Subscribers {
         }
     }
 
-    /// Measures the unread bytes, and disconnects subscribers until a quarter of the total limit is free.
+    /// Measures the unread bytes of all subscribers, and disconnects subscribers until a quarter of
+    /// `totalUnreadBytesMax` is free. Each time it picks the largest backlog of the user with the most unread bytes.
     func enforceTotal() {
         let backlogs = sessions.map { (session: $0, bytes: $0.executors.pushes.unreadBytes) }
         unreadBound = backlogs.reduce(0) { $0 + $1.bytes }

@@ -1,20 +1,21 @@
-// Operations on quorum tables: whom the router asks, when it asks others, and in which order.
+// Runs a router's operations on quorum tables: which replicas it asks, when it asks others, and in which order.
 //
-// What becomes of one key is decided by `QuorumOperation`. Here are all that are under way, with the nodes that they need.
+// `QuorumOperation` has the logic for one key. This file tracks all running operations and the nodes that they need.
 
 import KVBase
 import QuorumCore
 import SecurityCore
 import ShardCore
 
-/// The work that a call of `QuorumRouter` leaves to its owner, which must perform and remove it.
+/// The actions that a `QuorumRouter` method asks its caller to carry out. The caller must perform them and remove them.
 struct QuorumEffects: Sendable {
     /// The requests to send, in order.
     var requests: [(node: NodeID, request: QuorumRequest)] = []
     var endings: [Ending] = []
-    /// The map is too old: ask the controller for what changed.
+    /// Whether the cluster map is out of date, so that the caller must ask the controller for the changes.
     var wantsMapRefresh = false
-    /// Writes need the unique ID for this router's sequencers: ask a controller for one, then call `setNumber`.
+    /// Whether the caller must ask a controller for the unique ID that this router puts into the sequencers of its
+    /// writes, and then call `setNumber`.
     var wantsNumber = false
 
     /// The result of an operation, for its client.
@@ -23,7 +24,7 @@ struct QuorumEffects: Sendable {
         var result: Result
         var submitted: Instant
         var table: TableID
-        /// The routed key; empty for a list.
+        /// The routed key of the operation; empty for a page of a scan.
         var key: Bytes
     }
 
@@ -32,16 +33,17 @@ struct QuorumEffects: Sendable {
         case found(QuorumRecord?)
         /// `hadValue` is whether the key had a value before the write.
         case written(Sequencer, hadValue: Bool)
-        /// The records up to the routed key `end`, after which there may be more. Nil means the end of the range.
+        /// One page of a scan: the records up to the routed key `end`, after which there may be more. A nil `end` means
+        /// that the page reaches the end of the range.
         case listed([RecordPage.Entry], end: Bytes?)
         case failed(DatabaseError)
     }
 
-    /// Whether no effects other than requests remain.
+    /// Whether the caller has nothing left to do, apart from sending `requests`.
     var isSettled: Bool { endings.isEmpty && !wantsMapRefresh && !wantsNumber }
 }
 
-/// What a router has counted since it started.
+/// Counts of a router's operations on quorum tables since it started.
 public struct QuorumCounters: Sendable {
     public internal(set) var reads: UInt64 = 0
     public internal(set) var writes: UInt64 = 0
@@ -52,7 +54,8 @@ public struct QuorumCounters: Sendable {
     public internal(set) var requests: UInt64 = 0
     /// The requests that were not sent, because their node was unreachable or overloaded.
     public internal(set) var unsent: UInt64 = 0
-    /// Acknowledged writes that were abandoned before all owners or a hint replica had them. Anti-entropy repairs those.
+    /// The number of acknowledged writes that the router stopped sending before all owners, or a replica that holds a
+    /// hint, had them. Anti-entropy repairs those writes.
     public internal(set) var unfinished: UInt64 = 0
 
     public init() {}
@@ -78,9 +81,9 @@ public struct QuorumRouter {
         let policy: QuorumPolicy
         let group: GroupID
         let shard: ShardID
-        /// The queue that the operation belongs to; nil for a list.
+        /// The client and key whose queue the operation belongs to; nil for a page of a scan.
         let queueKey: QueueKey?
-        /// Nil once the client has its response, or has left.
+        /// Where the operation's result goes; nil once the client has its response or has disconnected.
         var destination: Destination?
         let submitted: Instant
         let deadline: Instant
@@ -90,7 +93,7 @@ public struct QuorumRouter {
         var asked: [UInt64] = []
         /// The operations that are coalesced with this one, starting with itself; empty if it runs alone.
         var joined: [JoinedOperation] = []
-        /// The operation is coalesced into an earlier one.
+        /// Whether the operation is coalesced into an earlier operation on its key, which delivers the results of both.
         var isJoined = false
         /// Whether the operation has timed out once after its client was answered. It is abandoned at the next timeout.
         var isLate = false
@@ -129,11 +132,11 @@ public struct QuorumRouter {
 
     struct Link {
         var isOpen = false
-        /// The node is in the router's zone.
+        /// Whether the node is in the router's zone.
         var isNear = false
         /// Whether a request to the node has timed out, and the node has not responded since.
         var isSilent = false
-        /// The size of the requests that have no response yet.
+        /// The size in bytes of the requests to the node that have no response yet, by user.
         var pendingBytes = FairShares<UserKey>()
     }
 
@@ -149,18 +152,19 @@ public struct QuorumRouter {
     /// The running operations by serial. They are always visited in ascending order, so that runs are repeatable.
     private var running: [UInt64: Running] = [:]
     private var lastSerial: UInt64 = 0
-    /// For each key with a running operation, the serials of the client's operations that wait behind it.
+    /// For each client and key with a running operation, the serials of the operations that wait behind it, in order.
     private var queues: [QueueKey: [UInt64]] = [:]
-    /// The serials of the operations that have reached the front of their queue.
+    /// The serials of the operations that have reached the front of their key's queue, and are about to be started.
     private var ready: [UInt64] = []
     /// The times at which each operation is checked for a timeout, in ascending order.
     private var wakeUps: [(at: Instant, serial: UInt64)] = []
-    /// The outstanding requests by number. They are always visited in ascending order.
+    /// The outstanding requests to replicas, by request number. They are always visited in ascending order.
     private var messages: [UInt64: Message] = [:]
     private var lastNumber: UInt64 = 0
-    /// No outstanding request has a lower number.
+    /// A lower bound on the numbers of the outstanding requests, at which the search for expired requests starts.
     private var firstNumber: UInt64 = 1
-    /// The replicas that rejected their last request. The set is never iterated.
+    /// The replicas that rejected the last request that they answered; reads prefer other replicas. The set is never
+    /// iterated.
     private var refusing: Set<ReplicaID> = []
     /// The number of operations that each client waits for. The dictionary is never iterated.
     private var waiting: [UInt32: Int] = [:]
@@ -169,10 +173,11 @@ public struct QuorumRouter {
 
     init(tuning: RouterTuning = RouterTuning()) { self.tuning = tuning }
 
-    /// Sets the zone whose nodes are preferred. An empty zone prefers none.
+    /// Sets the zone whose replicas are preferred for reads. An empty string means no preference.
     mutating func setZone(_ zone: String) { self.zone = zone }
 
-    /// Sets the unique ID in this router's sequencers, and starts the writes that have waited for it.
+    /// Sets the unique ID that this router puts into the sequencers of its writes, and starts the writes that have
+    /// waited for it. Does nothing if the ID is already set.
     mutating func setNumber(
         _ number: NodeID, now: Instant, _ map: ClusterMap, into effects: inout QuorumEffects
     ) {
@@ -192,7 +197,8 @@ public struct QuorumRouter {
 
     // MARK: Submitting
 
-    /// Submits an operation on one key, and copies the key. A returned error means that it was not accepted.
+    /// Submits a read or write of one key, and copies the key. Returns nil if the operation was accepted, in which case
+    /// its result arrives in `QuorumEffects.endings`, and otherwise the error.
     mutating func submit(
         _ goal: QuorumOperation.Goal, key: UnsafeRawBufferPointer, route: ClusterMap.Route,
         for destination: Destination, of user: UserKey, now: Instant, _ map: ClusterMap,
@@ -222,7 +228,8 @@ public struct QuorumRouter {
         return nil
     }
 
-    /// Submits the request for one page of a shard. A returned error means that it was not accepted.
+    /// Submits the request for one page of a scan of a shard. Returns nil if the request was accepted, in which case
+    /// its result arrives in `QuorumEffects.endings`, and otherwise the error.
     mutating func submit(
         _ page: PageRequest, route: ClusterMap.Route, for destination: Destination,
         of user: UserKey = .default, now: Instant, _ map: ClusterMap,
@@ -362,8 +369,8 @@ public struct QuorumRouter {
         beginReady(now: now, map, into: &effects)
     }
 
-    /// After tables have swapped names, resubmits unanswered operations, in order, to the table that has their name
-    /// now.
+    /// Resubmits unanswered operations whose table was renamed, as when two tables swap names. They go, in order, to
+    /// the table that now has the name that the client used. An operation that cannot be resubmitted fails.
     private mutating func followNames(
         _ map: ClusterMap, now: Instant, into effects: inout QuorumEffects
     ) {
@@ -565,7 +572,8 @@ public struct QuorumRouter {
         return true
     }
 
-    /// Delivers the result to the client, and makes its next operation on the key ready.
+    /// Delivers the result to the client, also for any coalesced operations, and marks the client's next operation on
+    /// the same key as ready to start. Does nothing if the client was already answered or has left.
     private mutating func finish(
         _ serial: UInt64, _ result: QuorumEffects.Result, into effects: inout QuorumEffects
     ) {
@@ -620,7 +628,8 @@ public struct QuorumRouter {
         running[message.serial]?.asked.removeAll { $0 == number }
     }
 
-    /// Drops expired requests. A node that may have logged a request, but cannot confirm that, never responds to it.
+    /// Forgets requests that have had no response for twice the request deadline. This is needed because a node that
+    /// may have logged a request, but cannot confirm that, never responds to it.
     private mutating func forgetOldMessages(now: Instant) {
         while firstNumber <= lastNumber {
             if let message = messages[firstNumber] {

@@ -4,7 +4,8 @@ import KVBase
 import QuorumCore
 
 enum QuorumWork {
-    /// An operation on a key that has not begun, because an earlier one is running or the router has no sequencer ID yet.
+    /// An operation on a key that has not begun, because an earlier operation on the key is running, or because it is a
+    /// write and the router has no sequencer ID yet.
     case waiting(QuorumOperation.Goal)
     case key(QuorumOperation)
     case page(QuorumListing)
@@ -14,7 +15,7 @@ enum QuorumWork {
         case finished(QuorumEffects.Result)
     }
 
-    /// What the operation does to its key; nil for a list.
+    /// What the operation does to its key; nil for a page of a scan.
     var goal: QuorumOperation.Goal? {
         switch self {
         case .waiting(let goal): goal
@@ -34,7 +35,7 @@ enum QuorumWork {
         }
     }
 
-    /// The epoch of its requests; nil before it begins.
+    /// The shard epoch that the operation's requests carry; nil before the operation begins.
     var epoch: Epoch? {
         switch self {
         case .waiting: nil
@@ -43,7 +44,7 @@ enum QuorumWork {
         }
     }
 
-    /// When `tick` is due; nil before it begins.
+    /// When `tick` must be called next; nil before the operation begins.
     var wakeAt: Instant? {
         switch self {
         case .waiting: nil
@@ -82,7 +83,8 @@ enum QuorumWork {
         }
     }
 
-    /// Handles a response to a request of `epoch`. `hasOtherEpoch` means that the replica reports a different one.
+    /// Passes a replica's response to the operation, and appends the resulting requests or result to `steps`. `epoch`
+    /// is the shard epoch that the request carried; `hasOtherEpoch` means that the replica reported a different epoch.
     mutating func receive(
         _ content: QuorumReply.Content, from replica: ReplicaID, epoch: Epoch,
         hasOtherEpoch: Bool = false, _ key: Bytes, clock: inout QuorumOperation.Clock, now: Instant,

@@ -17,7 +17,8 @@ extension Router {
         }
     }
 
-    /// Delivers the results of finished operations to their clients.
+    /// Carries out the pending effects of `QuorumRouter`: delivers results to their clients, and asks for a newer map
+    /// or a sequencer ID if needed. Requests to replicas are left for `flushQuorum`.
     func settleQuorumEffects() {
         guard !quorumEffects.isSettled else { return }
         let current = quorumEffects
@@ -27,7 +28,7 @@ extension Router {
         if current.wantsNumber { generateNumber() }
         for ending in current.endings {
             answeredKey = ending.key
-            // One before it may have ended its client.
+            // Handling an earlier result may have closed this client's session.
             clients[ending.destination.client]?.responses.receive(ending)
             answeredKey = []
         }
@@ -44,7 +45,7 @@ extension Router {
         }
     }
 
-    /// Sends the requests of this turn.
+    /// Sends this turn's requests on quorum tables, grouped by node.
     func flushQuorum() {
         guard !quorumEffects.requests.isEmpty else { return }
         let byNode = Dictionary(grouping: quorumEffects.requests, by: \.node)

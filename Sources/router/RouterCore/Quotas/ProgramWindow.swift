@@ -1,14 +1,15 @@
 import KVBase
 import ShardCore
 
-/// Limits the commands of one quota that leaders evaluate at a time. Their cost is known only afterwards, so without
-/// this limit every connection could start expensive ones before the first puts the quota in debt.
+/// Limits how many commands of one quota may run as programs at the same time. Their cost is known only afterwards, so
+/// without this limit every connection could start expensive commands before the first puts the quota in debt.
 ///
-/// A command has its place until it is answered, or for at most two rounds, so that a stalled shard does not stop the
-/// commands for others.
+/// A command occupies a place in the window until it is answered, or for at most two rounds of `roundDuration`, so that
+/// a stalled shard does not stop the commands for other shards.
 ///
-/// A window of fixed size would hold cheap commands below their quota if replies are slow. A full window therefore
-/// doubles as its commands are answered, until a surcharge exhausts the quota or the window is idle.
+/// A window of fixed size would keep cheap commands below their quota if replies are slow. A full window therefore
+/// doubles as its commands are answered, until a cost that a leader reports (a surcharge) exhausts the quota, or the
+/// window is idle.
 final class ProgramWindow {
     private struct Waiter {
         let deadline: Instant
@@ -17,17 +18,20 @@ final class ProgramWindow {
 
     static let roundDuration = Nanoseconds.milliseconds(125)
     private static let sizeMin: UInt64 = 4
-    /// After this many rounds without a command, the window has its initial size again.
+    /// The number of rounds without a command after which the window returns to its initial size.
     private static let idleRoundsMax: UInt64 = 40
-    /// How much of a limit per second gives one place initially.
+    /// The rate per second that a quota must allow for each concurrent command of the initial window: one place for
+    /// every 10 requests or 8 KiB per second.
     private static let limitsPerPlace = QuotaAmounts(requests: 10, bytes: 8 << 10)
 
     let subject: QuotaSubject
     private var size = Int.max
-    /// The places beyond `size`, and how many more the next releases add.
+    /// `added` is the number of places by which the window has grown beyond `size`. `due` is the number of places still
+    /// to be added, one with each `release`.
     private var growth = (added: 0, due: 0)
     private var round: UInt64 = 0
-    /// The places that were taken in `round`, and in the round before.
+    /// The number of places still occupied by commands that started in the current round (`recent`) and in the previous
+    /// round (`older`).
     private var taken = (recent: 0, older: 0)
     private var waiters: ArraySlice<Waiter> = []
 
@@ -35,7 +39,8 @@ final class ProgramWindow {
 
     var hasWaiters: Bool { !waiters.isEmpty }
 
-    /// Sets the size for a quota with these limits. Without any, every command has a place.
+    /// Sets the window's initial size, the number of concurrent commands, from the quota's per-second `limits`. If all
+    /// limits are zero, the window is unlimited.
     func resize(for limits: QuotaAmounts) {
         let sizes = QuotaResource.allCases.filter { limits[$0] > 0 }.map {
             max(Self.sizeMin, limits[$0] / Self.limitsPerPlace[$0])
@@ -43,7 +48,7 @@ final class ProgramWindow {
         size = sizes.min().map { Int($0) } ?? .max
     }
 
-    /// Returns to the initial size.
+    /// Undoes the window's growth, so that it has its initial size again.
     func shrink() { growth = (0, 0) }
 
     func freePlaces(now: Instant) -> Int {
@@ -56,7 +61,8 @@ final class ProgramWindow {
         return max(0, min(size, .max - growth.added) + growth.added - taken.recent - taken.older)
     }
 
-    /// Takes a place, even if none is free. Returns the round to pass to `release`.
+    /// Counts a starting command against the window, even if the window is full. Returns the number of the current
+    /// round, which the caller must pass to `release`.
     func take(now: Instant) -> UInt64 {
         if freePlaces(now: now) <= 1 { growth.due = size + growth.added }
         taken.recent += 1
@@ -73,7 +79,8 @@ final class ProgramWindow {
         waiters.append(Waiter(deadline: deadline, resume: resume))
     }
 
-    /// Resumes as many waiters as there are free places, and those whose deadline has passed.
+    /// Resumes waiting commands in order of arrival: as many as the window has free places, and then those whose
+    /// deadline has passed.
     fileprivate func wake(now: Instant) {
         var count = freePlaces(now: now)
         while let first = waiters.first, count > 0 || first.deadline <= now {
@@ -90,11 +97,12 @@ final class ProgramWindow {
     }
 }
 
-/// The windows for which commands wait, each in the order of arrival.
+/// The `ProgramWindow`s that have commands waiting for a free place. Each window's commands wait in order of arrival.
 struct FullWindows {
     private var windows: [ProgramWindow] = []
 
-    /// Has `wake` call `resume` when the window has a free place, or soon after `deadline`.
+    /// Adds a command to those that wait for `window`. `wake` calls `resume` when the window has a free place, or soon
+    /// after `deadline`.
     mutating func wait(
         for window: ProgramWindow, until deadline: Instant, _ resume: @escaping () -> Void
     ) {
@@ -102,7 +110,8 @@ struct FullWindows {
         window.wait(until: deadline, resume)
     }
 
-    /// The resumed commands must run before the next call, since their places are not reserved.
+    /// Resumes the waiting commands for which their window has room, or whose deadline has passed. They must run before
+    /// the next call, since no places are reserved for them.
     mutating func wake(now: Instant) {
         guard !windows.isEmpty else { return }
         for window in windows { window.wake(now: now) }

@@ -12,7 +12,8 @@ struct QuotaBucket: Sendable {
     let limit: UInt64
     /// This router's share, in millionths of the limit.
     private(set) var parts: UInt64
-    /// Whether the bucket was exhausted at the last refill.
+    /// Whether the bucket admits no commands. Set when a charge uses up the balance, and cleared once the balance has
+    /// refilled to `reopeningBalance`.
     private(set) var isExhausted = false
     private var balance: Int128 = 0
     private var refilledAt: Instant
@@ -31,7 +32,7 @@ struct QuotaBucket: Sendable {
     /// sequence such as WATCH, GET, EXEC would be refused halfway at every attempt.
     private var reopeningBalance: Int128 { rate * 100_000_000 }
 
-    /// The time from the last refill until it admits commands again.
+    /// The time from the last refill until the bucket admits commands again; zero if it is not exhausted.
     var delay: Nanoseconds {
         guard isExhausted else { return .zero }
         return Nanoseconds(UInt64(Int64(clamping: (reopeningBalance - balance + rate - 1) / rate)))
@@ -56,7 +57,7 @@ struct QuotaBucket: Sendable {
         if balance <= 0 { isExhausted = true }
     }
 
-    /// Changes this router's share. It preserves any debt, and grants no tokens.
+    /// Sets this router's share of the limit to `parts` millionths. This preserves any debt, and grants no tokens.
     mutating func setShare(_ parts: UInt64, now: Instant) {
         refill(now: now)
         self.parts = parts

@@ -38,10 +38,12 @@ struct QuotaGate {
         return admission
     }
 
-    /// Makes the deferred command ask for admission again, since the quota may be exhausted by then.
+    /// Makes the connection's deferred command go through `admit` again when it resumes, since a quota may be exhausted
+    /// by then.
     mutating func revokeAdmission() { isDelaying = true }
 
-    /// Call when the deferred command runs again. Returns whether it was admitted before it was deferred.
+    /// Returns true if the deferred command was already admitted before it was deferred, and false if it must go
+    /// through `admit` again. Call this once when the command resumes; it clears that state.
     mutating func resumeDeferred() -> Bool {
         defer { isDelaying = false }
         return !isDelaying

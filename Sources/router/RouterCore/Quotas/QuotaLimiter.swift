@@ -5,16 +5,17 @@ import SecurityCore
 import ShardCore
 
 enum QuotaCharge: Hashable, Sendable {
-    /// A request of this size, which also reserves bytes for its response.
+    /// A request of `bytes` bytes. Charging it also reserves quota bytes for its expected response.
     case request(bytes: Int)
     /// A key after the first of a multi-key request. It counts as a request, but has no response of its own.
     case additionalKey
     case response(bytes: Int)
-    /// What a leader has reported for a request's CPU time and written bytes.
+    /// The additional cost that a leader has reported for a request's CPU time and written bytes.
     case surcharge(QuotaAmounts)
 }
 
-/// Enforces this router's shares of the quotas. They do not expire: without a controller, the last ones still apply.
+/// Enforces this router's shares of the quotas. Shares do not expire: while no controller is available, the last shares
+/// received still apply.
 public struct QuotaLimiter {
     enum Admission: Equatable, Sendable {
         case run
@@ -23,12 +24,12 @@ public struct QuotaLimiter {
         case refuse(DatabaseError)
     }
 
-    /// Totals since the router learned of the quota.
+    /// One quota's current share on this router, and its usage totals since the router learned of the quota.
     public struct Statistics: Sendable {
         public var share: QuotaShare
         public var used: QuotaAmounts
         public var refused: QuotaAmounts
-        /// The part of `used` that leaders have reported.
+        /// The part of `used` that leaders have reported as additional cost, for CPU time and written bytes.
         public var surcharged: QuotaAmounts
     }
 
@@ -84,7 +85,8 @@ public struct QuotaLimiter {
     }
 
     private var entries: [Entry] = []
-    /// Indexes into `entries` by name. Each kind of subject has its own, so that a kind without quotas costs no hashing.
+    /// Indexes into `entries`, by user here and by table name in `tables`. They are separate so that no hashing is
+    /// needed for a kind of subject that has no quotas.
     private var users: [UserKey: Int] = [:]
     private var tables: [String: Int] = [:]
     private var reportedAt = Instant.origin
@@ -135,14 +137,16 @@ public struct QuotaLimiter {
         subject.kind == .user ? users[UserKey(subject.name)] : tables[subject.name]
     }
 
-    /// The windows in which a user's program on a table needs a place.
+    /// Returns the concurrency windows of the user's quota and the table's quota, as far as those quotas exist. A
+    /// program needs a place in each before it runs.
     func windows(user: UserKey, table: @autoclosure () -> String) -> [ProgramWindow] {
         [users[user], tables.isEmpty ? nil : tables[table()]].compactMap { index in
             index.map { entries[$0].window }
         }
     }
 
-    /// Returns the error for a command that has waited too long for a place in the window.
+    /// Counts a refusal against the window's quota, and returns the error for a command that has waited too long for a
+    /// place in the window.
     mutating func countRefusal(by window: ProgramWindow) -> DatabaseError {
         if let index = index(of: window.subject) {
             entries[index].refused[entries[index].requests.limit > 0 ? .requests : .bytes] += 1
@@ -196,7 +200,7 @@ public struct QuotaLimiter {
     }
 
     /// Returns each quota's usage per second since the previous call, omitting idle quotas. Also frees the bytes that
-    /// are reserved for responses to requests from before that call.
+    /// are reserved for responses to requests that were sent before the previous call.
     public mutating func takeReport(now: Instant) -> [QuotaUsage] {
         let milliseconds = max(1, (now - reportedAt).millisecondsRoundedUp)
         reportedAt = now

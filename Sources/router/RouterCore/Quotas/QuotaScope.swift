@@ -14,7 +14,8 @@ struct QuotaScope: Sendable {
         self.database = database
     }
 
-    /// Adds a command that reads or writes records. One without `keys`, such as SCAN, reads plain keys.
+    /// Adds the quota subjects of a command that reads or writes `keys`: the user, and the tables that the keys may
+    /// belong to. A command without keys, such as SCAN, counts against the database's system table.
     mutating func add(keys: [UnsafeRawBufferPointer], in map: borrowing ClusterMap) {
         if subjects.isEmpty {
             subjects.reserveCapacity(keys.count + 2)
@@ -30,7 +31,7 @@ struct QuotaScope: Sendable {
         }
     }
 
-    /// Adds the database that a copy writes to.
+    /// Adds the system table of the database that a COPY writes to, unless that is the selected database.
     mutating func add(destination: DatabaseID) {
         if destination != database { subjects.append(QuotaSubject(.table, destination.tableName)) }
     }

@@ -3,7 +3,8 @@ import RESP
 import RedisCommands
 import ShardCore
 
-/// Takes and releases one connection's places in the `ProgramWindow`s of its quotas.
+/// Makes one connection's programs obey the concurrency limits of their quotas, by taking and releasing places in the
+/// quotas' `ProgramWindow`s.
 ///
 /// The places of a closed connection are left to expire, because its programs may still run.
 final class WindowGate {
@@ -18,7 +19,7 @@ final class WindowGate {
     private let transaction: ClientTransaction
     private let pipeline: Pipeline
 
-    /// The places, in the order of their reply slots.
+    /// The places that this connection's unanswered commands occupy in windows, in the order of their reply slots.
     @exclusivity(unchecked) private var places: [Place] = []
 
     init(_ keyspace: Keyspace, _ transaction: ClientTransaction, _ pipeline: Pipeline) {
@@ -26,8 +27,9 @@ final class WindowGate {
         (self.keyspace, self.transaction, self.pipeline) = (keyspace, transaction, pipeline)
     }
 
-    /// Calls `execute`, unless the command must wait for a place or has waited too long. Returns false in those cases.
-    /// A command whose slot `isBlocked` keeps no place.
+    /// Runs the command by calling `execute`, and returns true; a command that may be a program takes a place in the
+    /// windows of its quotas. If a window has no room, returns false instead, and defers the command or, after too long
+    /// a wait, refuses it. A blocking command, whose reply slot `isBlocked` identifies, takes no place.
     func run(_ command: ParsedCommand, isBlocked: (UInt32) -> Bool, _ execute: () -> Void) -> Bool {
         releaseAnswered()
         let windows =

@@ -16,7 +16,8 @@ public final class ClientRegistry {
     private var pendingLogins = PendingLogins<ClientSession>()
     private(set) var inputBudget = InputBudget()
     private var connections = ConnectionShares()
-    /// The unread replies at the last `measureUnreadReplies`; empty if they were within their limit.
+    /// The bytes of unread replies by user, as of the last `measureUnreadReplies`; empty if their total was within its
+    /// limit.
     private var unreadReplies = FairShares<UserKey>()
 
     /// The session with this client number; nil if the client has left, or the number is used by the router itself.
@@ -26,7 +27,8 @@ public final class ClientRegistry {
 
     var all: [ClientSession] { sessions.compactMap { $0 } }
 
-    /// Adds a session. If `hasUsers` and the router is full, it is a candidate.
+    /// Adds a session. If the cluster `hasUsers` and the router is at its connection limit, the connection is only a
+    /// candidate, which `endCandidacy` later accepts or refuses.
     func insert(_ session: ClientSession, hasUsers: Bool) {
         if hasUsers, connections.isFull {
             session.connection.standing = .candidate
@@ -47,7 +49,7 @@ public final class ClientRegistry {
         invariant(count > 0 || pendingLogins.count == 0 && inputBudget.total == InputBudget.Share())
     }
 
-    /// Releases the sessions, which refer to the router. No event may follow.
+    /// Releases all sessions, since they hold references to the router. The router must receive no event afterwards.
     public func removeAll() {
         (sessions, unflushed, resumable) = ([], [], [])
         pendingLogins = PendingLogins()
@@ -79,8 +81,9 @@ public final class ClientRegistry {
 
     // MARK: The limit on connections
 
-    /// Whether a new client may connect, given a `limit` on connections. At the limit, one that has not logged in may
-    /// be closed to make room. Otherwise, if `hasUsers`, a few more can connect as candidates.
+    /// Returns whether a new client from `host` may connect, given a `limit` on connections. At the limit, this may
+    /// close a connection that has not logged in, to make room. Failing that, if the cluster `hasUsers`, a few clients
+    /// may connect beyond the limit as candidates (see `ConnectionShares`).
     func admit(from host: @autoclosure () -> String, limit: Int, hasUsers: Bool, now: Instant)
         -> Bool
     {
@@ -97,7 +100,9 @@ public final class ClientRegistry {
         connection.user = user
     }
 
-    /// Counts a candidate, if necessary in place of another user's connection. Returns false if it must be refused.
+    /// Decides whether a connection that was admitted beyond the limit may stay. Returns true and counts it if there is
+    /// room, or if a connection of the user with the most can be closed in its favor. Returns false if it must be
+    /// refused.
     func endCandidacy(of connection: Connection) -> Bool {
         let user = connection.authentication.hasCredential ? connection.user : nil
         switch connections.verdict(onCandidateOf: user) {
@@ -112,7 +117,8 @@ public final class ClientRegistry {
         return true
     }
 
-    /// Closes the user's connection that has sent nothing for longest, preferring those that wait for nothing.
+    /// Closes the connection of `user` that has sent nothing for the longest time, preferring connections with no
+    /// unanswered command and no subscription.
     private func closeIdlest(of user: UserKey) {
         func rank(_ session: ClientSession) -> (Int, Instant) {
             let isIdle = session.pipeline.isAnswered && !session.isSubscribed
@@ -182,7 +188,7 @@ public final class ClientRegistry {
         inputBudget.replace(old, with: new)
     }
 
-    /// What each user holds of a budget, given what each session does.
+    /// Sums `amount` over the sessions of each user.
     private func shares(_ amount: (ClientSession) -> Int) -> FairShares<UserKey> {
         var shares = FairShares<UserKey>()
         for case let session? in sessions {
@@ -191,7 +197,8 @@ public final class ClientRegistry {
         return shares
     }
 
-    /// Closes clients until the unfinished input fits: of the user that has the most, the client that has the most.
+    /// Closes clients until their unfinished input totals at most `bytesMax` bytes. Each time, it picks the user with
+    /// the most unfinished input, and closes that user's client with the most.
     func enforceInputBudget(bytesMax: Int) {
         while inputBudget.total.unfinished > bytesMax,
             let user = shares(\.inputShare.unfinished).largest,

@@ -3,8 +3,9 @@ import SecurityCore
 
 /// Divides a router's limit on connections between users.
 ///
-/// A client's user is unknown until it logs in, so a full router accepts a few *candidates* beyond the limit. One that
-/// logs in replaces a connection of the user that has the most, unless its own user would then have more.
+/// A client's user is unknown until it logs in, so a full router accepts a few *candidates* beyond the limit. A
+/// candidate that logs in replaces a connection of the user with the most connections, unless its own user would then
+/// have more than that user.
 struct ConnectionShares {
     enum Standing {
         case counted, candidate
@@ -14,7 +15,7 @@ struct ConnectionShares {
 
     enum Verdict: Equatable {
         case accept
-        /// The candidate stays, and a connection of this user must be closed.
+        /// The candidate connection may stay, and a connection of the given user must be closed to make room.
         case replace(UserKey)
         case refuse
     }
@@ -23,7 +24,7 @@ struct ConnectionShares {
     static let full = DatabaseError(.refused, "max number of clients reached")
 
     var limit = Int.max
-    /// The connections of each user, without the candidates.
+    /// The number of connections of each user, not counting candidates admitted beyond the limit.
     private var shares = FairShares<UserKey>()
 
     var isFull: Bool { shares.total >= limit }
@@ -31,7 +32,8 @@ struct ConnectionShares {
     mutating func add(_ user: UserKey) { shares.add(1, to: user) }
     mutating func remove(_ user: UserKey) { shares.add(-1, to: user) }
 
-    /// Decides about a candidate. `user` is nil if it has not logged in, so that a stranger closes no connection.
+    /// Decides whether a connection that was admitted beyond the limit stays, replaces another user's connection, or is
+    /// refused. `user` is nil if the client has not logged in; such a client never replaces a connection.
     func verdict(onCandidateOf user: UserKey?) -> Verdict {
         guard isFull else { return .accept }
         guard let user, let largest = shares.largest, shares[user] + 1 < shares[largest] else {

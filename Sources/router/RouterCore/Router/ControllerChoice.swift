@@ -3,7 +3,8 @@ import KVBase
 /// Chooses the controller for a router's requests, preferring the one that is active in the highest term. Controllers
 /// are identified by their position in the `controllers` setting.
 public struct ControllerChoice {
-    /// The controller that last announced that it is active, or sent a map.
+    /// The index of the controller that last announced that it is active, or sent a map; nil if there is none, or it
+    /// has since disconnected or become a standby.
     public private(set) var active: Int?
     /// For each connected controller, the term in which it claims to be active; `Term.none` for a standby.
     private var claims: [Term?]
@@ -15,7 +16,8 @@ public struct ControllerChoice {
 
     public var hasCandidate: Bool { claims.indices.contains(where: isCandidate) }
 
-    /// Where requests go; nil if the preferred controller cannot be asked.
+    /// The index of the controller to send requests to; nil if the preferred controller is disconnected, or claims to
+    /// be active in an outdated term.
     public var target: Int? { isCandidate(preferred) ? preferred : nil }
 
     public mutating func didConnect(_ index: Int) {
@@ -48,7 +50,7 @@ public struct ControllerChoice {
         if preferred == index { preferNext() }
     }
 
-    /// Moves on to the next candidate, round-robin.
+    /// Moves the preference, round-robin, to the next controller that is connected and does not claim an outdated term.
     public mutating func preferNext() {
         let order = claims.indices.map { (preferred + 1 + $0) % claims.count }
         preferred = order.first(where: isCandidate) ?? preferred

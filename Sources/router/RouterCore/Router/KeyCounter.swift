@@ -7,11 +7,12 @@ import RedisCommands
 import ShardCore
 
 final class KeyCounter {
-    /// How long after the start of a count INFO waits for it.
+    /// The longest time that INFO waits for a key count, measured from the start of the count.
     static let waitMax = Nanoseconds.milliseconds(250)
     /// After a count, a database is not counted again for this multiple of the count's duration.
     private static let pauseFactor: UInt64 = 20
-    /// The most idle time that is credited against later pauses, so that quick counts need no pause between them.
+    /// The most idle time that may be deducted from later pauses between key counts, so that quick counts need no pause
+    /// between them.
     private static let idleCreditMax = Nanoseconds.seconds(2)
     private static let pauseAfterFailure = Nanoseconds.seconds(1)
 
@@ -26,12 +27,12 @@ final class KeyCounter {
 
     private struct Database {
         let id: DatabaseID
-        /// The database's client number in `RequestRouter`. Each has its own, since a held request delays its client's
-        /// later ones.
+        /// The client number under which this database's count requests go to `RequestRouter`. Each database has its
+        /// own, since a request that waits for a retry delays the later requests of its client.
         var client: UInt32?
         var result: (table: TableID, keyCount: UInt64)?
         var running: Count?
-        /// The last count took longer than `waitMax`.
+        /// Whether the last count took at least `waitMax`, in which case INFO does not wait for the next count.
         var isSlow = false
         /// The end of the pause after the last count. The next count may start up to `idleCreditMax` earlier.
         var pausedUntil = Instant.origin
@@ -45,7 +46,8 @@ final class KeyCounter {
 
     init(router: Router) { self.router = router }
 
-    /// The result of the last complete count, if the database still has the same table.
+    /// Returns the database's number of keys according to the last complete count; nil if there is no such count, or
+    /// the database's table has changed since.
     func keyCount(of database: DatabaseID) -> UInt64? {
         guard let result = databases[Int(database.number)].result,
             result.table == table(of: database)
@@ -53,7 +55,8 @@ final class KeyCounter {
         return result.keyCount
     }
 
-    /// Starts the counts that are due.
+    /// Starts counting the keys of each database that has a table, is not being counted, and whose pause since its last
+    /// count is over. Does nothing below format version 6.
     func refresh() {
         // Below format version 6, a count reads every record.
         guard router.formatVersion >= .incrementalCounts else { return }
@@ -73,7 +76,7 @@ final class KeyCounter {
         }
     }
 
-    /// Whether a count is running that is expected to end soon.
+    /// Whether a key count is running that INFO should wait for, because it is expected to end within `waitMax`.
     var isWorthAwaiting: Bool { firstAwaited != nil }
 
     /// Calls `completion` in a later event, when the running counts have ended or outlasted `waitMax`.

@@ -11,9 +11,9 @@ import WireProtocol
 public final class Router {
     public enum Shutdown {
         case none
-        /// Each session closes as soon as that loses no command.
+        /// The router closes each session as soon as it can do so without losing a command.
         case closingIdle
-        /// Sessions read no more, and close when they have answered.
+        /// Sessions read no more input, and close once they have answered the commands that they have received.
         case draining
     }
 
@@ -44,7 +44,7 @@ public final class Router {
     public internal(set) var quorum: QuorumRouter
     var quorumEffects = QuorumEffects()
     var isRequestingNumber = false
-    /// A random ID of this run of the router, which is part of the `RequestNumber` of each write.
+    /// A random ID of this router process, new at each start. It is part of the `RequestNumber` of each write.
     private let name: UInt64
     /// Groups whose leader was unknown or unreachable at the last `updateStatus`, and since when.
     @exclusivity(unchecked) private(set) var unreachedSince: [GroupID: Instant] = [:]
@@ -60,7 +60,8 @@ public final class Router {
     let waits = WaitRegistry()
     @exclusivity(unchecked) var outgoing = OutgoingPrograms()
     var incoming = IncomingReplies()
-    /// While the response to a program is handled: its replies, if they came in pieces, and the size of those.
+    /// The replies of the program whose response is being handled, and their size in bytes, if they were fetched in
+    /// pieces; otherwise nil.
     @exclusivity(unchecked) var fetchedReplies: (replies: [Bytes], byteCount: Int)?
     var kills = ScriptKills()
     var cursors: CursorTable
@@ -84,12 +85,14 @@ public final class Router {
     @exclusivity(unchecked) private var latencies = LatencySamples()
     private var usage: [UsageKey: Usage] = [:]
     private var statusUpdatedAt = Instant.origin
-    /// While a node's response is handled: that node, and when the operation was submitted. `answeredKey` is likewise
-    /// the routed key of the quorum operation that is being answered. The slow log records both.
+    /// The node whose response is being handled, and when its operation was submitted; nil at other times.
+    /// `answeredKey` is likewise the routed key of the quorum operation that is being answered. The slow log records
+    /// both.
     @exclusivity(unchecked) private(set) var answering: (node: NodeID, submitted: Instant)?
     var answeredKey: Bytes = []
 
-    /// `host` must outlive the router. `seed` must differ between routers and between their runs.
+    /// Creates a router. `host` must outlive it. `seed` must differ between routers, and between runs of the same
+    /// router.
     public init(
         host: any RouterHost, settings: RouterSettings, security: SecurityState, seed: UInt64
     ) {
@@ -108,7 +111,7 @@ public final class Router {
         cursors = CursorTable(first: 1 + generator.below(1 << 51))
     }
 
-    /// Reads the host's clock, once per event.
+    /// Updates `now` from the host's clock. Call this once per event.
     public func tick() { now = host.now }
 
     // MARK: Configuration
@@ -146,22 +149,25 @@ public final class Router {
 
     var requiresTLS: Bool { settings.takesOnlyTLS || access.state.mode == .require }
 
-    /// Adopts the cluster format version that a controller has announced.
+    /// Adopts the cluster format version that a controller has announced, unless the router already knows a higher
+    /// version.
     public func raiseFormatVersion(to announced: FormatVersion) {
         formatVersion = max(formatVersion, announced)
         if formatVersion >= .loggedUpdates { core.numberWrites(as: name) }
         if core.userTags.isEmpty { tagUsers() }
     }
 
-    /// Nodes support plain keys, TTLs and transactions.
+    /// Whether the cluster's format version supports plain Redis keys, TTLs and transactions.
     var hasPlainKeys: Bool { formatVersion >= .loggedUpdates }
-    /// Whether `formatVersion` is the cluster's. A controller sends it before the first map.
+    /// Whether the router has learned the cluster's format version, so that `formatVersion` is more than a default.
+    /// True once it has a map, since a controller sends the version before the first map.
     var knowsFormatVersion: Bool { core.map.revision != .none }
 
-    /// Nodes accept stale reads, and writes with their own acknowledgement level.
+    /// Whether the cluster's format version supports stale reads, and writes that choose their own acknowledgement
+    /// level.
     var knowsRequestLevels: Bool { formatVersion >= .consistencyLevels }
 
-    /// At format version 1, a list request may be no larger than a value.
+    /// The maximum size in bytes of an encoded list request. At format version 1, it is the limit on a value.
     var listRequestBytesMax: Int {
         formatVersion < .loggedUpdates ? Limits.valueBytesMax : Limits.listRequestBytesMax
     }
@@ -189,7 +195,8 @@ public final class Router {
         return session
     }
 
-    /// Call when a connection has got another account.
+    /// Attributes a connection to its current user, for the connection limit and for its requests. Call this when the
+    /// connection's account has changed.
     func userDidChange(of connection: Connection) {
         // After closing, another session may have the client number.
         guard clients[connection.client]?.connection === connection else { return }
@@ -225,7 +232,9 @@ public final class Router {
         updateStatus()
     }
 
-    /// `hasFinished` means that the node has announced that it will execute none of the outstanding requests.
+    /// Handles a connection to a node that has ended or could not be opened. If an attempt to connect `wasRefused`,
+    /// reports the node as unreachable. `hasFinished` means that the node has announced that it will execute none of
+    /// the outstanding requests.
     public func nodeDidClose(_ node: NodeID, wasRefused: Bool, hasFinished: Bool = false) {
         tick()
         let wasOpen = core.isOpen(node)
@@ -272,7 +281,8 @@ public final class Router {
         while !reader.isAtEnd { waits.receive(try WaitNotice(from: &reader), from: node) }
     }
 
-    /// A node reports the CPU time of requests that it has yet to answer.
+    /// Handles a node's report on requests that it has yet to answer: charges their CPU time to their clients or, for a
+    /// keep-alive entry, extends the client's deadlines.
     public func receiveCosts(from node: NodeID, _ body: UnsafeRawBufferPointer)
         throws(DatabaseError)
     {
@@ -292,8 +302,8 @@ public final class Router {
         }
     }
 
-    /// A node reports what requests that it has yet to answer cost quotas. They are charged even if their client has
-    /// left or timed out.
+    /// Handles a node's report of the additional quota cost of requests that it has yet to answer. The quotas are
+    /// charged even if the client has left or timed out.
     public func receiveSurcharges(from node: NodeID, _ body: UnsafeRawBufferPointer)
         throws(DatabaseError)
     {
@@ -311,7 +321,8 @@ public final class Router {
         }
     }
 
-    /// A node reports the outcomes of writes that a former leader has not answered.
+    /// Handles a new leader's report on the outcomes of writes that a former leader has not answered, and delivers the
+    /// resulting responses to the clients.
     public func receiveResolutions(from node: NodeID, _ body: UnsafeRawBufferPointer)
         throws(DatabaseError)
     {
@@ -374,7 +385,8 @@ public final class Router {
 
     // MARK: Map
 
-    /// Applies a map update. Returns false if a full one is needed.
+    /// Applies an update to the cluster map; from an outdated update it takes only the leaders. Returns false if an
+    /// incremental update cannot be applied, so that the caller must request a full map.
     public func apply(_ update: MapUpdate) -> Bool {
         tick()
         let held = core.map.revision
@@ -406,8 +418,9 @@ public final class Router {
         core.ask(leader, now: now, into: &effects)
     }
 
-    /// Asks a controller whether a table that reserves a key, but is not in the map, is newer than the map or was
-    /// dropped. Afterwards `core.claimant` has the answer. Concurrent callers share one request.
+    /// Asks a controller whether a table that is not in the map, but whose name a record still reserves, is newer than
+    /// the map or was dropped. `then` gets the error, or nil, after which `core.claimant` has the answer. Concurrent
+    /// callers share one request.
     func ask(about table: TableID, _ then: @escaping (DatabaseError?) -> Void = { _ in }) {
         guard waiters[table] == nil else { return waiters[table]!.append(then) }
         waiters[table] = [then]
@@ -426,9 +439,10 @@ public final class Router {
         }
     }
 
-    /// Creates a table with the default options or, if `isHash`, from the inline hash of that name. Concurrent callers
-    /// share one request. While that waits for a controller, it is withdrawn if every caller's `objection` returns an
-    /// error. The audit log names the `origin` of the first caller, and the table counts for its user.
+    /// Has a controller create the table `name`, with the default options or, if `isHash`, from the inline hash of that
+    /// name. `then` gets the error, or nil on success. Concurrent callers share one request. While the request waits
+    /// for a controller, it is withdrawn if every caller's `objection` returns an error. The audit log names the
+    /// `origin` of the first caller, and the table counts for that caller's user.
     func ensureTable(
         _ name: Bytes, isHash: Bool, for origin: RequestOrigin? = nil,
         unless objection: @escaping () -> DatabaseError? = { nil },
@@ -542,7 +556,8 @@ public final class Router {
         host.publishStatus()
     }
 
-    /// Records the latency of a command that was read at `since`. True if it exceeds `slow.request`.
+    /// Records the latency of a command that was received at `since`. Returns true if the latency exceeds the
+    /// `slow.request` setting, and that setting is not zero.
     func observe(_ operation: OperationClass, since: Instant) -> Bool {
         let took = now - since
         latencies.add(command: operation, took: took)
@@ -553,7 +568,8 @@ public final class Router {
         latencies.add(upstream: code, took: duration)
     }
 
-    /// Brings the host's histograms up to date within a turn.
+    /// Passes the latencies collected so far to the host's histograms. `endTurn` does this too; call it earlier to read
+    /// current histograms within a turn.
     public func reportLatencies() {
         guard !latencies.isEmpty else { return }
         host.record(latencies)
@@ -565,13 +581,15 @@ public final class Router {
         return host.latencies(of: operation)
     }
 
-    /// Adds usage to a batch for the host, so that a client that alternates between tables costs one lookup per request.
+    /// Adds `used` to the usage totals that are later passed to the host in one batch, so that a client that alternates
+    /// between tables costs only one lookup per request.
     func record(_ used: Usage, for key: UsageKey) {
         usage[key, default: Usage()] += used
         if usage.count >= UsageKey.countMax { flushUsage() }
     }
 
-    /// Returns the traffic of each database since the last call; nothing while controllers may not know such reports.
+    /// Returns and resets the traffic statistics of each database that is not sharded. Returns an empty list below the
+    /// format version at which controllers accept these reports.
     public func takeShardingReports() -> [ShardingReport] {
         let reports = sharding.takeReports(core.map)
         return formatVersion >= .shardingVerdicts ? reports : []

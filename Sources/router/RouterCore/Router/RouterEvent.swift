@@ -1,4 +1,4 @@
-// What the connection core reports for the log.
+// The events that the router reports to its host for the log.
 
 import KVBase
 
@@ -11,7 +11,8 @@ public enum RouterEvent {
     case formerPasswordUsed(SocketAddress)
     case httpRequest(SocketAddress)
     case inputBudgetExceeded(DatabaseError, user: String, SocketAddress, bytes: Int)
-    /// The router is full, and has refused or closed a connection of a user that has its share, or did not log in.
+    /// The router is at its connection limit, and has refused or closed a connection whose user already has their share
+    /// of connections, or that did not log in.
     case connectionShareExceeded(user: String, SocketAddress)
     case outputLimitExceeded(DatabaseError, SocketAddress)
     case hashNotConverted(DatabaseError)

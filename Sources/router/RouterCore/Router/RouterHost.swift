@@ -4,8 +4,8 @@ import QuorumCore
 import ShardCore
 import WireProtocol
 
-/// What `Router` needs from its process: clocks, timers, and the connections to nodes and controllers. Reads and writes
-/// call it once per socket read, frame or turn, not per request.
+/// What `Router` needs from its process: clocks, timers, and the connections to nodes and controllers. On the path of
+/// reads and writes, the router calls its host once per socket read, frame or turn, not once per request.
 ///
 /// No method may run its completion before it returns, because the caller is in the middle of a command.
 public protocol RouterHost: AnyObject {
@@ -26,20 +26,22 @@ public protocol RouterHost: AnyObject {
     func send(_ waits: [WaitCancellation], to node: NodeID)
     func send(_ requests: [QuorumRequest], to node: NodeID)
     func send(_ input: HubInput, toHub node: NodeID)
-    /// Sends one frame. `body` must not access the router.
+    /// Sends a node one frame of the given kind, whose content `body` writes. `body` must not access the router.
     func send(_ kind: FrameKind, to node: NodeID, _ body: (inout ByteWriter) -> Void)
     /// Connects to the map's new nodes, and disconnects from removed ones.
     func mapDidChange()
 
     // MARK: Controllers
 
-    /// Asks the active controller. Completes within the request deadline. A request that could not be delivered at once is
-    /// withdrawn as soon as `objection` returns an error, and completes with that.
+    /// Sends a request to the active controller. `completion` gets the error, or nil on success, within the request
+    /// deadline. A request that could not be delivered at once is withdrawn as soon as `objection` returns an error,
+    /// and completes with that error.
     func request(
         _ request: TableRequest, for origin: RequestOrigin?,
         unless objection: (() -> DatabaseError?)?,
         _ completion: @escaping (DatabaseError?) -> Void)
-    /// Asks for the unique ID in this router's sequencers for quorum tables. Nil on failure.
+    /// Asks a controller for the unique ID that this router puts into the sequencers of writes to quorum tables.
+    /// `completion` gets nil on failure.
     func requestSequencerID(_ completion: @escaping (NodeID?) -> Void)
     /// When the first unanswered request to a controller was made; nil once a controller has responded again.
     var controllersSilentSince: Instant? { get }
@@ -56,7 +58,7 @@ public protocol RouterHost: AnyObject {
         _ waiter: PasswordCheck.Waiter
     ) -> PasswordCheck.Verdict
     func sha1(_ bytes: UnsafeRawBufferPointer) -> Bytes
-    /// Serves KV.READY: why clients should use another router, or nil.
+    /// Returns the reason why clients should use another router, or nil if this router is ready. KV.READY reports it.
     func checkReadiness() -> String?
 
     // MARK: Observability
@@ -83,7 +85,7 @@ public protocol ClientTransport: AnyObject {
     var isOpen: Bool { get }
     var isSecure: Bool { get }
     var lacksHandshake: Bool { get }
-    /// The peer is a trusted proxy, which may have terminated TLS.
+    /// Whether the peer is a trusted proxy, which may have terminated TLS.
     var isProxy: Bool { get }
     var certificate: (any ClientCertificate)? { get }
 
@@ -97,7 +99,7 @@ public protocol ClientTransport: AnyObject {
     /// Stops reading from the client. The session must get no bytes until `resumeReading`.
     func pauseReading()
     func resumeReading()
-    /// Closes once all writes and `last` are sent.
+    /// Closes the connection once all earlier writes, followed by the bytes `last`, have been sent.
     func close(after last: consuming Bytes)
     func close()
 }

@@ -9,7 +9,7 @@ public struct RouterReadiness {
         let isOpen: Bool
         let silence: Nanoseconds
 
-        /// `silence`: the time since the node last answered a ping.
+        /// Describes a connection to a node. `silence` is the time since the node last answered a ping.
         public init(isOpen: Bool, silence: Nanoseconds) {
             self.isOpen = isOpen
             self.silence = silence
@@ -39,7 +39,7 @@ public struct RouterReadiness {
         }
     }
 
-    /// A node that is silent for longer counts as unreachable.
+    /// The longest time that a node may go without answering a ping before it counts as unreachable.
     public static let silenceMax = Nanoseconds.seconds(1)
 
     private let map: ClusterMap
@@ -53,8 +53,9 @@ public struct RouterReadiness {
         self.reachesActiveController = reachesActiveController
     }
 
-    /// Why clients are better off with another router; nil if they are not. One failed node, or a
-    /// group without a leader, is the same for all routers and no reason to leave this one.
+    /// The reason why clients should use another router; nil if there is none. There is a reason if this router has no
+    /// map, or gets answers from fewer than half of the nodes that lead groups. One failed node, or a group without a
+    /// leader, affects all routers alike and is no reason.
     public var reasonToAvoid: String? {
         guard map.revision != .none else { return "no cluster map yet" }
         var (leaders, served): (Set<NodeID>, Set<NodeID>) = ([], [])
@@ -85,8 +86,8 @@ public struct RouterReadiness {
         return isInMinority(of: group) ? .inMinority(group.id) : nil
     }
 
-    /// Whether the router is in the minority of a partition, where a deposed leader still responds and no controller
-    /// can object.
+    /// Returns whether the router seems to be on the minority side of a network partition: it reaches no active
+    /// controller, and at most half of the group's nodes answer. A deposed leader may still respond there.
     private func isInMinority(of group: Group) -> Bool {
         !reachesActiveController
             && 2 * group.placements.count { answers($0.node) } <= group.placements.count

@@ -1,4 +1,4 @@
-// The router's settings that the connection core acts on.
+// The settings of the router that `Router` and its sessions use.
 
 import KVBase
 
@@ -7,23 +7,23 @@ public struct RouterSettings: Sendable {
     /// Stale reads prefer the replicas in this zone.
     public var zone = ""
     public var clientsMax = 10_000
-    /// In database 0, a hash may become a table because of its name or size.
+    /// Whether a hash in database 0 may become a table because of its name or size.
     public var createsImplicitTables = true
-    /// A large hash becomes a table even where it could have pages.
+    /// Whether a large hash is converted to a table even where it could be stored in pages.
     public var convertsLargeHashes = false
     public var loginTimeout = Nanoseconds.seconds(10)
     /// The limit on the bytes of all clients' buffered commands, such as incomplete ones and those queued after MULTI.
     public var inputBytesMax = 512 << 20
-    /// Slow requests are recorded without their keys.
+    /// Whether slow requests are recorded without their keys.
     public var redactsKeys = false
     public var password: Bytes?
     /// The password as release 0.1 parsed it, with quotes or a comment, which clients may still send. Nil if it
     /// is the same.
     public var formerPassword: Bytes?
-    /// Clients other than trusted proxies must use TLS.
+    /// Whether clients other than trusted proxies must use TLS.
     public var takesOnlyTLS = false
     public var tuning = RouterTuning()
-    /// Commands that take longer are logged; zero disables that.
+    /// The latency above which a command is logged as slow; zero disables the slow log.
     public var slowRequest = Nanoseconds.zero
 
     public init() {}

@@ -1,4 +1,4 @@
-// What names of clients stand for: tables, and records of a database's system table.
+// Resolves the names that clients use: to tables, or to records in a database's system table.
 
 import KVBase
 import ShardCore
@@ -9,8 +9,8 @@ extension ClusterMap {
         database.encodedTableName.withUnsafeBytes { table(named: $0) }
     }
 
-    /// Whether all keys that one command may name are in one shard. That is false only once database 0 is split, since
-    /// a sharded database requires a command's keys to share a hash slot.
+    /// Returns whether the keys of any one command in `database` are certain to be in one shard. That is false only for
+    /// database 0 once it is split, since a sharded database requires a command's keys to share a hash slot.
     func isUndivided(_ database: DatabaseID) -> Bool {
         guard let named = table(of: database) else { return true }
         return !database.hasTables || named.index.count == 1

@@ -1,15 +1,17 @@
 import KVBase
 import QuorumCore
 
-/// One of a client's consecutive operations on one key of a quorum table that are coalesced into one: reads after a
-/// read, or reads and writes after a write, of which only the last write is stored. No other client can come between
-/// them, and each gets the result that it would have had alone.
+/// A member of a run of one client's consecutive operations on one key of a quorum table, which are coalesced into a
+/// single operation. A run is a read followed by reads, or a write followed by reads and writes, of which only the last
+/// write is stored. No other client can come between the members, and each gets the result that it would have had
+/// alone.
 struct JoinedOperation {
     let serial: UInt64
     let goal: QuorumOperation.Goal
 
-    /// Returns the operation that runs for all, and the number of writes that it replaces. Precondition: each `joins`
-    /// the first.
+    /// Returns the single operation that runs in place of all of `joined`: their last write, or else a read. `count` is
+    /// the number of writes that it stands for, and at least 1. Precondition: the first operation's goal `joins` each
+    /// of the others.
     static func whole(
         of joined: [JoinedOperation]
     ) -> (goal: QuorumOperation.Goal, count: UInt32) {
@@ -17,7 +19,8 @@ struct JoinedOperation {
         return (writes.last?.goal ?? .read, UInt32(max(1, writes.count)))
     }
 
-    /// Derives the result of each operation from that of the combined one.
+    /// Derives the result of each of the coalesced operations `joined` from the `result` of the single operation that
+    /// ran in their place.
     static func results(
         of joined: [JoinedOperation], from result: QuorumEffects.Result
     ) -> [(serial: UInt64, result: QuorumEffects.Result)] {
@@ -45,7 +48,8 @@ struct JoinedOperation {
 }
 
 extension QuorumOperation.Goal {
-    /// Whether `next` can be coalesced with this goal. A put cannot, since it must replace exactly what its context covers.
+    /// Returns whether the operation `next` can be coalesced into an operation with this goal. A `put` is never
+    /// coalesced, since it must replace exactly the values that its context covers.
     func joins(_ next: Self) -> Bool {
         switch (self, next) {
         case (.read, .read), (.write, .read), (.write, .write): true

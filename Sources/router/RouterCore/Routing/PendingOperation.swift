@@ -18,7 +18,8 @@ extension OperationCode {
     var isPlanned: Bool { self == .list || self == .transact || self == .readRecords || isProgram }
 }
 
-/// An operation that has no final response yet. Its index in the slab is its token on the wire.
+/// An operation that has no final response yet. Its index in `RequestRouter.operations` is the token that identifies it
+/// on the wire.
 ///
 /// It holds no reference, so that copying and overwriting it need no reference counting.
 struct PendingOperation {
@@ -26,7 +27,7 @@ struct PendingOperation {
         case free
         /// The operation is in a frame for the node connection `link`, which has been sent or is about to be.
         case sent
-        /// Waits to be sent (again).
+        /// The operation waits in the router to be sent, or to be sent again.
         case held
         /// Sent, but its client has got an error or left. The index stays reserved until the node responds or the
         /// connection ends, so that a late response cannot be mistaken for that of another operation.
@@ -43,24 +44,27 @@ struct PendingOperation {
     var state = State.free
     var code = OperationCode.get
     var attempts: UInt8 = 0
-    /// The write has a `RequestNumber`, so the group's next leader can report its outcome.
+    /// Whether the write has a `RequestNumber`, so that the group's next leader can report its outcome.
     var isNumbered = false
-    /// Whether this scan page, transaction or program fails with `staleEpoch` instead of being resent, because its
-    /// shards have changed or it was recalled.
+    /// Whether this scan page, transaction or program must fail with `staleEpoch` instead of being resent, because its
+    /// shards have changed or its submitter has called `recallPlanned`.
     var wantsNewPlan = false
-    /// Its user has lost the permission for it, so it fails instead of being sent again.
+    /// Whether the operation's user has lost the permission for it, so that it fails instead of being sent again.
     var isForbidden = false
-    /// The operation is held until the client's earlier operation on the same key has ended, rather than until a time.
+    /// Whether the operation is held until the client's earlier operation on the same key has ended, rather than until
+    /// a retry time.
     var waitsForSameKey = false
     var flags: OperationFlags = []
-    /// A hash of the client, the table and the key. It is set when the operation is held.
+    /// A hash of the client, the table and the key, which identifies the operations that must stay in order. It is set
+    /// when the operation is held.
     var orderKey: UInt64 = 0
     var destination = Destination(client: 0, slot: 0, part: 0)
     /// The user that pays for the operation, also after its client has left.
     var user = UserKey.default
     var table = TableID.none
     var group = GroupID.none
-    /// The node connection it was sent on. Meaningful when sent or abandoned.
+    /// The index in `RequestRouter.links` of the node connection that the operation was sent on. Meaningful in the
+    /// states `sent` and `abandoned`.
     var link: UInt32 = 0
     /// The index of the `RequestBatch` that has the encoded operation, without its token, at `offset..<offset + count`.
     var batch: UInt32 = PendingOperation.none
@@ -70,27 +74,31 @@ struct PendingOperation {
     var deadline = Instant.origin
     /// The operation's number in the order of submission.
     var serial: UInt64 = 0
-    /// The term of the leader that the last attempt of a numbered write was sent to. `after` is the serial of the last
-    /// write that the group had answered by then, or 0 for none.
+    /// The term of the leader that the last attempt of a write with a `RequestNumber` was sent to. `after` is the
+    /// serial of the last write that the group had answered by then, or 0 for none.
     var leaderTerm = Term.none
     var after: UInt32 = 0
     /// The value of `RequestRouter.routeVersion` when the operation was submitted.
     var routeVersion: UInt64 = 0
-    /// The earliest retry of a held operation, unless the map, a leader or a connection changes.
+    /// The earliest time at which a held operation is retried, unless the map, a leader or a connection changes before.
     var retryAt = Instant.origin
-    /// The links of the list of all operations, in order of deadline. In a free entry, `newer` is the next free one.
+    /// The indexes of the neighbors in the linked list of all operations, in order of deadline. In a free entry,
+    /// `newer` is the next free entry.
     var older = PendingOperation.none
     var newer = PendingOperation.none
-    /// The links of the client's list of operations, in order of submission.
+    /// The indexes of the neighbors in the linked list of the client's operations, in order of submission.
     var previousOfClient = PendingOperation.none
     var nextOfClient = PendingOperation.none
-    /// The links of the list of held operations with the same `orderKey`, in order of submission.
+    /// The indexes of the neighbors in the linked list of held operations with the same `orderKey`, in order of
+    /// submission.
     var previousOfKey = PendingOperation.none
     var nextOfKey = PendingOperation.none
 
     var isWrite: Bool { code.isWrite }
     var isStale: Bool { flags.contains(.stale) }
-    /// Whether the operation is exempt from its client's per-key order. All `readRecords` of a client count as reads of one key.
+    /// Whether the operation is exempt from the rule that a client's operations on one key stay in order. True for
+    /// stale reads, scan pages, transactions and programs. A client's multi-key reads (`readRecords`) are not exempt:
+    /// they are all ordered as if they read one and the same key.
     var isUnordered: Bool { code.isPlanned && code != .readRecords || isStale }
     /// Whether no client waits for the operation any more, although its index stays reserved for the node's response.
     var isDetached: Bool { state == .abandoned || state == .unconfirmed }
@@ -115,7 +123,8 @@ struct ClientState {
     /// The latest `RequestRouter.routeVersion` at which the client had no pending operation from an earlier version.
     /// While it is current, new operations cannot overtake earlier ones by taking another route.
     var routeVersion: UInt64 = 0
-    /// The route version at which the client's operations in flight were added to `RequestRouter.earlierOrderKeys`.
+    /// The `RequestRouter.routeVersion` at which the order keys of the client's operations in flight were last added to
+    /// `RequestRouter.earlierOrderKeys`.
     var earlierOrderKeysVersion: UInt64 = 0
 }
 
@@ -126,9 +135,9 @@ struct NodeLink {
     /// The index of the `RequestBatch` that collects this turn's operations for the node, or `PendingOperation.none`.
     var current = PendingOperation.none
     var pendingBytes = FairShares<UserKey>()
-    /// The node is in the router's zone.
+    /// Whether the node is in the router's zone.
     var isNear = false
-    /// The node has let a stale read time out, and has sent no late response since.
+    /// Whether a stale read has timed out at the node, and the node has sent no late response since.
     var isSilent = false
 }
 
@@ -138,6 +147,6 @@ struct RequestBatch {
     var writer = ByteWriter()
     /// The number of operations whose bytes are in this batch.
     var users: UInt32 = 0
-    /// The batch has not been sent yet, so its operations have certainly not been applied.
+    /// Whether the batch is still unsent, so that its operations have certainly not been applied.
     var isOpen = true
 }

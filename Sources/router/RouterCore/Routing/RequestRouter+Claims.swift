@@ -12,15 +12,16 @@ import ValueCore
 extension RequestRouter {
     /// The state of a table whose claim, the record that reserves its name, was found under a key.
     enum Claimant: Equatable, Sendable {
-        /// The claim belongs to a table that exists or is being created.
+        /// The table exists or is being created.
         case table
         /// The table was dropped, so the key counts as unused.
         case gone
-        /// The map lacks the table. The owner must ask a controller, and then call `settle`.
+        /// The map lacks the table. The user of `RequestRouter` must ask a controller about it, and then call `settle`.
         case unknown
     }
 
-    /// The most dropped tables that are remembered. A controller is asked again about a forgotten one.
+    /// The number of dropped tables that the router remembers; above it, all are forgotten. A controller is asked again
+    /// about a forgotten table.
     private static let goneTablesMax = 1_024
 
     func claimant(_ table: TableID) -> Claimant {
@@ -48,16 +49,17 @@ extension RequestRouter {
         for table in tables { formerNames[table.id] = table.name }
     }
 
-    /// Returns the name of a table that has recently left the map.
+    /// Returns the name of a table that has recently left the map; nil if the router does not remember such a table.
     func formerName(of table: TableID) -> Bytes? {
         formerNames[table].map { Bytes($0.utf8) }
     }
 
-    /// Holds the update at `index` for a retry after it failed because its key is the name of `table`, unless that
-    /// table exists. Returns false if the client must get the response instead.
+    /// Handles a response that says that the key of the operation at `index` is reserved as the name of `table`. If the
+    /// table was dropped or is not in the map, holds an update for a retry and returns true. Returns false if the
+    /// client must get the response instead.
     ///
-    /// A read that found the claim is held too if an earlier update of the key is in flight. That update will be
-    /// refused, but its response comes later, because a node answers the reads of a log entry before its writes.
+    /// A read is held too if an earlier update of the key is in flight. That update will be refused, but its response
+    /// comes later, because a node answers the reads of a log entry before its writes.
     mutating func holdIfClaimed(
         _ table: TableID, _ index: UInt32, now: Instant, into effects: inout RouterEffects
     ) -> Bool {
@@ -80,7 +82,8 @@ extension RequestRouter {
         return true
     }
 
-    /// Rewrites a held update so that it ignores the claim of the dropped `table`.
+    /// Rewrites the held update at `index`, so that the node ignores the record that still reserves its key as the name
+    /// of the dropped `table`.
     private mutating func ignoreClaim(_ table: TableID, _ index: UInt32) {
         let renewed = withBytes(of: index) { bytes -> Bytes? in
             var reader = ByteReader(bytes)

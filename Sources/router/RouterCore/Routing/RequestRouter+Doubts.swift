@@ -11,16 +11,16 @@ struct WriteResolution: Sendable {
     /// The write's index among the router's pending operations. It and `serial` are echoed from the `WriteInquiry`.
     var token: UInt32
     var serial: UInt32
-    /// `.unavailable`: the write did not and will not take effect. `.unknownOutcome`: undetermined.
-    /// Any other value is the write's result.
+    /// The outcome of the write. `.unavailable` means that it did not and will not take effect, and `.unknownOutcome`
+    /// that the leader cannot tell. Any other value is the write's result, with nil for success.
     var error: ErrorCode?
     /// Whether the report includes the record from before the write, which answers earlier reads of the key.
     var hasPrevious: Bool
 
 }
 
-/// The replies that a resolution yields, if any: to the write, and to earlier reads of its key,
-/// which get the previous record.
+/// The responses to deliver after a leader has reported the outcome of an in-doubt write (`WriteResolution`): to the
+/// write itself, and to the client's earlier reads of its key, which get the record from before the write.
 struct ResolvedReplies: Equatable, Sendable {
     var write: ResponseVerdict
     var reads: [ResponseVerdict] = []
@@ -33,7 +33,8 @@ extension RequestRouter {
         group.rawValue < answered.count ? answered[Int(group.rawValue)] : 0
     }
 
-    /// Records the write at `index` as its group's last answered one: it took effect, or its condition did not hold.
+    /// Records the write at `index` as the last write that its group has answered. Call this when the write took
+    /// effect, or its condition did not hold.
     mutating func recordResponse(to index: UInt32) {
         let group = Int(operations[Int(index)].group.rawValue)
         if group >= answered.count {
@@ -44,7 +45,8 @@ extension RequestRouter {
 
     // MARK: Asking
 
-    /// Finds the groups with unanswered writes that were sent to a former leader.
+    /// Adds to `doubtful` the groups that have unanswered writes that were sent to a former leader, so that `ask`
+    /// inquires about them at the new leader.
     mutating func findWritesInDoubt() {
         guard name != nil else { return }
         var groups: Set<GroupID> = []
@@ -178,7 +180,8 @@ extension RequestRouter {
         return verdicts
     }
 
-    /// Advances through a key's operations to `write`, and returns the unanswered reads before it.
+    /// Advances `sameKey` through its operations up to and including the one at the index `write`, and returns the
+    /// indexes of the unanswered reads before that write.
     private func pass(through write: UInt32, in sameKey: inout SameKeyRequests) -> [UInt32] {
         while sameKey.next < sameKey.operations.count {
             let (index, serial) = sameKey.operations[sameKey.next]
@@ -225,11 +228,12 @@ private struct SameKeyRequests {
     /// The index and serial of each operation, in order of submission.
     var operations: [(UInt32, UInt64)] = []
     var haveReads = false
-    /// The position of the first operation that has not been visited.
+    /// The position in `operations` of the first operation that `RequestRouter.pass` has not visited yet.
     var next = 0
-    /// The unanswered reads before `next`.
+    /// The indexes of the unanswered reads among the operations before the position `next`.
     var reads: [UInt32] = []
-    /// A write with an unknown outcome follows some of `reads`, so what they must return is unknown too.
+    /// Whether a write with an unknown outcome follows some of `reads`, so that the values that they must return are
+    /// unknown too.
     var isBlocked = false
 
     mutating func add(_ index: UInt32, _ operation: PendingOperation) {

@@ -7,9 +7,9 @@ import ShardCore
 extension RequestRouter {
     // MARK: Answers
 
-    /// Handles one response of `node`. `hint` is the leader that a `.notLeader` error names. `claimant` is the table
-    /// that an `.isTable` error names, or whose claim a `.readRecord` has read. `holders` are the replicas that have a
-    /// successful write.
+    /// Handles one response of `node`, and returns what the caller must do with it. `hint` is the leader that a
+    /// `.notLeader` error names. `claimant` is the table whose name is the key, according to an `.isTable` error or the
+    /// record that a `.readRecord` has read. `holders` are the replicas that have a successful write.
     ///
     /// After `.deliver` the operation has ended, and the caller must pass the response, even an error, to the client.
     mutating func receive(
@@ -76,15 +76,17 @@ extension RequestRouter {
         return .deliver(destination, operation.code, submitted: operation.submitted)
     }
 
-    /// Nil unless a client waits for the node's response to this token. It changes nothing, but is `mutating` because
-    /// the compiler would otherwise copy the whole router for each call.
+    /// Returns the destination of the operation with this token; nil unless it was sent to `node` and a client still
+    /// waits for the response. It changes nothing, but is `mutating` because the compiler would otherwise copy the
+    /// whole router for each call.
     mutating func destination(of token: UInt32, sentTo node: NodeID) -> Destination? {
         guard token < operations.count, let link = linkIndex(of: node) else { return nil }
         let operation = operations[Int(token)]
         return operation.state == .sent && operation.link == link ? operation.destination : nil
     }
 
-    /// The user of an operation that the node has yet to answer, whether or not a client still waits for it.
+    /// Returns the user of the operation with this token, whether or not a client still waits for it; nil unless it was
+    /// sent to `node`, which has yet to answer it.
     func user(of token: UInt32, sentTo node: NodeID) -> UserKey? {
         guard token < operations.count, let link = linkIndex(of: node) else { return nil }
         let operation = operations[Int(token)]
@@ -92,7 +94,8 @@ extension RequestRouter {
         return isUnanswered && operation.link == link ? operation.user : nil
     }
 
-    /// The errors that may depend on a record or have changed it, and so must keep the per-key order as a success does.
+    /// The errors that may depend on a record's content, or may have changed the record. A response with such an error
+    /// must keep a client's order of operations on the key, as a success must.
     private static let orderedErrors: [ErrorCode] = [
         .conditionFailed, .wrongKind, .invalidRequest, .tooLarge, .unknownOutcome,
     ]
@@ -119,7 +122,8 @@ extension RequestRouter {
         }
     }
 
-    /// Fails an `ACKS ALL` write that took effect, but is not known to have reached every replica.
+    /// Fails with `unknownOutcome` an `ACKS ALL` write that took effect, but is not known to have reached every
+    /// replica. `isAnswered` means that the node will send no further response.
     mutating func failForAll(
         _ index: UInt32, isAnswered: Bool, into effects: inout RouterEffects
     ) {
@@ -132,8 +136,8 @@ extension RequestRouter {
             isAnswered: isAnswered, into: &effects)
     }
 
-    /// Makes the client's first held operation due, if it waited for one on the same key. It is retried only in the
-    /// next `advance`, since the rest of the response frame is usually refused as well.
+    /// Makes the client's first held operation due for a retry, if it was waiting for an earlier operation on the same
+    /// key. It is retried only in the next `advance`, since the rest of the response frame is usually refused as well.
     private mutating func wakeSameKey(of client: UInt32, now: Instant) {
         guard let index = firstHeld(of: client), operations[Int(index)].waitsForSameKey else {
             return
@@ -185,8 +189,8 @@ extension RequestRouter {
 
     // MARK: Map
 
-    /// Applies a map update. Returns false if it does not fit the map, or leaves a gap between shards; a full one is
-    /// needed then.
+    /// Applies a map update, and retries the operations that it affects. Returns false if the update does not fit the
+    /// current map, or leaves a gap between shards; a full map is needed then.
     mutating func apply(
         _ update: MapUpdate, now: Instant, into effects: inout RouterEffects
     ) -> Bool {
@@ -212,8 +216,8 @@ extension RequestRouter {
         return isTaken
     }
 
-    /// Clients address tables by name, so after a swap a pending operation is retried on the table that has the name
-    /// now. `renamed`: the tables as they were before.
+    /// Redirects the pending operations of renamed tables, as after a swap, so that a retry goes to the table that now
+    /// has the name that the client used. `renamed` has the tables as they were before the rename.
     private mutating func followNames(of renamed: [Table]) {
         guard !renamed.isEmpty else { return }
         var successors: [TableID: TableID] = [:]
@@ -235,7 +239,8 @@ extension RequestRouter {
         }
     }
 
-    /// Adopts a group's leader, unless the map already has that one or a newer one.
+    /// Records a group's new leader in the map, and retries the operations that wait for it. Does nothing if the map
+    /// already has this leader or a newer leader.
     mutating func observe(
         _ leader: GroupLeader, now: Instant, into effects: inout RouterEffects
     ) {
@@ -247,9 +252,9 @@ extension RequestRouter {
         retryHeld(now: now, routesChanged: true, into: &effects)
     }
 
-    /// Resends reads that wait for a former leader, which may have stopped without closing its connection. A read stays
-    /// if its client has a write of the same key in flight, since that may still take effect and the two must stay in
-    /// order.
+    /// Resends the reads that are in flight to a former leader, which may have stopped without closing its connection.
+    /// A read is not resent if its client has a write of the same key in flight, since the write may still take effect
+    /// and the two must stay in order.
     mutating func resendReads(now: Instant) {
         var written: Set<UInt64> = []
         forEachInFlight { index, operation in
@@ -310,9 +315,10 @@ extension RequestRouter {
         retryHeld(now: now, routesChanged: true, into: &effects)
     }
 
-    /// The connection to a node ended. Reads, and writes that had not left, are tried elsewhere. The group's next
-    /// leader reports the outcome of a write that had left, which stays unknown if the write has no number. If the node
-    /// has said that it executes nothing more (`hasFinished`), such a write is tried elsewhere too.
+    /// Handles the end of the connection to a node. Reads, and writes that were not sent yet, are retried. A write that
+    /// was sent waits for the group's next leader to report its outcome, or fails with `unknownOutcome` if it has no
+    /// `RequestNumber`. If the node has announced that it executes nothing more (`hasFinished`), sent writes are
+    /// retried too.
     mutating func nodeDidClose(
         _ node: NodeID, hasFinished: Bool = false, now: Instant, into effects: inout RouterEffects
     ) {

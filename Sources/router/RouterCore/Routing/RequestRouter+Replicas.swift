@@ -8,7 +8,7 @@ import ShardCore
 /// A stale read that was sent to a replica, and how long the router waits for that replica.
 struct ReplicaRead {
     var index: UInt32
-    /// The operation's serial, since another operation may reuse the index.
+    /// The serial of the read's operation, which detects that another operation has reused `index`.
     var serial: UInt64
     /// The operation's attempt count when it was sent. If that has changed, it was resent and this entry is obsolete.
     var attempts: UInt8
@@ -18,7 +18,7 @@ struct ReplicaRead {
 }
 
 extension RequestRouter {
-    /// Sets the zone whose nodes are preferred. An empty zone prefers none.
+    /// Sets the zone whose replicas are preferred for stale reads. An empty string means no preference.
     mutating func setZone(_ zone: String) {
         self.zone = zone
         findNearNodes()
@@ -30,8 +30,10 @@ extension RequestRouter {
         }
     }
 
-    /// Returns the open link for a stale read, or `PendingOperation.none`. The first attempt prefers the router's zone,
-    /// and later ones the leader, which is never stale. `former` is the link of the previous attempt.
+    /// Chooses the replica for a stale read, and returns the index of its open connection in `links`, or
+    /// `PendingOperation.none` if there is none. The first attempt prefers the router's zone, and later attempts the
+    /// leader, which is never stale. Unresponsive nodes and `former`, the connection of the previous attempt, come
+    /// last.
     func replicaLink(
         of group: GroupID, attempt: UInt8, serial: UInt64,
         after former: UInt32 = PendingOperation.none
@@ -56,8 +58,9 @@ extension RequestRouter {
         return best
     }
 
-    /// Starts the timeout of a stale read, since a frozen replica is not replaced as a leader is. After three attempts
-    /// the timeout grows tenfold, so that replicas that are all slow do not get the same read over and over.
+    /// Starts the timer after which a stale read is resent to another replica, since a frozen replica is not replaced
+    /// as a frozen leader is. After three attempts the timeout grows tenfold, so that replicas that are all slow do not
+    /// get the same read over and over.
     mutating func watch(_ index: UInt32, now: Instant) {
         let operation = operations[Int(index)]
         replicaReads.append(

@@ -51,7 +51,8 @@ extension RequestRouter {
 
     // MARK: Holding
 
-    /// Holds an operation for a retry, and copies its bytes out of the frame in which it was sent.
+    /// Holds an operation for a retry at `retryAt`, or after a backoff if that is nil. If the operation was sent, its
+    /// bytes are copied out of its frame.
     mutating func hold(
         _ index: UInt32, _ reason: RetryReason, retryAt: Instant? = nil, now: Instant
     ) {
@@ -137,8 +138,9 @@ extension RequestRouter {
         }
     }
 
-    /// Whether this is a multi-key read (`readRecords`) and a later one of its client has ended, so that resending it
-    /// could return newer data than the later one did. Its submitter must repeat both.
+    /// Returns whether the operation at `index` is a multi-key read (`readRecords`) and a later multi-key read of the
+    /// same client has already ended. Resending it could then return newer data than the later read did, so its
+    /// submitter must repeat both.
     private func isOvertakenLookMany(_ index: UInt32) -> Bool {
         let operation = operations[Int(index)]
         return operation.code == .readRecords
@@ -157,7 +159,8 @@ extension RequestRouter {
         return sameKey
     }
 
-    /// Routes a held operation again and sends it. False when it stays held or has ended.
+    /// Routes a held operation by the current map, sends it, and returns true. Returns false if it stays held because
+    /// no node can take it, or if it has failed because its table was dropped.
     private mutating func redirect(_ index: UInt32, into effects: inout RouterEffects) -> Bool {
         let operation = operations[Int(index)]
         var location = ShardLocation(shard: .none, epoch: .none, group: operation.group)
@@ -187,7 +190,8 @@ extension RequestRouter {
         return true
     }
 
-    /// Adds an operation that has its own batch to the frame for `link`, readdressed to `location` if that is set.
+    /// Adds the operation at `index`, whose bytes `keep` has stored, to this turn's frame for the node connection
+    /// `link`. If `location` is set, it replaces the operation's group, shard and epoch.
     mutating func send(_ index: UInt32, on link: UInt32, location: ShardLocation?) {
         let own = bytes(of: index)
         if operations[Int(index)].state == .held {
@@ -236,8 +240,8 @@ extension RequestRouter {
 
     // MARK: Order
 
-    /// Whether a single-key operation of the client may be pending on a key with one of these hashes. To bound the
-    /// search, a client with more than 256 pending operations counts as having one.
+    /// Returns whether the client may have a pending single-key operation on a key whose `stableHash` is in `keys`. To
+    /// bound the search, it returns true for a client with more than 256 pending operations.
     func mayHavePending(_ keys: Set<UInt64>, of client: UInt32) -> Bool {
         var index = clients[Int(client)].last
         for _ in 0...256 {
@@ -257,9 +261,9 @@ extension RequestRouter {
         return first == PendingOperation.none ? nil : first
     }
 
-    /// Whether the client had an operation on the same key in flight when routes changed. This one must then be held,
-    /// since the two could reach different leaders. If that operation has just ended, the next `advance` sends this
-    /// one.
+    /// Returns whether the client of the new operation at `index` had an operation on the same key in flight when
+    /// routes last changed. The new operation must then be held, since the two could reach different leaders. If the
+    /// earlier operation has just ended, the next `advance` sends the new operation.
     mutating func hasEarlierOnKey(_ index: UInt32) -> Bool {
         guard !operations[Int(index)].isUnordered else { return false }
         if earlierOrderKeysVersion != routeVersion {
@@ -287,7 +291,7 @@ extension RequestRouter {
         return false
     }
 
-    /// Whether an earlier write of the same client to the same key is in flight.
+    /// Returns whether an earlier write by the same client, to the same key as the operation at `index`, is in flight.
     func followsWrite(_ index: UInt32) -> Bool {
         let hash = orderKey(index)
         var other = operations[Int(index)].previousOfClient
@@ -308,8 +312,8 @@ extension RequestRouter {
         "command not applied, to preserve ordering: a later command for the same key on this"
             + " connection may already have taken effect")
 
-    /// Fails the held operations that the write `index` has overtaken. It may have succeeded, so retrying them would
-    /// reorder them.
+    /// Fails the client's held operations that were submitted before the write at `index` and have the same key. The
+    /// write may have succeeded, so retrying them would reorder them. Does nothing if `index` is not a write.
     mutating func failOvertaken(by index: UInt32, into effects: inout RouterEffects) {
         guard operations[Int(index)].isWrite else { return }
         var other = lastHeldOnKey(before: index)
@@ -320,7 +324,8 @@ extension RequestRouter {
         }
     }
 
-    /// Returns the client's last held operation on the same key before `index`. Precondition: `index` itself is not held.
+    /// Returns the index of the client's last held operation that has the same key as the operation at `index` and was
+    /// submitted before it, or `PendingOperation.none`. Precondition: the operation at `index` is not held.
     private func lastHeldOnKey(before index: UInt32) -> UInt32 {
         var other = lastHeldByKey[orderKey(index)] ?? PendingOperation.none
         while other != PendingOperation.none,

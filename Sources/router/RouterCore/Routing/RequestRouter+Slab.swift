@@ -37,7 +37,8 @@ extension RequestRouter {
         operations[Int(index)].state = .abandoned
     }
 
-    /// Detaches an acknowledged write from its client. Its index stays reserved until the node reports a majority.
+    /// Detaches from its client a write that was acknowledged with only the leader's copy. Its index stays reserved
+    /// until the node reports that a majority has the write.
     mutating func awaitConfirmation(_ index: UInt32) {
         unlink(index)
         operations[Int(index)].state = .unconfirmed
@@ -65,7 +66,7 @@ extension RequestRouter {
 
     // MARK: Lists
 
-    /// Appends a new operation to the list of all operations and to that of its client.
+    /// Appends a new operation to the list of all operations and to its client's list.
     mutating func append(_ index: UInt32) {
         let client = Int(operations[Int(index)].destination.client)
         join(newest, index)
@@ -74,7 +75,8 @@ extension RequestRouter {
         clients[client].last = index
     }
 
-    /// Restarts the deadlines of all operations of a client, which keeps them in order in the list of all operations.
+    /// Restarts the deadlines of all of a client's operations, and moves them to the end of the list of all operations,
+    /// so that the list stays in order of deadline.
     mutating func extendDeadlines(of client: UInt32, now: Instant) {
         guard exchange(&clients[Int(client)].extendedAt, with: now) != now else { return }
         var index = clients[Int(client)].first
@@ -88,7 +90,8 @@ extension RequestRouter {
         }
     }
 
-    /// Puts `fresh`, a copy of `index`, at the positions that `index` has in both lists.
+    /// Replaces the operation at `index` with its copy at `fresh`, in the list of all operations and in the client's
+    /// list.
     mutating func replace(_ index: UInt32, by fresh: UInt32) {
         let old = operations[Int(index)]
         let client = Int(old.destination.client)
@@ -159,7 +162,8 @@ extension RequestRouter {
         }
     }
 
-    /// Undoes `linkHeld`. The operation is still in the list of its client.
+    /// Removes an operation from the lists of held operations, undoing `linkHeld`. It must still be in its client's
+    /// list of operations.
     mutating func unlinkHeld(_ index: UInt32) {
         let operation = operations[Int(index)]
         let (previous, next) = (operation.previousOfKey, operation.nextOfKey)
@@ -184,7 +188,8 @@ extension RequestRouter {
 
     // MARK: Batches
 
-    /// The batch that this turn fills for `link`.
+    /// Returns the index of the batch that collects this turn's operations for the node connection `link`, starting a
+    /// batch if there is none.
     mutating func openBatch(of link: UInt32) -> UInt32 {
         if links[Int(link)].current == PendingOperation.none {
             links[Int(link)].current = newBatch()
@@ -288,7 +293,8 @@ extension RequestRouter {
         return linkIndexes[position].index
     }
 
-    /// Whether the user may have `byteCount` more bytes unanswered at the link's node.
+    /// Returns whether `user` may send `byteCount` more bytes on the node connection `link`, within the limit on the
+    /// bytes of unanswered requests to one node.
     func hasRoom(for byteCount: Int, of user: UserKey, on link: UInt32) -> Bool {
         links[Int(link)].pendingBytes.admits(
             byteCount, for: user, limit: tuning.nodePendingBytesMax)
@@ -301,7 +307,8 @@ extension RequestRouter {
         links.append(NodeLink(node: node))
     }
 
-    /// The open link to the leader of `group`, `PendingOperation.none` when there is none.
+    /// Returns the index in `links` of the open connection to the leader of `group`, or `PendingOperation.none` if
+    /// there is none.
     func openLink(to group: GroupID) -> UInt32 { openLink(to: map.leader(of: group)) }
 
     func openLink(to leader: GroupLeader?) -> UInt32 {

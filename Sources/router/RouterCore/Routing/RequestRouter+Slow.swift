@@ -5,24 +5,27 @@ import ShardCore
 struct SlowOperation: Hashable, Sendable {
     /// A period that the operation spent at one node, or held in the router.
     struct Stay: Hashable, Sendable {
-        /// The node, or `.none` while the operation was held.
+        /// The node at which the operation spent this period, or `.none` if it was held in the router.
         var node: NodeID
         var took: Nanoseconds
-        /// Why the node did not answer the operation; nil for a held period and for the last attempt.
+        /// Why the operation had to be retried after this period at a node; nil for a period in the router and for the
+        /// last attempt.
         var reason: RetryReason?
     }
 
     var table: TableID
     var group: GroupID
-    /// The client's key, truncated if it is long. Empty for lists and transactions.
+    /// The operation's key, truncated to `RequestRouter.keyBytesMax` bytes. Empty for scan pages, transactions,
+    /// programs and multi-key reads.
     var key: Bytes
-    /// The periods, oldest first.
+    /// The periods that the operation spent at nodes or in the router, oldest first.
     var stays: [Stay]
 }
 
-/// The attempts of an operation that was not answered at the first one.
+/// The history of an operation that was held or retried, kept for the slow log.
 struct OperationTrail: Sendable {
-    /// The history is bounded, since an operation that no node accepts is retried many times.
+    /// The maximum number of periods in `stays`. The history is bounded, since an operation that no node accepts is
+    /// retried many times.
     static let staysMax = 16
 
     var stays: [SlowOperation.Stay] = []

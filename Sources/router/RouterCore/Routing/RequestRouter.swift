@@ -9,17 +9,19 @@ import KVBase
 import SecurityCore
 import ShardCore
 
-/// The work that a call of `RequestRouter` leaves to its owner, which must perform and remove it.
+/// The actions that a `RequestRouter` method asks its caller to carry out. The caller must perform them and remove
+/// them.
 struct RouterEffects: Sendable {
-    /// Operations that end with an error of the router's own.
+    /// The operations that have failed with an error of the router itself, which must be delivered to their clients.
     var failures: [Failure] = []
-    /// The map is too old: ask the controller for what changed.
+    /// Whether the cluster map is out of date, so that the caller must ask the controller for the changes.
     var wantsMapRefresh = false
     /// The nodes whose connection broke, which must be reported to the controller.
     var unreachable: [NodeID] = []
     /// The inquiries about in-doubt writes, to be sent to the leaders of their groups.
     var inquiries: [(node: NodeID, inquiry: WriteInquiry)] = []
-    /// Tables that claim keys but are not in the map. The owner must have a controller confirm the map, and call `settle`.
+    /// The tables that are not in the map, although a record reserves their name as a key. For each, the caller must
+    /// have a controller confirm the map, and then call `RequestRouter.settle`.
     var unknownTables: [TableID] = []
 
     struct Failure: Sendable {
@@ -37,7 +39,8 @@ struct RouterEffects: Sendable {
 enum ResponseVerdict: Equatable, Sendable {
     /// The response is for this destination, whose operation was submitted at the given time.
     case deliver(Destination, OperationCode, submitted: Instant)
-    /// The operation is tried again.
+    /// The operation has not ended: the router will retry it, or ask the next leader for its outcome. The caller
+    /// discards the response.
     case held
     /// No client waits for the response.
     case dropped
@@ -45,9 +48,9 @@ enum ResponseVerdict: Equatable, Sendable {
 
 /// Routes and retries all operations of one router on Raft groups.
 ///
-/// Invariants: an index of the slab is reused only after the node has responded or its connection has ended, so a token
-/// names one operation at a time. No operation takes effect before an earlier, successful one of the same client on the
-/// same key. A write is resent only if it certainly was not applied, and never will be.
+/// Invariants: an index into `operations` is reused only after the node has responded or its connection has ended, so a
+/// token names one operation at a time. No operation takes effect before an earlier, successful operation of the same
+/// client on the same key. A write is resent only if it certainly was not applied, and never will be.
 public struct RequestRouter {
     public internal(set) var tuning: RouterTuning
     public internal(set) var map = ClusterMap()
@@ -55,7 +58,8 @@ public struct RequestRouter {
     /// Bytes of all operations sent or held.
     public var pendingBytes: Int { pendingBytesByUser.total }
     var pendingBytesByUser = FairShares<UserKey>()
-    /// Operations sent, held or abandoned.
+    /// The number of operations that are sent or held, including those that no client waits for but that a node has yet
+    /// to answer.
     public internal(set) var pendingOperations = 0
 
     var operations: [PendingOperation] = []
@@ -64,11 +68,12 @@ public struct RequestRouter {
     var newest = PendingOperation.none
     var clients: [ClientState] = []
     var freeClients: [UInt32] = []
-    /// Empty until the format version supports tags. The dictionary is never iterated.
+    /// The short tag by which requests identify each user to the nodes. Empty until the format version supports tags.
+    /// The dictionary is never iterated.
     var userTags: [UserKey: UserTag] = [:]
-    /// Clients with held operations, in order of the first hold.
+    /// The numbers of the clients that have operations waiting for a retry, in the order in which each first had one.
     var heldClients: [UInt32] = []
-    /// The last held operation for each `orderKey`.
+    /// The index of the most recently submitted held operation for each `PendingOperation.orderKey`.
     var lastHeldByKey: [UInt64: UInt32] = [:]
     /// The `orderKey` hashes of operations that were in flight when routes last changed, at `earlierOrderKeysVersion`.
     /// A client's hashes are added when it first submits after the change. New operations with such a hash are held.
@@ -82,11 +87,13 @@ public struct RequestRouter {
     var linkIndexes: [(node: NodeID, index: UInt32)] = []
     var batches: [RequestBatch] = []
     var freeBatches: [UInt32] = []
-    /// Batches to hand out at the next flush, in order of filling.
+    /// The full batches, each with its node connection, that the next `flush` sends. They are in the order in which
+    /// they were filled.
     var readyBatches: [(link: UInt32, batch: UInt32)] = []
-    /// This router's random ID in the `RequestNumber` of each write; nil until the format version supports those.
+    /// This router's random ID in the `RequestNumber` of each write; nil until the format version supports request
+    /// numbers.
     var name: UInt64?
-    /// The serial of the last write that each group has settled, indexed by group ID.
+    /// The serial of the last write whose outcome each group has reported, indexed by group ID; 0 for none.
     var answered: [UInt32] = []
     /// Groups with writes that their former leader has not answered.
     var doubtful: Set<GroupID> = []
@@ -101,12 +108,14 @@ public struct RequestRouter {
     /// The attempts of retried operations, by serial. The dictionary is never iterated.
     var trails: [UInt64: OperationTrail] = [:]
     var slow: [SlotKey: SlowOperation] = [:]
-    /// Increases whenever an operation may be routed to another node than an earlier one on its key.
+    /// A counter that increases whenever routes may have changed, so that an operation could go to another node than an
+    /// earlier operation on the same key.
     var routeVersion: UInt64 = 1
 
     init(tuning: RouterTuning = RouterTuning()) { self.tuning = tuning }
 
-    /// Starts to number writes, once all nodes support that. `name` is a random ID of this run of the router.
+    /// Starts giving each write a `RequestNumber`; call it once all nodes support that. `name` is a random ID of this
+    /// router process. Later calls do nothing.
     mutating func numberWrites(as name: UInt64) {
         if self.name == nil { self.name = name }
     }
@@ -134,7 +143,8 @@ public struct RequestRouter {
         clients[Int(client)].userTag = userTags[user] ?? .untagged
     }
 
-    /// Tags further operations with their user. All routers must pass the users in the same order.
+    /// Assigns each user the `UserTag` by which further operations identify the user to the nodes. A tag follows from
+    /// the position in `users`, so all routers must pass the users in the same order.
     mutating func tagUsers(_ users: [UserKey]) {
         let tags = ([.default] + users).enumerated().map { ($1, UserTag(position: $0)) }
         userTags = Dictionary(tags) { first, _ in first }
@@ -161,7 +171,8 @@ public struct RequestRouter {
 
     // MARK: Submitting
 
-    /// Submits an operation, and copies `key` and `value`. A returned error means that it was not accepted.
+    /// Submits an operation, and copies `key` and `value`. Returns nil if it was accepted, to be sent by `flush` or
+    /// held for a retry. Returns an error if the router or the node has too many pending bytes.
     mutating func submit(
         _ code: OperationCode, flags: OperationFlags = [], expected: Sequencer? = nil,
         route: ClusterMap.Route, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer,

@@ -15,15 +15,16 @@ import ShardCore
 struct ListWalk: Sendable {
     typealias Query = ListQuery
 
-    /// One page to ask for.
+    /// A request for one page of records, which the caller must send.
     struct Request: Sendable {
         /// The index of the group or shard that is asked. The caller must pass it to `receive` with the page.
         var source: UInt32
         var table: TableID
-        /// The location of the first shard that is asked. `page` names all of them, which are in one group.
+        /// The location of the first shard that the request reads. `page` names all shards that it reads, which are in
+        /// one group.
         var location: ShardLocation
         var page: ListRequest
-        /// Set for a quorum table: the request to send to the shard's owners instead.
+        /// For a quorum table, the request to send to the shard's replicas instead of `page`; otherwise nil.
         var ownersPage: PageRequest?
     }
 
@@ -44,9 +45,9 @@ struct ListWalk: Sendable {
 
     let query: Query
     private(set) var records: [ListedRecord] = []
-    /// Records found; equals `records.count` unless only the count was asked for.
+    /// The number of records found so far; equal to `records.count` unless the query only counts.
     private(set) var count: UInt64 = 0
-    /// More records may follow the last one.
+    /// Whether more records may follow the last of `records`, because the walk stopped at the query's limits.
     private(set) var hasMore = false
     /// The number of outstanding page requests.
     private(set) var asked = 0
@@ -67,7 +68,8 @@ struct ListWalk: Sendable {
     private var shard = ShardID.none
     private var shardEnd: Bytes?
 
-    /// `previous` is the same command's preceding walk, whose pages may still arrive.
+    /// Prepares a walk for `query`. `previous` is the same command's preceding walk, if any; its pages may still
+    /// arrive, so this walk uses the next request generation (`plan`).
     init(_ query: Query, after previous: ListWalk? = nil) {
         self.query = query
         plan = (previous?.plan ?? 0) &+ 1
@@ -90,7 +92,8 @@ struct ListWalk: Sendable {
         return askSources()
     }
 
-    /// Plans again after the shards have changed, and ignores pages of the old plan. Returns nil after too many restarts.
+    /// Restarts the walk from its current position after the shards have changed, and returns the new page requests.
+    /// Pages of earlier requests must be ignored. Returns nil after too many restarts.
     mutating func restart(_ map: ClusterMap) -> [Request]? {
         guard restarts < Self.restartsMax else { return nil }
         restarts += 1
@@ -116,7 +119,8 @@ struct ListWalk: Sendable {
             ? receiveShard(page, map) : receiveSource(Int(source), page)
     }
 
-    /// Returns the shards from which a page was requested, until it is received.
+    /// Returns the shards that the outstanding page request of `source` reads. Call this before passing the page to
+    /// `receive`.
     func shards(of source: UInt32) -> [ShardID] {
         partitioning == .range ? [shard] : sources[Int(source)].parts.map(\.shard)
     }
@@ -209,7 +213,8 @@ struct ListWalk: Sendable {
         return isFull ? [] : askSources()
     }
 
-    /// Moves records from the sources to the result in key order, until an unfinished source has none buffered.
+    /// Moves records from the sources' buffers to `records` in key order, until the result is full, or a source that
+    /// has more pages has no record buffered.
     private mutating func merge() {
         while !isFull {
             var lowest: Int?
@@ -256,7 +261,8 @@ struct ListWalk: Sendable {
             ownersPage: source.range.map { ownersPage(of: source, in: $0) })
     }
 
-    /// Returns the request for a source's share of the wanted records. A source that has more is asked again.
+    /// Returns the page request for one shard of a quorum table, whose routed keys are `range`. It asks for about twice
+    /// the shard's even share of the records still wanted; a shard that has more is asked again.
     private func ownersPage(of source: Source, in range: KeyRange) -> PageRequest {
         let left = query.isCountOnly ? Limits.listPageMax : query.limit - records.count
         let limit = query.isCountOnly ? left : 2 * left / sources.count + Self.ownersRecordsMin
@@ -276,7 +282,8 @@ struct ListWalk: Sendable {
     private static let ownersRecordsMin = 8
     private static let ownersBytesMin = 64 << 10
 
-    /// Converts a page of a quorum table into the form that a leader sends. `end` is the routed key that it covers up to.
+    /// Converts a page of a quorum table into the `ListPage` that a leader would send. `end` is the routed key up to
+    /// which the page reaches; nil if it reaches the end of the requested range.
     func page(of entries: [RecordPage.Entry], end: Bytes?) -> ListPage {
         let prefixBytes = 2
         var records: [ListedRecord] = []

@@ -16,14 +16,16 @@ extension ListedRecord {
         }
     }
 
-    /// The type of the key. A record without any value represents a table from the map.
+    /// The type of the listed key. A record with an empty `value` stands for a table that was listed from the cluster
+    /// map.
     var kind: ValueKind {
         value.first.flatMap { ValueKind(rawValue: ($0 & StoredValue.kindBits) >> 2) } ?? .table
     }
 }
 
 extension RequestRouter {
-    /// Whether a listed key is only the claim of a dropped table, which has yet to be released.
+    /// Returns whether a listed key is only the record that reserves the name of a dropped table, and that has yet to
+    /// be deleted.
     func isGone(_ record: ListedRecord) -> Bool {
         guard let table = record.claimant, map.tables[table] == nil else { return false }
         return formerNames[table] != nil || goneTables.contains(table)
@@ -63,7 +65,8 @@ struct KeySearch: Sendable {
     /// The query for the next page.
     private(set) var query: ListWalk.Query
 
-    /// Searches `database` for `pattern`. `beginning` is the common prefix of all keys that the user may read.
+    /// Prepares a search of `database` for the keys that match `pattern`. `beginning` is the common prefix of all keys
+    /// that the user may read.
     init(
         _ pattern: GlobPattern, in database: DatabaseID = .zero, within beginning: Bytes = [],
         isCountOnly: Bool = false
@@ -79,7 +82,8 @@ struct KeySearch: Sendable {
         query.hasValues = false
     }
 
-    /// Consumes the page requested by `query`, omitting hidden keys. Returns false at the end.
+    /// Adds the matching keys of the page that `query` requested, except those for which `isGone` is true. Returns true
+    /// if more pages follow, in which case `query` now requests the next page.
     mutating func receive(
         _ records: [ListedRecord], hasMore: Bool, without isGone: (ListedRecord) -> Bool
     ) -> Bool {

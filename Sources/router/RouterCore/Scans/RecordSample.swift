@@ -36,7 +36,8 @@ struct RecordSample: Sendable {
         }
     }
 
-    /// Returns the start key of a random shard. The bounds of a HASH table's shards are not keys, so they are not used.
+    /// Returns the start key of a random shard of a RANGE table. For a HASH table, whose shard bounds are not keys,
+    /// returns the empty key.
     private static func start(
         in table: ClusterMap.NamedTable, _ generator: inout SeededRandom
     ) -> Bytes {
@@ -60,7 +61,8 @@ struct RecordSample: Sendable {
         return true
     }
 
-    /// Draws from the records that `query` found. Returns nil if the caller must list again, from the first record.
+    /// Returns a random sample of the `records` that `query` found. Returns nil if they are too few and `query` did not
+    /// begin at the first eligible key; `query` is then reset to begin there, and the caller must list again.
     mutating func receive(
         _ records: [ListedRecord], _ generator: inout SeededRandom
     ) -> [ListedRecord]? {

@@ -11,16 +11,18 @@ private struct RunningScan {
         case page(ScanPage, ScanOptions)
         case search(KeySearch)
         case sample(RecordSample)
-        /// Multiplies the average size of the first records by the number of all.
+        /// Estimates a table's size in two walks. The first reads a sample of records, while `sample` is nil. The
+        /// second counts all records, and multiplies their number by the sample's average size.
         case estimateSize(sample: (count: Int, byteCount: Int)?)
     }
 
     let slot: UInt32
     let format: ScanReply
     var walk: ListWalk
-    /// The next step. It is removed while it runs, so that its buffers are not copied.
+    /// What to do when `walk` is complete. It is nil while that step runs, so that the step's buffers are not copied.
     var step: Step?
-    /// The rest of a reply that is written in parts.
+    /// The records of a long reply that is written over several turns, and the index of the next record to write; nil
+    /// if no such reply is in progress.
     var unsent: (records: [ListedRecord], next: Int)?
 }
 
@@ -28,7 +30,7 @@ private struct RunningScan {
 final class ScanExecutor {
     /// The bytes of a long reply that are written per turn, which bounds the wait of other clients.
     private static let replyPartBytes = 512 << 10
-    /// Each record counts as this many bytes more than its key and value towards `replyPartBytes`.
+    /// The overhead in bytes that each record adds to its key and value when it is counted against `replyPartBytes`.
     private static let replyRecordBytes = 64
     private static let noRecord = ListedRecord(key: [], value: [], sequencer: .zero)
 
@@ -63,7 +65,8 @@ final class ScanExecutor {
 
     // MARK: Starting
 
-    /// Starts a scan of `table`, or of the keys that the user may read if that is nil.
+    /// Starts a scan of the records of `table`. If `table` is nil, scans the selected database's keys that the user may
+    /// read.
     func scan(_ request: ScanRequest, table: Bytes?, _ id: CommandID) throws(DatabaseError) {
         let name = table ?? keyspace.database.encodedTableName
         let isRestricted = table == nil && !connection.hasEverywhere(.all)
@@ -226,7 +229,7 @@ final class ScanExecutor {
 
     // MARK: Steps
 
-    /// Takes the next step if no page is outstanding.
+    /// Runs the scan's next step, which writes the reply or starts another walk, once no page request is outstanding.
     private func advance() {
         guard running?.walk.asked == 0,
             let step = running!.step.take()
@@ -413,7 +416,8 @@ extension ListWalk {
     /// Packs the low bits of `plan`, the generation of requests, and a page's `source` index into a `Destination.part`.
     func part(source: UInt32) -> UInt32 { (plan & 0xFFF) << 20 | source }
 
-    /// Unpacks the source of a page; nil if the page belongs to an earlier plan.
+    /// Returns the source index that `part(source:)` has packed into a `Destination.part`; nil if the page was
+    /// requested before a restart or by an earlier walk, and must be ignored.
     func source(ofPart part: UInt32) -> UInt32? {
         part >> 20 == plan & 0xFFF ? part & 0xFFFFF : nil
     }

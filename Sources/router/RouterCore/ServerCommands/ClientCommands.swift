@@ -186,7 +186,7 @@ struct ClientCommands {
 
     // MARK: Ends
 
-    /// Runs CLIENT KILL, in the form with an address or in that with options.
+    /// Runs CLIENT KILL, with either a single address or filter options.
     fileprivate func killClients(_ command: ParsedCommand) {
         var found: [ClientSession]
         if command.count == 3 {
@@ -262,7 +262,8 @@ extension ClientSession {
     /// The age of the connection, in seconds.
     fileprivate var age: UInt64 { (router.now - connection.openedAt).count / 1_000_000_000 }
 
-    /// The line for CLIENT LIST. Its fields are those of Redis, since libraries fail on unknown or missing ones.
+    /// This connection's line in CLIENT LIST and CLIENT INFO. It has the same fields as in Redis, since client
+    /// libraries fail on unknown or missing fields.
     fileprivate var listEntry: String {
         let unread = connection.transport.pendingWriteBytes
         let subscriptions = { self.router.subscribers.count(of: self.pipeline.client, $0) }

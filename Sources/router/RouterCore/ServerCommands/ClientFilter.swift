@@ -13,7 +13,7 @@ struct ClientFilter: Equatable {
     private(set) var ageMin: UInt64 = 0
     private(set) var skipsAsker = true
 
-    /// Reads options and their values from argument `start` on.
+    /// Parses the filter options of CLIENT LIST or CLIENT KILL, starting at argument `start`.
     init(_ command: ParsedCommand, from start: Int) throws(DatabaseError) {
         var position = start
         while position < command.count {

@@ -33,7 +33,8 @@ extension CommandTable {
         ]
 }
 
-/// Runs CONFIG, which shows tools and libraries the settings that they ask for, under the names of Redis.
+/// Runs CONFIG. CONFIG GET reports, under their Redis names, the settings that tools and client libraries ask for;
+/// settings cannot be changed.
 struct ConfigCommands {
     let router: Router
     let pipeline: Pipeline

@@ -57,7 +57,7 @@ struct ConnectionCommands {
     let transaction: ClientTransaction
     let pipeline: Pipeline
     let usage: UsageRecorder
-    /// Nil if the client has never used publish and subscribe.
+    /// The connection's pub/sub executor; nil if the client has never used pub/sub.
     let pubSub: PubSubExecutor?
     let authenticator: Authenticator
 
@@ -85,7 +85,8 @@ struct ConnectionCommands {
         pipeline.reply { $0.simple("RESET") }
     }
 
-    /// Serves the health checks of load balancers.
+    /// Runs KV.READY, the health check for load balancers: replies READY, or with the reason why clients should use
+    /// another router.
     fileprivate func reportReadiness() {
         if connection.transport.pendingWriteBytes == 0 {
             connection.authentication.countHealthCheck()
@@ -173,7 +174,8 @@ struct ConnectionCommands {
 
     // MARK: Password
 
-    /// Runs AUTH. Libraries send a user even where no password is needed, so only a password without a user is an error there.
+    /// Runs AUTH. As in Redis, `AUTH password` is an error if the default user needs no password. The form with a user
+    /// name is not, since libraries send it even then.
     fileprivate func authenticate(_ command: ParsedCommand) {
         guard command.count <= 3 else { return pipeline.reply(.syntax) }
         guard !connection.authentication.isBarred else { return pipeline.refuseUnauthenticated() }

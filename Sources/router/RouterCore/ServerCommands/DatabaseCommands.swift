@@ -51,8 +51,8 @@ final class DatabaseCommands {
         self.tableWaiter = tableWaiter
     }
 
-    /// Checks that the cluster supports multiple databases, and throws below format version 6. Returns false if the
-    /// version is not known yet, in which case the command is deferred.
+    /// Returns true if the cluster supports multiple databases, and throws below format version 6. If the version is
+    /// not known yet, defers the command and returns false.
     func areAvailable(for command: ParsedCommand) throws(DatabaseError) -> Bool {
         if router.formatVersion >= .databases { return true }
         guard router.knowsFormatVersion || pipeline.isMapConfirmed else {
@@ -91,8 +91,9 @@ final class DatabaseCommands {
 
     // MARK: Hash slots
 
-    /// Whether the keys share a hash slot, where the database is sharded. If not, this replies with an error.
-    /// `MultiKeyExecutor` divides its commands by slot, and EXEC has checked those of a transaction.
+    /// Returns false, after replying CROSSSLOT, if the database is sharded and the command's keys are in different hash
+    /// slots. Commands such as MGET always pass, since `MultiKeyExecutor` divides them by slot. EXEC checks a
+    /// transaction's keys beforehand.
     func admitsKeys(of command: ParsedCommand, _ id: CommandID) -> Bool {
         guard id.definition.spec.lastKeyPosition != nil || id.definition.spec.findKeys != nil,
             !id.traits.isMultiKey, keyspace.isSharded
@@ -100,7 +101,8 @@ final class DatabaseCommands {
         return admits(Self.slots(of: command, id))
     }
 
-    /// Whether the keys of EXEC share a database and, if it is sharded, a hash slot. If not, this fails the transaction.
+    /// Returns true if the transaction's watched keys and commands are all in the selected database and, if that is
+    /// sharded, in one hash slot. Otherwise fails the transaction and returns false.
     func admitsTransaction() -> Bool {
         let watched = transaction.watched
         guard watched.allSatisfy({ $0.database == keyspace.database }) else {

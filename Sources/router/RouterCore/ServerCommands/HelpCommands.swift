@@ -77,8 +77,8 @@ struct HelpCommands {
 
     // MARK: For programs
 
-    /// Replies with an error and returns false if the command lists more names than there are commands. Each name has a
-    /// long reply, so thousands would delay other clients.
+    /// Checks that COMMAND INFO or COMMAND DOCS names no more commands than exist. If it names more, replies with an
+    /// error and returns false. Each name has a long reply, so thousands would delay other clients.
     fileprivate func checkNames(_ command: ParsedCommand) -> Bool {
         let (count, most) = (command.count - 2, CommandTable.specs.count)
         guard count > most else { return true }
@@ -126,7 +126,8 @@ struct HelpCommands {
         if router.knowsFormatVersion, router.formatVersion < .keyIntrospection {
             specs.removeAll { $0.name.hasPrefix("xinfo") }
         }
-        // kvctl copies consumer groups, and tells that an application's commands are supported, if these are listed.
+        // kvctl uses this list to decide whether to copy consumer groups, and whether an application's commands are
+        // supported.
         if router.knowsFormatVersion, router.formatVersion < .consumerGroups {
             specs.removeAll { LeaderCommands.needsConsumerGroups($0.name) }
         }
@@ -158,7 +159,7 @@ struct HelpCommands {
         return CommandTable.specs.filter { pattern.matches(Bytes($0.name.utf8)) }
     }
 
-    /// The flags by which Redis describes how a command uses a key.
+    /// For each permission, the flag by which COMMAND GETKEYSANDFLAGS reports that a command uses a key in that way.
     private static let flags: [(right: TablePermissions, name: String)] = [
         (.read, "access"), (.write, "update"), (.create, "insert"), (.drop, "delete"),
     ]
@@ -202,8 +203,8 @@ struct HelpCommands {
         pipeline.reply { Self.write(docsOf: specs, &$0) }
     }
 
-    /// Writes the reply to COMMAND DOCS. It includes empty argument lists, since redis-cli prints `(null)` for missing
-    /// ones.
+    /// Writes the reply to COMMAND DOCS. A command without arguments gets an empty argument list, since redis-cli
+    /// prints `(null)` if the list is missing.
     private static func write(docsOf specs: [CommandSpec], _ writer: inout RESPWriter) {
         writer.map(pairs: specs.count)
         for spec in specs {

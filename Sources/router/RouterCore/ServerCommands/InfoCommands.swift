@@ -27,7 +27,7 @@ extension CommandTable {
 
 private struct InfoSection: Sendable {
     var name: String
-    /// The section is included when INFO names none.
+    /// Whether the section is included when INFO is called without section names.
     var isDefault = true
     var countsKeys = false
     var lines: @Sendable (InfoCommands) -> [(String, String)]
@@ -73,7 +73,8 @@ private func humanSize(_ byteCount: Int) -> String {
     return "\(byteCount)B"
 }
 
-/// Runs INFO, which reports this router's figures under the names by which exporters and libraries look for them.
+/// Runs INFO, which reports this router's statistics under the Redis field names that monitoring exporters and client
+/// libraries look for.
 final class InfoCommands {
     fileprivate let router: Router
     private let connection: Connection
@@ -85,13 +86,15 @@ final class InfoCommands {
         (self.connection, self.transaction, self.pipeline) = (connection, transaction, pipeline)
     }
 
-    /// Whether the user may see the key count of a database, which includes keys that it may not read. That needs read
-    /// access to all its keys, or the viewer role, to which `kvctl database list` shows it too.
+    /// Returns whether the user may see the key count of a database, which includes keys that the user may not read.
+    /// That needs read access to all of the database's keys, or the viewer role, which can also see the count with
+    /// `kvctl database list`.
     private func maySeeKeyCount(of database: DatabaseID) -> Bool {
         connection.hasEverywhere(.read, in: database) || connection.has(.viewer)
     }
 
-    /// The lines of INFO keyspace. They list only readable tables, and count other keys only if `maySeeKeyCount`.
+    /// The lines of INFO keyspace. They list only tables that the user may read, and count a database's other keys only
+    /// if `maySeeKeyCount` is true.
     fileprivate var keyspaceInfo: [(String, String)] {
         let tables = connection.readableTables
         var lines = [("tables", String(tables.count))]
@@ -237,7 +240,8 @@ extension Router {
         }
     }
 
-    /// Returns the same totals as the router's metrics.
+    /// Returns the call count, time, rejections and failures of one class of commands, from the same counters as the
+    /// router's metrics.
     private func totals(of operation: OperationClass) -> CommandStatistics.Totals {
         let calls = CommandResult.allCases.reduce(0) { $0 + statistics[operation, $1] }
         let refused = statistics[operation, .invalid] + statistics[operation, .overloaded]

@@ -3,11 +3,14 @@ import RESP
 import SecurityCore
 import ShardCore
 
-/// Lets KV.CREATE, KV.DESCRIBE and KV.DROP treat a paged hash of database 0 as the table that it was in release 0.3.
+/// Lets KV.CREATE, KV.DESCRIBE and KV.DROP treat a paged hash of database 0 as a table, for compatibility with release
+/// 0.3, in which a large hash became a table.
 ///
-/// That release converted a large hash only if its key was a valid table name and had no TTL, so the same holds here.
+/// That release converted a large hash only if its key was a valid table name and had no TTL, so only such a hash
+/// counts as a table here.
 final class PagedHashTables {
-    /// Gets nil if the key is a paged hash that counts as a table, and otherwise the error for the client.
+    /// A handler that receives nil if the key is a paged hash that counts as a table, and otherwise the error for the
+    /// client.
     typealias Completion = (DatabaseError?) -> Void
 
     private let connection: Connection
@@ -37,7 +40,8 @@ final class PagedHashTables {
         run("PTTL", on: name, isWrite: false, expecting: -1, slot, refusal, completion)
     }
 
-    /// Like `find`, but also deletes the hash.
+    /// Deletes the paged hash `name` if it counts as a table, as `find` checks. `completion` gets nil once it is
+    /// deleted, `refusal` if there is no such hash, or any other error.
     func drop(
         _ name: Bytes, slot: UInt32, otherwise refusal: DatabaseError,
         _ completion: @escaping Completion

@@ -244,7 +244,9 @@ final class TableCommands {
         }
     }
 
-    /// Sends one request to the controller. The connection runs nothing else until `completion` has finished the slot.
+    /// Sends a table request to the controller on behalf of `command`. `completion` gets the command's reply slot and
+    /// the error, if any, and must finish that slot; the connection runs nothing else until then. If controllers have
+    /// already timed out, replies with an error instead.
     private func ask(
         _ command: ParsedCommand, _ id: CommandID, _ request: TableRequest,
         _ completion: @escaping (_ slot: UInt32, DatabaseError?) -> Void
@@ -284,7 +286,8 @@ final class TableCommands {
 }
 
 extension RESPWriter {
-    /// The reply to KV.DESCRIBE. A paged `hash` has the properties of the table that stores it.
+    /// Writes the reply to KV.DESCRIBE for the table `named`. If `hash` is set, the reply describes the paged hash of
+    /// that name, with the properties of `named`, the table that stores it.
     fileprivate mutating func describe(_ named: ClusterMap.NamedTable, forHash hash: String? = nil)
     {
         var groups: [GroupID] = []
@@ -336,7 +339,8 @@ extension RESPWriter {
 }
 
 extension QuorumTableOptions {
-    /// Parses a quorum option of KV.CREATE at `position`. Returns its number of arguments, or 0 for any other option.
+    /// Parses the quorum option of KV.CREATE at `position` into these options. Returns the number of arguments
+    /// consumed, including the option's name, or 0 if it is not a quorum option.
     fileprivate mutating func read(_ command: ParsedCommand, at position: Int) throws(DatabaseError)
         -> Int
     {

@@ -73,8 +73,8 @@ struct TopologyCommands {
     let pipeline: Pipeline
     let responses: ResponseHandler
 
-    /// The reply to WAIT: how many replicas besides the first have every acknowledged write, by the table that requires
-    /// the fewest. It is 0 once this connection has had a write that only the leader acknowledged.
+    /// The reply to WAIT: the number of replicas, besides the first, that are certain to have every acknowledged write.
+    /// It is the minimum over all tables, and 0 once this connection has had a write that only the leader acknowledged.
     fileprivate var replicasBeyondOne: Int64 {
         guard !responses.hasUnconfirmedWrite else { return 0 }
         let counts = router.core.map.activeTables.lazy.map(\.table).map { table in

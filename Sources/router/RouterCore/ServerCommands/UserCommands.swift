@@ -58,29 +58,30 @@ extension CommandTable {
         }
 }
 
-/// A user as ACL shows it.
+/// A user's properties, in the form in which ACL LIST and ACL GETUSER show them.
 private struct ShownUser {
     var name: String
     var isEnabled: Bool
     var passwordCount: Int
-    /// The user needs no password.
+    /// Whether the user needs no password.
     var isOpen: Bool
     var rules: [AccessRule]
 
     var flags: [String] { [isEnabled ? "on" : "off"] + (isOpen ? ["nopass"] : []) }
 
-    /// The rules for all databases, in Redis ACL syntax.
+    /// The user's key patterns that apply in all databases, in Redis ACL syntax.
     var keys: String { patterns(in: .everywhere, marker: "~") }
     var channels: String { patterns(in: .channels, marker: "&") }
 
-    /// The rules for single databases, which ACL shows as selectors.
+    /// The user's key patterns that apply in one database only, by database. ACL shows them as selectors.
     var selectors: [(database: DatabaseID, keys: String)] {
         DatabaseID.all.map { ($0, patterns(in: .database($0.number), marker: "~")) }
             .filter { !$0.1.isEmpty }
     }
 
-    /// Formats each rule as `marker` and its pattern. Unless it has all permissions, `%` and their letters precede it: `R`
-    /// (read), `W` (write), `C` (create) and `D` (drop).
+    /// Formats the user's rules of one scope in Redis ACL syntax: each as `marker` followed by its pattern. A rule that
+    /// does not grant all permissions is preceded by `%` and the letters of those that it grants: `R` (read), `W`
+    /// (write), `C` (create) and `D` (drop).
     private func patterns(in scope: AccessRule.Scope, marker: String) -> String {
         rules.filter { $0.scope == scope }.map { rule in
             let pattern = marker + String(decoding: rule.pattern.bytes, as: UTF8.self)
@@ -93,7 +94,7 @@ private struct ShownUser {
         }.joined(separator: " ")
     }
 
-    /// Every user may run all commands, because permissions apply to keys.
+    /// The command rule that ACL shows for every user. It allows all commands, because permissions apply to keys.
     static let commands = "+@all"
     /// The text that ACL shows instead of a password or its hash.
     static let hidden = "(hidden)"

@@ -3,8 +3,8 @@
 import KVBase
 
 struct ClientProfile {
-    /// The most bytes of a client name that usage reports and the slow log retain. They hold hundreds of names, and a
-    /// name may be as long as a command.
+    /// The maximum number of bytes of a client name that usage reports and the slow log retain. They hold hundreds of
+    /// names, and a name may be as long as a command.
     private static let shortNameBytesMax = 128
 
     /// The name from CLIENT SETNAME. Only `UsageRecorder.rename` may set it, since usage is attributed to it.

@@ -1,11 +1,12 @@
 import KVBase
 import RESP
 
-/// One client connection: reads its commands, and connects the parts that execute them.
+/// One client connection: reads its commands, and owns and wires together the components that execute them.
 ///
-/// No part refers to the session. Each one gets the parts that it calls from `init`, and so depends only on those
-/// created before it. The one way up is `PipelineDelegate`. The session keeps all parts alive until it closes, so a
-/// completion that runs only while its slot is waiting may capture a part as `unowned`.
+/// No component refers to the session. Each gets the components that it calls in its `init`, and so depends only on
+/// components created before it. The only exception is the `PipelineDelegate` callback. The session keeps all
+/// components alive until it closes, so a completion that runs only while its reply slot is waiting may capture a
+/// component as `unowned`.
 public final class ClientSession {
     let router: Router
     let connection: Connection
@@ -32,10 +33,11 @@ public final class ClientSession {
 
     private var reader = CommandReader()
     // These never call back into the session, so accesses cannot overlap.
-    /// The input that arrived during a wait, which follows that in `reader`.
+    /// The input that arrived while a command was waiting. It is parsed after the input that `reader` has buffered.
     @exclusivity(unchecked) private var heldInput = HeldInput()
     @exclusivity(unchecked) private var quotaGate = QuotaGate()
-    /// The running command was counted for its database's sharding verdict, possibly before it was deferred.
+    /// Whether the running command has already been counted in the router's `ShardingSurvey`, so that it is not counted
+    /// again after being deferred.
     @exclusivity(unchecked) private var isSurveyed = false
     @exclusivity(unchecked) private(set) var inputShare = InputBudget.Share()
 
@@ -94,7 +96,8 @@ public final class ClientSession {
 
     // MARK: Transport events
 
-    /// Handles bytes from the client. `fillsBuffer` means that the read was cut short by the size of its buffer.
+    /// Handles bytes received from the client: parses and runs their commands, or buffers them while a command waits.
+    /// `fillsBuffer` means that the socket read filled its whole buffer, so more input may be pending.
     public func receive(_ bytes: UnsafeRawBufferPointer, fillsBuffer: Bool) {
         // Reading is paused in every other mode, unless the connection is closing.
         guard pipeline.mode == .open || heldInput.isCollecting && pipeline.mode != .closing else {
@@ -122,15 +125,17 @@ public final class ClientSession {
         if pipeline.mode != .open { updateReading() }
     }
 
-    /// A proxy has reported the client's address.
+    /// Updates the router's record of pending logins after a proxy has reported the client's real address.
     public func addressDidChange() { router.clients.addressDidChange(of: self) }
 
     public func transportDidDrain() { if pipeline.mode == .congested { pipeline.markResumable() } }
 
-    /// Reads no more, and closes once all complete commands are answered. Call at the end of the input.
+    /// Stops reading from the client, and closes the connection once all fully received commands are answered. Call
+    /// this at the end of the input.
     public func drain() { pipeline.drain() }
 
-    /// Must be called exactly once, whichever side closed.
+    /// Releases the session's state after its connection has closed, and logs `reason` if it is a failed handshake or
+    /// an exceeded output limit. Must be called exactly once, whichever side closed.
     public func transportDidClose(reason: DatabaseError?) {
         pipeline.didClose()
         if let reason, reason.code == .overloaded {
@@ -236,7 +241,8 @@ public final class ClientSession {
 
     // MARK: The end of the turn
 
-    /// Runs the deferred and the buffered commands, then reads on.
+    /// Continues the session after a wait: sends queued programs and, if nothing blocks the session any more, runs the
+    /// deferred command and the buffered commands, and resumes reading.
     func resume() {
         guard pipeline.beginResume() else { return }
         if replay.isPending { replay.runPending { dispatch($0, $1) } }
@@ -283,7 +289,8 @@ public final class ClientSession {
         }
     }
 
-    /// Sends the turn's replies.
+    /// Sends this turn's replies to the client. Closes the connection after them if all commands are answered and the
+    /// input has ended, or if it has just served a request during a shutdown or with expired credentials.
     func flush() {
         let isPartial = pipeline.hasPartialReply
         let hasServed = pipeline.beginFlush()
@@ -306,7 +313,9 @@ public final class ClientSession {
 
     // MARK: The limit on connections
 
-    /// Whether a connection beyond the limit may run the command. Before it is decided on, it can only log in.
+    /// Returns whether a connection that was admitted beyond the connection limit may run the command. AUTH and HELLO
+    /// always may. Any other command forces the decision whether the connection stays, and the result is false if it is
+    /// refused.
     private func admitsCandidate(_ command: ParsedCommand) -> Bool {
         let isLogin = command.argument(0, is: "AUTH") || command.argument(0, is: "HELLO")
         return isLogin || endCandidacy()
@@ -316,7 +325,8 @@ public final class ClientSession {
         if connection.authentication.hasCredential, pipeline.mode == .open { endCandidacy() }
     }
 
-    /// Returns false after refusing the connection.
+    /// Decides whether a connection that was admitted beyond the connection limit may stay, and returns true if so.
+    /// Otherwise fails the connection with an error and returns false.
     @discardableResult private func endCandidacy() -> Bool {
         if router.clients.endCandidacy(of: connection) { return true }
         router.statistics.refusedClients += 1
@@ -367,8 +377,8 @@ public final class ClientSession {
         inputShare = share
     }
 
-    /// Frees the input that was not executed and closes, with `error` as the last reply where the order of replies
-    /// allows it. Must not be called from a command.
+    /// Discards the input that was not executed, and closes the connection. `error` is sent as the last reply if that
+    /// keeps the replies in order. Must not be called while a command runs.
     func discardInput(_ error: DatabaseError) {
         reader.discard()
         _ = heldInput.take()
@@ -383,7 +393,8 @@ public final class ClientSession {
         updateReading()
     }
 
-    /// Closes an idle connection during a shutdown. A busy one closes with its next data reply instead, in `flush`.
+    /// Closes the connection during a shutdown if it is idle. A busy connection is instead closed by `flush`, after its
+    /// next reply to a data command.
     func closeIfIdle() { if reader.bufferedBytes == 0 { pipeline.closeIfIdle() } }
 
     func enforceDeadlines(interval: Nanoseconds, wallClock: UInt64) {

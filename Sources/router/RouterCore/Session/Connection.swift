@@ -8,10 +8,11 @@ import WireProtocol
 
 /// The client at the other end of a transport: who it is, and what it is permitted to do.
 final class Connection {
-    /// The router, held strongly because `unowned` would cost reference counting at each use. Closing ends the cycle.
+    /// The router, held strongly because `unowned` would cost reference counting at each use. Closing the connection
+    /// breaks the reference cycle.
     let router: Router
     let transport: any ClientTransport
-    /// The client's number in `RequestRouter`, which reuses it.
+    /// The client's number in `RequestRouter`. Another client may get the same number after this one has closed.
     let client: UInt32
     /// The client's number for CLIENT ID, which is never reused.
     let serial: UInt64
@@ -20,8 +21,8 @@ final class Connection {
     let keyspace: Keyspace
     @exclusivity(unchecked) var authentication = Authentication()
     @exclusivity(unchecked) var profile = ClientProfile()
-    /// The user whose quotas and shares the connection uses, and its standing in `ConnectionShares`. Only
-    /// `ClientRegistry` may set them.
+    /// The user whose quotas and resource shares the connection uses. `standing` is whether the connection counts
+    /// against the connection limit. Only `ClientRegistry` may set the two.
     @exclusivity(unchecked) var user = UserKey.default
     @exclusivity(unchecked) var standing = ConnectionShares.Standing.counted
     var publications = PendingPublications()
@@ -112,7 +113,8 @@ final class Connection {
         }
     }
 
-    /// Tells the leader of a program what to check in the calls of its scripts.
+    /// Adds to `program` the access rules against which the leader checks the commands that its scripts call. Also asks
+    /// the leader to report obstacles to sharding, if the database is not sharded and the format version allows it.
     func prepareScripts(of program: inout Program) {
         program.reportsShardingObstacles =
             router.formatVersion >= .shardingVerdicts && !keyspace.isSharded
@@ -123,10 +125,11 @@ final class Connection {
         account.restrict(&program, in: keyspace.database)
     }
 
-    /// Whether its user has at least that role.
+    /// Returns whether the connection's user has `role` or a higher operator role.
     func has(_ role: OperatorRole) -> Bool { account?.role.map { $0 >= role } ?? false }
 
-    /// Returns the permission that the client lacks for a command, if any. The dispatcher checks variants separately.
+    /// Returns the permission that the client lacks for a command, or nil if it may run the command. Permissions that
+    /// only some of the command's options need are checked separately, by `CommandDispatcher`.
     func denial(of command: ParsedCommand, _ id: CommandID) -> Denial? {
         switch id.definition.spec.access {
         case .nothing, .allNames, .clients: return nil
@@ -153,8 +156,9 @@ final class Connection {
                 .isSuperset(of: wanted) == true
     }
 
-    /// Returns the permission that the client now lacks for a command or the variant that its options select, if any.
-    /// It is for a command that was accepted earlier, and is about to be resent or to continue.
+    /// Checks again the permissions of a command that was accepted earlier, before it is resent or continues. Returns
+    /// the permission that the client now lacks for the command, or for the variant that its options select; nil if it
+    /// lacks none.
     func currentDenial(of command: ParsedCommand) -> Denial? {
         guard let id = CommandTable.find(command) else { return nil }
         if let denial = self.denial(of: command, id) { return denial }

@@ -1,4 +1,4 @@
-// The command that a session runs again before it reads on.
+// A command that had to wait, and that its session runs again before it reads further commands.
 
 import KVBase
 import RESP
@@ -8,13 +8,15 @@ struct DeferredCommand {
 
     /// The command, encoded in RESP; empty if there is none.
     private(set) var command: Bytes = []
-    /// When it began to wait for a table, which counts towards its latency.
+    /// When the command began to wait for a table; nil if it has not waited. The wait counts towards its latency.
     private(set) var waitingSince: Instant?
-    /// Whether a table that the map lacks is known not to exist, for the command's next run.
+    /// Whether the map was confirmed to be current for the command's next run, so that a table that the map lacks is
+    /// known not to exist.
     private(set) var isMapConfirmed = false
     /// Whether the command's first key was found to be a hash, which its next run may rely on.
     private(set) var isHashFound = false
-    /// The command has found a paged hash, so its next run is a program.
+    /// Whether the command has found that its key is a paged hash, so that its next run must be a program on the
+    /// leader.
     private(set) var needsEvaluation = false
     /// The table that the command last asked to have created, and how many times it did.
     private var table: Bytes = []
@@ -36,7 +38,8 @@ struct DeferredCommand {
     mutating func learn(isHash: Bool) { isHashFound = isHash }
     mutating func requireEvaluation() { needsEvaluation = true }
 
-    /// Counts a request to create the table. False after too many.
+    /// Counts the command's request to create the table `name`. Returns false, and resets the count, if it has already
+    /// made `attemptsMax` consecutive requests for that table.
     mutating func attemptCreation(of name: Bytes) -> Bool {
         if name != table { (table, attempts) = (name, 0) }
         attempts += 1
@@ -49,14 +52,16 @@ struct DeferredCommand {
 
     // MARK: Running again
 
-    /// Removes the command. If there is one, the caller must run it and call `endRun`.
+    /// Removes and returns the encoded command; nil if there is none. The caller must run a returned command, and then
+    /// call `endRun`.
     mutating func beginRun() -> Bytes? {
         defer { command = [] }
         if isEmpty { waitingSince = nil }
         return isEmpty ? nil : command
     }
 
-    /// Resets what was learned about the map and the key, which holds for one run even if that deferred the command again.
+    /// Clears what was learned about the map and the key, after the deferred command has run again. Those facts are
+    /// valid for one run only, even if that run deferred the command once more.
     mutating func endRun() {
         (isMapConfirmed, isHashFound, needsEvaluation) = (false, false, false)
         if isEmpty { waitingSince = nil }

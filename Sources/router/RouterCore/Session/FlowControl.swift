@@ -2,20 +2,21 @@ import KVBase
 
 /// Bounds the commands in flight and the unread replies of one connection. Unread replies normally pause reading. But
 /// many libraries send a whole pipeline before they read, and then both sides would wait. Such a client gets a higher
-/// limit, and errors if it stays stuck there.
+/// limit; if it reaches that limit too and still reads nothing, its commands are refused.
 public struct FlowControl {
     /// The bytes of unread replies above which the router stops reading from a client that reads while it sends.
     public static let unreadBytesHigh = 1 << 20
     /// When unread replies fall to this many bytes, the transport must call `ClientSession.transportDidDrain`.
     public static let unreadBytesLow = unreadBytesHigh / 4
-    /// The bytes of unread replies above which the connection is closed. The largest HGETALL fits above
-    /// `replyBytesMax`.
+    /// The bytes of unread replies above which the connection is closed. It leaves room for the largest HGETALL reply
+    /// on top of `replyBytesMax`.
     public static let outputBytesMax = 320 << 20
     /// The bytes of unread replies above which reading pauses, for a client that sends its whole pipeline before it
     /// reads. It does not apply while the client's user exceeds its share of `totalUnreadBytesMax`.
     static let unreadBytesMax = 128 << 20
     static let totalUnreadBytesMax = 512 << 20
-    /// A paused client that reads nothing for this long is taken to be blocked in sending.
+    /// How long a paused client must read nothing before the router assumes that it is blocked sending its pipeline,
+    /// and gives it the higher limit `unreadBytesMax`.
     static let readerTimeout = Nanoseconds.milliseconds(100)
     /// How long a paused client must read nothing before its commands are refused. It may merely be on a slow network.
     private static let refusalDelay = Nanoseconds.seconds(5)
@@ -45,10 +46,11 @@ public struct FlowControl {
     private var reader = Reader.prompt
     /// The size of the running command.
     private var commandBytes = 0
-    /// The expected size of a value: a decaying maximum. It starts high, so that a new client cannot have a thousand
-    /// large values in flight.
+    /// The expected size in bytes of one value in a reply: a decaying maximum of recent sizes. It starts high, so that
+    /// a new client cannot have a thousand large values in flight.
     private var valueBytes = 64 << 10
-    /// The bytes of unread replies after the last write, which is an upper bound until the next write.
+    /// The bytes of unread replies right after the last write to the client. Until the next write, this is an upper
+    /// bound on the unread bytes.
     private var unreadBound = 0
     private var isWatchingReader = false
     /// The total bytes that the client had read at the last `beginWatch`, and when that total was first seen.
@@ -58,7 +60,7 @@ public struct FlowControl {
 
     mutating func beginCommand(byteCount: Int) { commandBytes = byteCount }
 
-    /// Estimates the bytes of the running command and its reply, if that has this many values.
+    /// Estimates the total bytes of the running command and its reply, given the number of `values` in the reply.
     func weight(values: Int) -> Int {
         let replyBytes = values * valueBytes
         return commandBytes + replyBytes
@@ -93,7 +95,8 @@ public struct FlowControl {
 
     mutating func didWrite(unread: Int) { unreadBound = unread }
 
-    /// Whether reading must pause. `exceedsShare` refers to the user's share of `totalUnreadBytesMax`.
+    /// Returns whether the router must stop reading from a client that has `unread` bytes of unread replies.
+    /// `exceedsShare` is whether the client's user exceeds their share of `totalUnreadBytesMax`.
     func mustPause(unread: Int, exceedsShare: @autoclosure () -> Bool) -> Bool {
         switch reader {
         case .prompt: unread > Self.unreadBytesHigh
@@ -102,8 +105,9 @@ public struct FlowControl {
         }
     }
 
-    /// Starts to observe whether a paused client reads; `writtenBytes` is the total that it has taken so far. Returns
-    /// false if that is already under way. Otherwise the caller must call `endWatch` after `readerTimeout`.
+    /// Starts to observe whether a paused client reads its replies; `writtenBytes` is the total that the network has
+    /// accepted so far. Returns false if an observation is already under way. After true, the caller must call
+    /// `endWatch` once `readerTimeout` has passed.
     mutating func beginWatch(writtenBytes: Int, now: Instant) -> Bool {
         guard !isWatchingReader else { return false }
         isWatchingReader = true
@@ -122,7 +126,8 @@ public struct FlowControl {
         }
     }
 
-    /// Returns whether commands are still refused. That ends once the `unread` bytes have fallen to `unreadBytesHigh`.
+    /// Returns whether the commands of a client that stopped reading must still be refused. The refusal ends once its
+    /// `unread` reply bytes have fallen to `unreadBytesHigh`. Precondition: `isRefusing`.
     mutating func keepsRefusing(unread: Int) -> Bool {
         invariant(isRefusing)
         if unread <= Self.unreadBytesHigh { reader = .late }

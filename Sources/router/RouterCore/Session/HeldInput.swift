@@ -1,9 +1,11 @@
 import KVBase
 
-/// Buffers the input that arrives behind a waiting command. A session normally stops reading while it waits, but it
-/// reads on if the wait must end when the client leaves, since only reading reveals that.
+/// Buffers the input that arrives behind a waiting command. A session normally stops reading while it waits. It keeps
+/// reading, into this buffer, if the wait must end when the client disconnects, since only reading reveals a
+/// disconnection.
 struct HeldInput {
-    /// Reading stops at this size. The departure of a client that has sent more is noticed only when the wait ends.
+    /// The buffered bytes at which reading stops. If a client has sent more, its disconnection is noticed only when the
+    /// wait ends.
     private static let bytesMax = 1 << 20
 
     /// Whether new input must be buffered here instead of parsed. It stays true until the session has resumed, which
@@ -20,7 +22,8 @@ struct HeldInput {
         didFillBuffer = fillsBuffer
     }
 
-    /// Removes the input and returns it as one read; nil if there is none.
+    /// Removes and returns all buffered input, as if from one socket read, with the `fillsBuffer` flag of the last
+    /// read. Returns nil if there is none.
     mutating func take() -> (bytes: Bytes, fillsBuffer: Bool)? {
         bytes.isEmpty ? nil : (exchange(&bytes, with: []), didFillBuffer)
     }

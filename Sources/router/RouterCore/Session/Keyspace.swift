@@ -12,7 +12,7 @@ final class Keyspace {
 
     init(_ router: Router) { self.router = router }
 
-    /// Where a key of the selected database lives; nil until the map has that database.
+    /// Returns the route of a Redis key in the selected database; nil until the map has that database's table.
     func keyRoute(_ key: UnsafeRawBufferPointer) -> ClusterMap.Route? {
         router.core.map.route(ofName: key, in: database)
     }
@@ -34,16 +34,18 @@ final class Keyspace {
             .filter { isTable(command[$0]) }.map(command.bytes) ?? []
     }
 
-    /// Whether the table has claimed its name, but is still being created.
+    /// Returns whether the map shows `table` as still being created. Such a table may already have reserved its name.
     func isAppearing(_ table: TableID) -> Bool { router.core.map.tables[table]?.state == .creating }
 
-    /// Whether the selected database has hash slots. False if the map lacks it, in which case the command runs again later.
+    /// Whether the selected database is sharded by hash slot. False while the map lacks the database, in which case a
+    /// command is deferred and checked again.
     var isSharded: Bool {
         !database.hasTables
             && router.core.map.table(of: database)?.table.partitioning.usesSlots == true
     }
 
-    /// Whether the command must run alone. A scan of a hash that is not a table need not, since it is a single operation.
+    /// Returns whether the command must be the only one in flight on its connection. A scan of a hash that is not a
+    /// table need not be, since it is a single operation.
     func isBarrier(_ command: ParsedCommand, _ id: CommandID) -> Bool {
         id.definition.spec.isBarrier
             && !(id.traits.scansHash && router.hasPlainKeys && !isTable(command[1]))
