@@ -6,14 +6,15 @@ import RouterCore
 import Trust
 
 final class ClientConnection: ClientTransport, TCPConnectionDelegate {
-    /// How long a client has to notice the end of the connection, before further input resets it.
+    /// How long the socket keeps reading after its last reply is written, so that the client can notice the end of the
+    /// connection before further input resets it.
     private static let linger = Nanoseconds.milliseconds(200)
     /// The largest reply buffer that is kept for the next turn.
     private static let reusedBytesMax = 2 << 10
 
     private let tcp: TCPConnection
     private unowned let host: RouterLoop
-    /// Nil once the socket has closed, which ends the reference cycle.
+    /// The client's session. Nil once the socket has closed, which ends the reference cycle.
     @exclusivity(unchecked) private var session: ClientSession?
     /// The client's address from the PROXY header.
     private var proxied: SocketAddress?

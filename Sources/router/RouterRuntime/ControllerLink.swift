@@ -10,8 +10,9 @@ import TelemetryCore
 import Trust
 import WireProtocol
 
-/// Follows the cluster map at every reachable controller, and adopts the newest revision. Table requests go to the
-/// controller that is active in the highest term, and to the next one if that refuses without effect.
+/// The router's connections to the controllers. It follows the cluster map at every reachable controller, and adopts
+/// the newest revision. Table requests go to the controller that is active in the highest term, and to the next
+/// controller if they are refused without effect.
 final class ControllerLink {
     fileprivate unowned let host: RouterLoop
     private let router: Router
@@ -22,7 +23,8 @@ final class ControllerLink {
     private var lastRefresh = Instant.origin
     /// The unique ID in this router's sequencers for quorum tables; nil until a controller has assigned it.
     private(set) var number: NodeID?
-    /// When the first table request was made that timed out; nil once a controller has responded again.
+    /// When the first table request that timed out was made; nil if none has timed out since a controller last
+    /// responded.
     private(set) var silentSince: Instant?
 
     private static let requestsMax = 10_000
@@ -35,7 +37,7 @@ final class ControllerLink {
         var deadline: Instant
         var objection: (() -> DatabaseError?)?
         var completion: (DatabaseError?) -> Void
-        /// The index of the controller that it was sent to; nil while it waits.
+        /// The index in `ends` of the controller that the request was sent to; nil while the request waits to be sent.
         var end: Int?
     }
 
@@ -96,13 +98,14 @@ final class ControllerLink {
         }
     }
 
-    /// Tells the active controller which shards transactions use together. Without one the report is dropped, since the
-    /// next transaction repeats it.
+    /// Tells the active controller which shards transactions use together. If no active controller is connected, the
+    /// report is dropped, since the next transaction repeats it.
     func report(_ report: LinkReport) {
         activeConnection?.send(.transactionLinks) { report.encode(into: &$0) }
     }
 
-    /// Sends the traffic of databases to all controllers, so that the verdicts on sharding survive a failover.
+    /// Sends all controllers the counts of each database's requests that sharding would refuse, so that the verdicts on
+    /// sharding survive a failover.
     func report(_ reports: [ShardingReport]) {
         for end in ends where !reports.isEmpty {
             end.connection?.send(.shardingReports) { writer in
@@ -204,8 +207,9 @@ final class ControllerLink {
 
     // MARK: Tables
 
-    /// Asks the active controller; `completion` gets its answer, or an error of the router's own.
-    /// Never completes before this returns, because the caller is in the middle of a command.
+    /// Sends a table request to the active controller, and calls `completion` with nil on success, or with the
+    /// controller's or the router's error. `objection` is checked before each later attempt to send, and an error from
+    /// it cancels the request. Never completes before this returns, because the caller is in the middle of a command.
     func request(
         _ request: TableRequest, for origin: RequestOrigin? = nil,
         unless objection: (() -> DatabaseError?)? = nil,
@@ -253,7 +257,7 @@ final class ControllerLink {
             return
         }
         if let error, error.code == .notLeader || error.code == .unavailable {
-            // Not the active one, or it has just begun: `advance` asks again.
+            // The controller is not the active one, or has only just become active. `advance` asks again.
             requests[id]!.end = nil
             choice.preferNext()
             return
@@ -300,7 +304,8 @@ private final class ControllerEnd: RPCConnectionDelegate {
     private let address: SocketAddress
     private unowned let link: ControllerLink
     private var client: RPCClient?
-    /// An update did not fit the router's map, so the whole map was requested, and has not started to arrive.
+    /// Whether this controller's last map update did not apply to the router's map, so that the whole map was requested
+    /// and has not started to arrive.
     var isBehind = false
     /// The controller was asked for map updates, and has not become a standby since.
     var isWatched = false

@@ -6,10 +6,11 @@ import SystemdSupport
 
 struct InheritedSocket {
     let descriptor: Int32
-    /// Nil for a Unix socket.
+    /// The address on which the socket listens; nil for a Unix socket.
     let address: SocketAddress?
 
-    /// Returns the sockets from systemd. The router advertises the first, so those that other machines can reach come first.
+    /// Returns the listening sockets that systemd has passed. Sockets that other machines can reach come first, because
+    /// the router advertises the first.
     static func all() -> [InheritedSocket] {
         let sockets = ServiceManager.listeningSockets.map {
             InheritedSocket(descriptor: $0.descriptor, address: SocketAddress(of: $0.descriptor))

@@ -15,7 +15,7 @@ final class NodeClient: RPCConnectionDelegate {
     private let router: Router
     private(set) var client: RPCClient?
     private var isClosed = false
-    /// When the node last answered.
+    /// When the node last connected or answered a ping.
     private var heardAt = Instant.origin
     /// The last attempt to connect failed, or the connection broke.
     private(set) var isLost = false

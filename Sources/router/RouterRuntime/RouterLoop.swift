@@ -56,7 +56,8 @@ final class RouterLoop: LoopService {
     /// When a client last sent KV.READY.
     var checkedAt: Instant?
     private var phase = Phase.serving
-    /// The longest request deadline since the start, for which requests may still be retried after a reload.
+    /// The longest request deadline that was configured since the start. Requests that began before a reload may still
+    /// be retried for this long.
     private var longestDeadline: Nanoseconds
 
     private enum Phase {
@@ -83,7 +84,7 @@ final class RouterLoop: LoopService {
         router = Router(
             host: self, settings: options.core, security: credentials.state,
             seed: Host.randomSeed())
-        // Before the transport's own hook: what this sends leaves in the same turn.
+        // This is registered before the transport's own hook, so that whatever `endTurn` sends leaves in the same turn.
         loop.onTurnEnd { [unowned self] in endTurn() }
         transport = RPCTransport(loop: loop)
         passwords = PasswordChecks(loop: loop)
@@ -268,7 +269,8 @@ final class RouterLoop: LoopService {
 
     var isStopping: Bool { phase != .serving }
 
-    /// Begins the shutdown, and makes KV.READY fail. If a load balancer polls that, clients are served for `stop.delay` more.
+    /// Begins the shutdown, and makes KV.READY fail. If a load balancer has recently polled KV.READY, clients are still
+    /// served for `stop.delay`.
     func stop() {
         guard !isStopping else { return }
         phase = .leaving
@@ -279,8 +281,8 @@ final class RouterLoop: LoopService {
         loop.schedule(after: delay) { [unowned self] in leave(within: Self.stopMax - delay) }
     }
 
-    /// Stops accepting clients, and ends the loop once all replies are written. A socket from systemd continues to
-    /// queue connections for the next process.
+    /// Stops accepting clients, and ends the event loop once all replies are written, or after `time` at the latest. A
+    /// socket from systemd continues to queue connections for the next process.
     private func leave(within time: Nanoseconds) {
         for listener in listeners { listener.close() }
         controllers.send(router.meter.takeReport())

@@ -10,11 +10,13 @@ public final class Certificate: @unchecked Sendable {
     public let der: Bytes
     /// The public key, as SubjectPublicKeyInfo in DER.
     public let publicKey: Bytes
-    /// The identity in the certificate's URI, or nil unless it has exactly one. URIs of other schemes are ignored.
+    /// The identity in the certificate's `rangekeeper://` URI; nil unless there is exactly one such URI and it is
+    /// valid. URIs of other schemes are ignored.
     public let identity: Identity?
-    /// Names and addresses at which clients may reach its holder, as `Signer` writes them.
+    /// The DNS names and IP addresses among the subject alternative names, at which clients may reach the certificate's
+    /// holder.
     public let hosts: [String]
-    /// The serial number, or 0 if it does not fit into 64 bits, which those of the cluster's own CA always do.
+    /// The serial number, or 0 if it does not fit into 64 bits. Serial numbers from the cluster's own CA always fit.
     public let serial: UInt64
     /// The validity period, in seconds since 1970.
     public let validity: ClosedRange<Int64>
@@ -50,7 +52,7 @@ public final class Certificate: @unchecked Sendable {
         self.init(taking: certificate)
     }
 
-    /// All certificates of a PEM file, ignoring other text; nil when one cannot be read.
+    /// Returns all certificates of a PEM file, ignoring other text; nil if any certificate cannot be read.
     public static func all(inPEM pem: Bytes) -> [Certificate]? {
         readPEM(pem) { source in
             var all: [Certificate] = []
@@ -81,7 +83,7 @@ public final class Certificate: @unchecked Sendable {
             && X509_verify(certificate, X509_get0_pubkey(authority.certificate)) == 1
     }
 
-    /// Whether the holder of its key has signed `message`.
+    /// Returns whether `signature` is a valid signature of `message` by this certificate's key.
     public func verifies(_ signature: Bytes, of message: Bytes) -> Bool {
         let context = checked(EVP_MD_CTX_new())
         defer { EVP_MD_CTX_free(context) }

@@ -4,8 +4,8 @@ import KVBase
 
 /// Reads the expiry of certificates (RFC 5280, section 4.1.2.5) with OpenSSL.
 public enum CertificateExpiry {
-    /// The earliest end of validity of the certificates in a PEM file, in seconds since 1970; nil when
-    /// there is none in it, or one that cannot be read.
+    /// Returns the earliest expiry time of the certificates in a PEM file, in seconds since 1970. Returns nil if the
+    /// file has no certificate, or an expiry time cannot be read.
     public static func earliest(pem: Bytes) -> Int64? {
         readPEM(pem) { source in
             var earliest: Int64?

@@ -8,8 +8,8 @@ public enum EncryptedBlock {
     public static let tagByteCount = 16
     private static let nonceByteCount = 12
 
-    /// Encrypts nonempty `bytes`. `number` must be unique for this key. `bound` is additional
-    /// authenticated data, which is needed to decrypt the block.
+    /// Encrypts nonempty `bytes`, and returns the ciphertext followed by the authentication tag. `number` is the nonce,
+    /// and must be unique for this key. `bound` is additional authenticated data, which is needed to decrypt the block.
     public static func seal(_ bytes: Bytes, key: Bytes, number: UInt32, bound: Bytes) -> Bytes {
         precondition(key.count == keyByteCount && !bytes.isEmpty)
         let context = checked(EVP_CIPHER_CTX_new())

@@ -4,7 +4,7 @@
 /// The CAs that a daemon knows. `current` and `former` ignore validity periods, so a clock that is
 /// briefly wrong has no lasting effect.
 public struct Issuers: Sendable {
-    /// The trusted authorities, and the known intermediates below them.
+    /// The trusted CAs, and the known intermediate CAs that chain to one of them.
     public private(set) var current: [Certificate] = []
     /// The known CAs from which no chain leads to a trusted CA any more.
     public private(set) var former: [Certificate] = []

@@ -11,13 +11,15 @@ func openSSLReason() -> String {
     }
 }
 
-/// Unwraps a result that can fail only for lack of memory or of a standard algorithm.
+/// Unwraps the result of an OpenSSL call that can fail only for lack of memory or of a standard algorithm. Crashes the
+/// process if it is nil.
 func checked<Value>(_ value: Value?) -> Value {
     guard let value else { fatalError("OpenSSL: \(openSSLReason())") }
     return value
 }
 
-/// The hash with which a key signs: SHA-256, unless the algorithm has its own, like Ed25519.
+/// Returns the hash algorithm to use in signatures with `key`: SHA-256, or nil if the key's algorithm has its own hash,
+/// like Ed25519.
 func digest(for key: OpaquePointer?) -> OpaquePointer? {
     defer { ERR_clear_error() }
     var usual: Int32 = 0
@@ -34,7 +36,8 @@ func derBytes(_ encode: (UnsafeMutablePointer<UnsafeMutablePointer<UInt8>?>?) ->
     }
 }
 
-/// Reads DER with a `d2i_...` function. If bytes remain, it frees the result and returns nil.
+/// Parses DER with `read`, a `d2i_...` function. Returns nil if parsing fails or leaves trailing bytes, and then passes
+/// any result to `free`.
 func readDER<Value>(
     _ bytes: Bytes, _ read: (UnsafeMutablePointer<UnsafePointer<UInt8>?>, Int) -> Value?,
     free: (Value) -> Void
@@ -53,7 +56,8 @@ func readDER<Value>(
     }
 }
 
-/// Lets `read` parse PEM, or returns nil if that is too large. OpenSSL reads the bytes in place.
+/// Calls `read` with an OpenSSL BIO that reads `pem` in place, and returns its result. Returns nil if the BIO cannot be
+/// created, as when `pem` is too large.
 func readPEM<Value>(_ pem: Bytes, _ read: (_ source: OpaquePointer) -> Value?) -> Value? {
     pem.withUnsafeBufferPointer { buffer in
         guard let count = Int32(exactly: buffer.count),

@@ -23,7 +23,8 @@ public enum Password {
         bytes.count == 1 + saltByteCount + hashByteCount && (1...costBitsMax).contains(bytes[0])
     }
 
-    /// Whether the password matches a verifier. For a well-formed one it takes as long as hashing, whatever the result.
+    /// Returns whether the password matches `verifier`, a stored hash. For a well-formed verifier this takes as long as
+    /// hashing, whatever the result.
     public static func matches(_ password: Bytes, _ verifier: Bytes) -> Bool {
         guard isVerifier(verifier) else { return false }
         let (bits, salt) = (verifier[0], Bytes(verifier[1...saltByteCount]))

@@ -96,8 +96,9 @@ public final class PrivateKey: @unchecked Sendable {
 }
 
 public enum SigningRequest {
-    /// Returns the public key of a self-signed request for a key of our type, or nil. Any client
-    /// may send one, and other key types can take far longer to check.
+    /// Returns the public key of a PKCS #10 request in DER; nil unless the request is validly self-signed and the key
+    /// is on curve P-256. Other key types are refused because any client may send a request, and they can take far
+    /// longer to check.
     public static func publicKey(_ der: Bytes) -> Bytes? {
         guard let request = readDER(der, { d2i_X509_REQ(nil, $0, $1) }, free: X509_REQ_free) else {
             return nil

@@ -21,7 +21,7 @@ public enum RootSecret {
     }
 
     /// Returns the CA that currently issues certificates, with its key; nil if it is not derived from `rootSecret`.
-    /// During a rotation it is cross-signed by the previous CA, for peers that know only that one.
+    /// During a rotation it is cross-signed by the previous CA, for peers that trust only the previous CA.
     public static func signing(in state: SecurityState, rootSecret: Bytes) -> Signer? {
         guard let signing = state.signing, let signer = signer(for: signing, rootSecret: rootSecret)
         else {
@@ -47,8 +47,9 @@ public enum RootSecret {
         }.flatMap(\.element)
     }
 
-    /// Returns the root secret `own` plus those secrets of `offered` from which one of `authorities` is derived. If any
-    /// is added, they are ordered by CA number, and an unused secret is kept only if it was the newest of `own`.
+    /// Returns the root secret `own` plus each secret of `offered` from which one of `authorities` is derived. If any
+    /// secret is added, the result is ordered by CA number, and a secret without a CA is kept only if it was the newest
+    /// of `own`.
     public static func joined(
         _ own: Bytes, with offered: Bytes, for authorities: [CertificateAuthority]
     ) -> Bytes {

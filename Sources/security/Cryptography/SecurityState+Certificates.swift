@@ -1,15 +1,16 @@
 import SecurityCore
 
 extension SecurityState {
-    /// The cluster's CA that signed the certificate. Nil for an external or dropped CA.
+    /// Returns the cluster's own CA that signed the certificate; nil if an external CA, or a CA that has been dropped,
+    /// signed it.
     public func clustersAuthority(of certificate: Certificate) -> CertificateAuthority? {
         authorities.first {
             $0.number > 0 && Certificate(der: $0.certificate).map(certificate.isSigned) == true
         }
     }
 
-    /// The issue time in milliseconds since 1970. It is in the serial numbers of the cluster's own
-    /// certificates; for others, the start of validity is used.
+    /// Returns when the certificate was issued, in milliseconds since 1970. The cluster's own certificates have that
+    /// time in their serial number; for others, the start of validity is used.
     public func issueTime(of certificate: Certificate) -> UInt64 {
         clustersAuthority(of: certificate) == nil
             ? UInt64(clamping: certificate.validity.lowerBound) * 1_000

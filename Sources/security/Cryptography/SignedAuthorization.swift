@@ -10,7 +10,8 @@ import SecurityCore
 /// Creates and verifies the value of the `Authorization` header.
 public enum SignedAuthorization {
     private static let scheme = "Rangekeeper "
-    /// The allowed difference between the two sides' clocks, including the time in transit.
+    /// The largest allowed difference, in seconds, between the time in the header and the verifier's clock. It covers
+    /// clock skew and the time in transit.
     public static let secondsMax: UInt64 = 60
 
     /// Returns the header's value. `method` is in capitals, `path` excludes the query, and `now` is in seconds since
@@ -27,9 +28,9 @@ public enum SignedAuthorization {
         return scheme + String(decoding: text, as: UTF8.self)
     }
 
-    /// Authenticates the requester. Throws `.unauthenticated` with the cause unless the signature
-    /// is recent and covers this page, and the certificate is from one of `issuers` and valid in
-    /// `state`.
+    /// Verifies the header value `field`, and returns the signer's identity. Throws `.unauthenticated` with the cause
+    /// unless the signature is recent and covers `method` and `path`, and the certificate is valid, from one of
+    /// `issuers`, and not revoked in `state`. `now` is in seconds since 1970.
     public static func read(
         _ field: String, _ method: String, _ path: String, _ state: SecurityState,
         issuers: Issuers, now: UInt64

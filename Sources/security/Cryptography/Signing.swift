@@ -23,7 +23,7 @@ public struct Signer: Sendable {
             validity: Self.validity, issuer: nil, key: key)
     }
 
-    /// Returns this CA cross-signed by `former`, for peers that trust only the former one.
+    /// Returns this CA with a certificate signed by `former`, for peers that trust only `former`.
     public func crossSigned(by former: Signer) -> Signer {
         var crossSigned = self
         crossSigned.certificate = Self.make(

@@ -5,7 +5,7 @@ import KVBase
 public final class TLSContext: @unchecked Sendable {
     public enum Side: Sendable {
         case dials
-        /// Accepts any server, in order to inspect its certificate. It authenticates nothing.
+        /// A client that accepts any server without authenticating it, in order to inspect the server's certificate.
         case dialsAnybody
         /// A server. With `asks`, it requests an optional client certificate, and the caller decides about clients
         /// without one.
@@ -25,11 +25,14 @@ public final class TLSContext: @unchecked Sendable {
     let fingerprint: Bytes?
     let host: String?
 
-    /// `chain` starts with this side's certificate; a client may omit it and `key`. The peer's certificate must be
-    /// signed by one of `authorities` or, if `fingerprint` is set, by the CA in the peer's chain whose public key has
-    /// that SHA-256. It must also name `host`; if that is nil, the caller checks its identity instead.
+    /// Creates the configuration for one side of a connection. `chain` starts with this side's certificate; a client
+    /// may omit `chain` and `key`.
     ///
-    /// Throws `.invalidRequest` when key and certificate do not go together.
+    /// The peer's certificate must be signed by one of `authorities` or, if `fingerprint` is set, by the CA in the
+    /// peer's chain whose public key has that SHA-256. The certificate must also name `host`; if `host` is nil, the
+    /// caller checks the peer's identity instead.
+    ///
+    /// Throws `.invalidRequest` if the key and the certificate do not match.
     public init(
         _ side: Side, chain: [Certificate], key: PrivateKey?, authorities: [Certificate],
         fingerprint: Bytes? = nil, host: String? = nil, cluster: ClusterBinding? = nil,

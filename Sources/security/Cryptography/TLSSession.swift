@@ -14,14 +14,15 @@ public final class TLSSession {
     @exclusivity(unchecked) private var hasEnded = false
     /// The fatal error, after which OpenSSL must not be asked to read, write or shut down.
     @exclusivity(unchecked) private var failure: DatabaseError?
-    /// Records sent since this side last asked for new keys.
+    /// The number of TLS records sent since this side last updated its keys.
     @exclusivity(unchecked) var recordsSent = 0
     /// The handshake is complete, and data can be sent.
     @exclusivity(unchecked) public private(set) var isEstablished = false
     /// Whether the peer has sent close_notify. A connection that ends without it was truncated.
     @exclusivity(unchecked) public private(set) var hasPeerEnded = false
 
-    /// The records sent before keys are updated. AES-GCM allows 2^24.5 per key (RFC 8446, 5.5); OpenSSL does not count.
+    /// The number of TLS records after which the keys are updated. AES-GCM allows 2^24.5 records per key (RFC 8446,
+    /// 5.5), and OpenSSL does not enforce that limit.
     static let recordsPerKey = 1 << 23
     private static let recordBytesMax = 16 << 10
     /// The most bytes that encryption adds to a record: the header, nonce and tag of TLS 1.2.
@@ -97,12 +98,12 @@ public final class TLSSession {
     /// Starts a client's handshake. A server sends nothing until it has received something.
     public func begin() throws(DatabaseError) { try handshake() }
 
-    /// Decrypts received bytes. `plain` gets the plaintext, valid only during the call, and returns
-    /// whether it wants more. `bytes` may lie in `buffer` after its first `bufferedBytesMax`, since
-    /// input is always read before it is overwritten.
+    /// Decrypts received bytes into `buffer`, advancing the handshake first if needed. `plain` gets the plaintext,
+    /// valid only during the call, and returns whether it wants more. `bytes` may lie within `buffer`, after its first
+    /// `bufferedBytesMax` bytes, since input is always read before it is overwritten.
     ///
-    /// Throws `.unauthenticated` when the other side, or this one, is not accepted, and `.malformed` for what is no TLS.
-    /// Precondition: `buffer` has room for `bufferedBytesMax` at least.
+    /// Throws `.unauthenticated` if either side rejects the other, and `.malformed` if the input is not valid TLS.
+    /// Precondition: `buffer` has at least `bufferedBytesMax` bytes.
     public func receive(
         _ bytes: UnsafeRawBufferPointer, into buffer: UnsafeMutableRawBufferPointer,
         _ plain: (UnsafeRawBufferPointer) -> Bool
@@ -171,7 +172,8 @@ public final class TLSSession {
         throw error
     }
 
-    /// Sends a KeyUpdate message. TLS 1.2 has none.
+    /// Sends a KeyUpdate message, which with `ofBothSides` asks the peer to update its keys too. Does nothing in TLS
+    /// 1.2, which has no such message.
     func updateKeys(ofBothSides: Bool) {
         let type = ofBothSides ? SSL_KEY_UPDATE_REQUESTED : SSL_KEY_UPDATE_NOT_REQUESTED
         guard SSL_version(session) >= TLS1_3_VERSION, SSL_key_update(session, type) == 1,

@@ -1,8 +1,8 @@
 import COpenSSL
 import KVBase
 
-/// The buffers behind a session's BIO, which OpenSSL reaches by pointer. Its own memory BIO would
-/// copy all bytes again, and keep each connection's peak size.
+/// The input and output buffers behind a `TLSSession`'s BIO, OpenSSL's I/O abstraction, which reaches them by pointer.
+/// OpenSSL's own memory BIO would copy all bytes again, and keep each connection's peak size.
 struct TLSWire {
     /// The received bytes that OpenSSL has not read yet. They are valid only while `TLSSession.receive` runs.
     var incoming = UnsafeRawBufferPointer(start: nil, count: 0)
@@ -18,7 +18,8 @@ struct TLSWire {
 
     mutating func beginRead(_ bytes: UnsafeRawBufferPointer) { (incoming, keyUpdates) = (bytes, 0) }
 
-    /// Avoids reallocations while one large write is split into records.
+    /// Reserves `count` bytes of output if none is pending, which avoids reallocations while one large write is split
+    /// into records.
     mutating func reserve(_ count: Int) {
         if outgoing.isEmpty { outgoing.reserveCapacity(count) }
     }

@@ -2,13 +2,15 @@
 
 import COpenSSL
 
-/// Restricts a CA that also serves others to one cluster: a certificate with an identity must have the cluster's name
-/// as an organizational unit (OU) of its subject. Release 0.3 ignores the subject, whereas it would refuse a second URI.
+/// Restricts a shared external CA to one cluster: a certificate with an identity must have the cluster's name as an
+/// organizational unit (OU) of its subject. The name is in the subject because release 0.3 ignores the subject, whereas
+/// it would refuse a second URI.
 public struct ClusterBinding: Sendable {
     let name: String
     let builtIn: [Certificate]
 
-    /// `builtIn`: the cluster's own CAs, which sign for no other cluster and are exempt.
+    /// Creates a binding to the cluster `name`. `builtIn` has the cluster's own CAs, which sign for no other cluster,
+    /// so their certificates need no OU.
     public init(name: String, builtIn: [Certificate]) {
         self.name = name
         self.builtIn = builtIn
@@ -62,7 +64,8 @@ public final class TrustStore: @unchecked Sendable {
         return SSL_CTX_get_security_level(context)
     }()
 
-    /// An intermediate CA among `authorities` is trusted without its root.
+    /// Creates a store that trusts `authorities`. An intermediate CA among them is trusted without its root. With
+    /// `cluster`, a chain must also satisfy that `ClusterBinding`.
     public init(_ authorities: [Certificate], cluster: ClusterBinding? = nil) {
         store = checked(X509_STORE_new())
         self.cluster = cluster
@@ -84,8 +87,9 @@ public final class TrustStore: @unchecked Sendable {
 
     deinit { X509_STORE_free(store) }
 
-    /// Nil if a valid path leads from `certificate` to a trusted CA. `intermediates` are not trusted by themselves.
-    /// `asClient`: the path must also permit client authentication.
+    /// Verifies that a valid path leads from `certificate` to a trusted CA. Returns nil if so, and otherwise the
+    /// reason. `intermediates` are not trusted by themselves. With `asClient`, the path must also permit client
+    /// authentication.
     func verify(
         _ certificate: Certificate, intermediates: [Certificate], at time: Time,
         asClient: Bool = false

@@ -26,14 +26,15 @@ public struct AccessRule: Hashable, Sendable {
 }
 
 extension [AccessRule] {
-    /// Returns the rules that apply in `scope`, without their own scopes.
+    /// Returns the rules that apply in `scope`, each with its scope reset to `everywhere`.
     public func applying(to scope: AccessRule.Scope) -> [AccessRule] {
         filter { $0.scope == .everywhere || $0.scope == scope }
             .map { AccessRule($0.pattern, $0.permissions) }
     }
 
-    /// Whether the rules let a command create a database that does not exist yet. In a rule for all databases any
-    /// permission is enough, because released readers rely on waiting for a key in a database that nobody has written.
+    /// Returns whether the rules let a command create a database that does not exist yet. A rule for that database
+    /// needs the `create` permission. In a rule for all databases any permission is enough, because read-only clients
+    /// of earlier releases rely on waiting for a key in a database that nobody has written.
     public func allowCreating(database: UInt8) -> Bool {
         contains { rule in
             rule.scope == .everywhere
@@ -68,8 +69,9 @@ extension AccessRule.Scope {
 }
 
 extension AccessRule {
-    /// The permissions and the scope, such as `read,write` or `all@3`. The scope is not written with the pattern, where any
-    /// text is valid, nor apart, where a program that knows no scopes would overlook it and widen the rule.
+    /// The permissions and the scope as text, such as `read,write` or `all@3`. The scope cannot be part of the pattern,
+    /// where any text is valid, nor a separate field, which a program that knows no scopes would overlook, widening the
+    /// rule.
     public var rights: String { permissions.text + scope.suffix }
 
     /// Parses the text of `rights`. The permissions may be absent, which stands for the removal of a rule.
@@ -89,8 +91,9 @@ extension AccessRule {
 
 // MARK: Encoding
 
-/// Takes the place of the permissions of a rule with a scope, whose own fields are enclosed in the place of the
-/// pattern. No tag has the bit of a permission, so a program that knows no scopes reads a rule that allows nothing.
+/// Marks an encoded rule as having a scope. The tag is written in place of the permissions, and the real permissions
+/// and any database number precede the pattern's bytes. No tag has the bit of a permission, so a program that knows no
+/// scopes reads a rule that allows nothing.
 private enum ScopeTag: UInt8 {
     case database = 0x80
     case channels = 0x90

@@ -2,7 +2,8 @@ import KVBase
 
 /// A certificate request, sent only to a controller whose certificate has been verified.
 public struct AdmissionRequest: Hashable, Sendable {
-    /// The requester's kind of credential. Raw values are part of the wire format.
+    /// The credential with which the requester proves its identity. The tags that `encode` writes for the cases are
+    /// part of the wire format.
     public enum Credential: Hashable, Sendable {
         /// A new daemon presents the number and secret of a `JoinToken`.
         case token(number: UInt64, secret: Bytes)
@@ -68,7 +69,8 @@ public struct AdmissionRequest: Hashable, Sendable {
     }
 }
 
-/// The result of enrollment, which the requester stores.
+/// A controller's answer to an `AdmissionRequest`: the issued certificates and the security state, which the requester
+/// stores.
 public struct Admission: Hashable, Sendable {
     /// The certificate in DER.
     public var certificate: Bytes

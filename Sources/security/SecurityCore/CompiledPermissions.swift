@@ -69,7 +69,8 @@ public struct CompiledPermissions: Sendable {
         return rules.filter { !$0.permissions.isDisjoint(with: permissions) }.map(\.beginning)
     }
 
-    /// The common prefix of all keys that may have one of `permissions`. Nil if there are none.
+    /// Returns the common prefix of all names on which the user may have one of `permissions`; nil if no rule grants
+    /// any of them.
     public func commonBeginning(of permissions: TablePermissions) -> Bytes? {
         let beginnings = prefixes(of: permissions)
         guard let first = beginnings.first else { return nil }

@@ -10,8 +10,9 @@ public enum RecordScope: Equatable, Sendable {
 }
 
 extension SecurityState {
-    /// Returns a user who could read the copy but not its source, which forbids `caller` to make the copy. Nil for
-    /// admins and for callers who may read the source, since they could pass the records on anyway.
+    /// Returns a user who could read the copy but not its source; if there is one, `caller` may not make the copy.
+    /// Returns nil if there is no such user, or if `caller` is an admin or may read the source, since such a caller
+    /// could pass the records on anyway.
     public func unauthorizedReader(
         ofCopy copy: RecordScope, from source: RecordScope, by caller: User
     ) -> User? {

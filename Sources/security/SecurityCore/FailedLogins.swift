@@ -5,7 +5,7 @@ import KVBase
 /// Rate-limits reports of failed logins. The first failure is reported at once. The pause between
 /// reports then doubles from a minute to an hour, and starts over after a day without a report.
 public struct FailedLogins: Sendable {
-    /// Describes the latest of `count` failures.
+    /// A number of failed logins, with the user, address and tool of the latest one.
     public struct Report: Equatable, Sendable {
         public var count: Int
         public var user: String

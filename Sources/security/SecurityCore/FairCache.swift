@@ -1,15 +1,17 @@
 /// A cache of limited weight in which one user cannot displace all entries of another.
 ///
-/// An entry counts for each user that has used it, and stays until the last of them has lost it. When the cache is
-/// full, the user that holds the most loses its least recently used entry. Entries after whose last use less than half
-/// the limit was added are spared if possible, so that idle users leave an active one at least that half.
+/// An entry's weight counts for each user that has used it, and the entry stays until it has been evicted for all of
+/// them. When the cache is full, the user that holds the most weight loses its least recently used entry. If possible,
+/// an entry is spared until half the limit has been added since its last use, so that idle users leave an active user
+/// at least half of the cache.
 public struct FairCache<
     User: Comparable & Hashable & Sendable, Key: Hashable & Sendable, Value: Sendable
 >: Sendable {
     @usableFromInline struct Entry: Sendable {
         @usableFromInline var value: Value
         @usableFromInline let weight: Int
-        /// The first of its claims, which are chained by `Claim.nextOfKey`.
+        /// The index in `claims` of the first record of a user's use of this entry, or -1. The others are chained by
+        /// `Claim.nextOfKey`.
         @usableFromInline var firstClaim: Int32
 
         @inlinable init(value: Value, weight: Int) {
@@ -17,15 +19,16 @@ public struct FairCache<
         }
     }
 
-    /// One user's use of one entry. A user's claims form a ring in order of use, which a claim without a key closes.
+    /// One user's use of one entry. A user's claims form a circular list in order of use, whose sentinel is a claim
+    /// without a key.
     @usableFromInline struct Claim: Sendable {
         @usableFromInline var key: Key?
         @usableFromInline let user: User
-        /// The claim that closes the ring.
+        /// The index of the sentinel of this user's circular list.
         @usableFromInline let anchor: Int32
         @usableFromInline var older: Int32
         @usableFromInline var newer: Int32
-        /// Negative for none.
+        /// The index of the next user's claim on the same entry; negative if there is none.
         @usableFromInline var nextOfKey: Int32 = -1
         /// The value of `addedWeight` at the last use.
         @usableFromInline var usedAt = 0
@@ -36,13 +39,13 @@ public struct FairCache<
     }
 
     @usableFromInline let limit: Int
-    /// Neither dictionary is iterated.
+    /// The cached entries. Neither this dictionary nor `anchors` is ever iterated.
     @usableFromInline var entries: [Key: Entry] = [:]
     @usableFromInline var anchors: [User: Int32] = [:]
     @usableFromInline var claims: [Claim] = []
     @usableFromInline var freeClaims: [Int32] = []
     @usableFromInline var shares = FairShares<User>()
-    /// The weight of all claims that were ever made.
+    /// The total weight that was ever added to users' shares. It serves as the clock by which entries age.
     @usableFromInline var addedWeight = 0
 
     @inlinable public init(limit: Int) { self.limit = limit }
@@ -58,7 +61,8 @@ public struct FairCache<
         change(&entries.values[index].value)
     }
 
-    /// Returns the value of an entry, and makes the entry the most recent one of `user`.
+    /// Returns the value for `key`, or nil, and makes the entry the most recently used one of `user`. A user's first
+    /// use adds the entry's weight to its share, which may evict entries.
     @inlinable @discardableResult public mutating func use(_ key: Key, as user: User) -> Value? {
         guard let entry = entries[key] else { return nil }
         var index = entry.firstClaim
@@ -77,7 +81,8 @@ public struct FairCache<
         return entry.value
     }
 
-    /// Adds an entry, whose weight must be positive. An existing entry keeps its value, and is only used.
+    /// Adds an entry on behalf of `user`, which may evict entries. `weight` must be positive. If the key exists
+    /// already, it keeps its value and weight, and the call only counts as a use.
     @inlinable public mutating func insert(
         _ value: Value, for key: Key, weight: Int = 1, as user: User
     ) {
@@ -108,7 +113,8 @@ public struct FairCache<
         if shares[user] == 0 { freeClaims.append(anchors.removeValue(forKey: user)!) }
     }
 
-    /// Returns a claim that is in no ring yet. Without an `anchor`, it starts one.
+    /// Allocates an unlinked `Claim`, and returns its index in `claims`. If `anchor` is nil, the claim is the sentinel
+    /// of a new list.
     @inlinable mutating func allocate(_ key: Key?, _ user: User, anchor: Int32?) -> Int32 {
         let index = freeClaims.popLast() ?? Int32(claims.count)
         let claim = Claim(of: key, by: user, at: index, anchor: anchor ?? index)

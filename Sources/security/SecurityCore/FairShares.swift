@@ -19,7 +19,7 @@ public struct FairShares<User: Comparable & Sendable>: Sendable {
         return index < holdings.count && holdings[index].user == user ? holdings[index].amount : 0
     }
 
-    /// The user that holds the most, or the first of several; nil if nothing is held.
+    /// The user that holds the most, or the lowest in sort order if several tie; nil if nothing is held.
     public var largest: User? { largest { _ in true } }
 
     /// Like `largest`, among the users that `isEligible` accepts.
@@ -32,7 +32,7 @@ public struct FairShares<User: Comparable & Sendable>: Sendable {
         return found?.user
     }
 
-    /// The most that `admits` lets all users hold together: the limit and its reserve.
+    /// Returns the most that `admits` lets all users hold together: `limit` plus a reserve of half the limit.
     @inlinable public static func capacity(for limit: Int) -> Int { limit + limit / 2 }
 
     @inlinable public mutating func removeAll() {
@@ -52,7 +52,8 @@ public struct FairShares<User: Comparable & Sendable>: Sendable {
         if holdings[index].amount == 0 { holdings.remove(at: index) }
     }
 
-    /// Whether `user` would hold more than an equal share of an exhausted budget, after `adding` to it.
+    /// Returns whether adding `amount` would both take the total beyond `limit` and leave `user` with more than an
+    /// equal share of it.
     public func exceedsShare(_ user: User, adding amount: Int = 0, limit: Int) -> Bool {
         total + amount > limit && !isWithinEqualShare(user, adding: amount, limit: limit)
     }

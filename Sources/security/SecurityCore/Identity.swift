@@ -32,7 +32,8 @@ public struct Identity: Hashable, Comparable, Sendable, CustomStringConvertible 
         self.init(kind, String(parts[1]))
     }
 
-    /// Fails unless exactly one of a certificate's URIs has our scheme. Others, such as SPIFFE IDs, are ignored.
+    /// Parses the identity among a certificate's URIs. Fails unless exactly one has the scheme `rangekeeper://` and is
+    /// valid. Other URIs, such as SPIFFE IDs, are ignored.
     public init?(among uris: [String]) {
         let own = uris.filter { $0.lowercased().hasPrefix(Self.scheme) }
         guard own.count == 1 else { return nil }

@@ -31,7 +31,8 @@ public struct LoginThrottle: Sendable {
 
     public init() {}
 
-    /// Returns how long a password must wait for its check. Concurrent attempts queue up.
+    /// Returns how long a login attempt must wait before its password is checked, and reserves that time, so that
+    /// concurrent attempts queue up. Returns zero if the user has no recent failures from this address.
     public mutating func wait(
         for user: String, from address: SocketAddress, now: Instant
     ) -> Nanoseconds {

@@ -58,14 +58,15 @@ public struct PendingLogins<Connection: AnyObject> {
         countByNetwork[network] = countByNetwork[network].flatMap { $0 > 1 ? $0 - 1 : nil }
     }
 
-    /// Removes the oldest connection of the address that has the most, so that a flood displaces its own connections.
+    /// Removes and returns the oldest connection of the address that has the most connections, so that a flood
+    /// displaces its own. Only the oldest `candidatesMax` connections are considered. Returns nil if there are none.
     public mutating func evict() -> Connection? {
         evict(among: Array(ids.prefix(Self.candidatesMax)))
     }
 
-    /// Removes a connection to make room for a new one from `host`; nil if that must be refused instead. Before its
-    /// `protectedUntil`, a connection is evicted only if its address has more connections than `host` would have.
-    /// Otherwise many new clients could displace every login before it completes.
+    /// Removes and returns a connection to make room for a new one from `host`; nil if the new connection must be
+    /// refused instead. Before its `protectedUntil`, a connection is evicted only if its address has more connections
+    /// than `host` would have. Otherwise many new clients could displace every login before it completes.
     public mutating func evict(for host: String, now: Instant) -> Connection? {
         let share = countByNetwork[LoginThrottle.network(of: host), default: 0] + 1
         let candidates = ids.prefix(Self.candidatesMax).filter { id in

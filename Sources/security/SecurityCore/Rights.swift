@@ -21,7 +21,7 @@ public enum OperatorRole: UInt8, Comparable, CaseIterable, Sendable {
     public static func < (a: OperatorRole, b: OperatorRole) -> Bool { a.rawValue < b.rawValue }
 }
 
-/// Permissions on a table, or on a Redis key without one. The bit values are persisted.
+/// Permissions on a table, or on a Redis key that belongs to no table. The bit values are persisted.
 public struct TablePermissions: OptionSet, Hashable, Sendable {
     public let rawValue: UInt8
     public init(rawValue: UInt8) { self.rawValue = rawValue }
@@ -72,7 +72,7 @@ public struct User: Hashable, Sendable {
     public var passwords: [Bytes]
     /// The operator role, or nil for a user with data access only.
     public var role: OperatorRole?
-    /// Permissions from these rules are additive.
+    /// The rules that grant access to data. The permissions of all matching rules are added together.
     public var rules: [AccessRule]
 
     public init(

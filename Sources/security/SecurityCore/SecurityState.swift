@@ -23,8 +23,8 @@ public struct CertificateAuthority: Hashable, Sendable {
         case leaving = 3
     }
 
-    /// The CA's number, from which and the root secret its key is derived. The cluster's own CAs count from 1; 0 is an
-    /// external CA, whose key the cluster does not hold.
+    /// The CA's number. Its key is derived from this number and the root secret. The cluster's own CAs count from 1; 0
+    /// is an external CA, whose key the cluster does not hold.
     public var number: UInt32
     public var phase: Phase
     /// The CA's certificate in DER.

@@ -6,7 +6,7 @@ public struct UserKey: Hashable, Comparable, Sendable {
     /// The user of anonymous clients, and of the router's own requests.
     public static let `default` = UserKey(User.defaultName)
 
-    /// Tables and loaded scripts store it, so the hash function never changes.
+    /// The hash of the user's name. Tables and loaded scripts store it, so the hash function must never change.
     public let hash: UInt64
 
     public init(hash: UInt64) { self.hash = hash }

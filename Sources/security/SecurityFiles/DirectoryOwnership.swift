@@ -5,22 +5,22 @@ import KVBase
 
 /// Compares the owners in a data directory with the user of this process. Changes nothing.
 public struct DirectoryOwnership: Sendable {
-    /// Names of entries that only Rangekeeper creates. The owner of the first that exists counts as the data's owner,
-    /// because the directory itself, as a mount point or container volume, often has another.
+    /// The names of directory entries that only Rangekeeper creates. The owner of the first that exists counts as the
+    /// data's owner, because the directory itself, as a mount point or container volume, often has a different owner.
     private static let markers = [
         "log", "quorum", "metadata", "security", "key.pem", "playground.lock",
     ]
     /// The user that the packages create.
     private static let serviceUser = "rangekeeper"
-    /// Bounds the search for inaccessible files, which delays every start.
+    /// The most directory entries that `inaccessibleFile` examines, since that search delays every start.
     private static let entriesMax = 20_000
 
     private let path: String
 
     public init(_ path: String) { self.path = path }
 
-    /// Why this process must not write there, or nil. Only root is refused: any other user has
-    /// either been granted access, or is stopped by the kernel.
+    /// Why this process must not write to the directory; nil if it may. Only root is refused, for a directory of
+    /// another user: any other user has either been granted access, or is stopped by the kernel.
     public var refusal: String? {
         guard geteuid() == 0, let directoryOwner = Self.owner(of: path) else { return nil }
         let dataOwner = Self.markers.lazy.compactMap { Self.owner(of: "\(path)/\($0)") }.first
@@ -36,7 +36,8 @@ public struct DirectoryOwnership: Sendable {
             + " \(chownCommand)"
     }
 
-    /// Names a file of another user that this process cannot use, and the remedy; or nil.
+    /// A message that names a file of another user that this process cannot read or write, and the remedy; nil if none
+    /// is found.
     public var inaccessibleFile: String? {
         // Breadth first, so that the bound cuts off table files rather than keys and logs.
         var paths = [path]

@@ -51,9 +51,9 @@ public struct SecurityDirectory: Sendable {
 
     // MARK: Reading
 
-    /// Reads the directories' content, which may be empty, and changes nothing. `remarks` has warnings for the
-    /// operator; if there are any, the directories differ and everything must be rewritten. Throws, with the remedy, if
-    /// a file is damaged and no other directory has a key.
+    /// Reads all copies of the files, and returns the newest content, which may be empty. It changes nothing. `remarks`
+    /// has warnings for the operator; if there are any, the copies differ and all files must be rewritten. Throws, with
+    /// the remedy, if a file is damaged and no other directory has a key, or if a later release wrote a file.
     public func read() throws(DatabaseError) -> (content: Content, remarks: [String]) {
         var found: [Content] = []
         var errors: [DatabaseError] = []
@@ -119,7 +119,7 @@ public struct SecurityDirectory: Sendable {
             let chain = Certificate.all(inPEM: bytes),
             chain.first?.publicKey == content.key?.publicKey
         {
-            // One that is missing or damaged is asked for again.
+            // A missing or damaged host certificate is requested again.
             content.hostChain = chain
         }
         if let bytes = try bytes(of: .state, in: directory) {
@@ -160,8 +160,9 @@ public struct SecurityDirectory: Sendable {
 
     // MARK: Writing
 
-    /// Replaces `files` in the order of `File`. The certificate comes last, because its presence implies the others.
-    /// Files that `content` lacks are left unchanged. On return, they are durable in at least one directory.
+    /// Replaces `files` in every directory, in the order of `File`. The certificate comes last, because its presence
+    /// implies the other files. Files that `content` lacks are left unchanged. Throws only if the write fails in all
+    /// directories; otherwise the files are durable in at least one.
     public func write(_ content: Content, _ files: Set<File>) throws(DatabaseError) {
         var isWritten = false
         var first: DatabaseError?

@@ -10,7 +10,7 @@ import WireProtocol
 final class CertificateEnroller {
     enum Outcome {
         case admitted(Admission)
-        /// A controller refused, or this machine's clock is wrong, so an early retry is pointless.
+        /// A controller refused the request, or this machine's clock is wrong, so an early retry is pointless.
         case refused(DatabaseError)
         /// No controller could be reached, or none can respond now.
         case unanswered(DatabaseError)
@@ -21,7 +21,8 @@ final class CertificateEnroller {
         /// The context by which controllers are authenticated.
         var context: TLSContext
         var controllers: [SocketAddress]
-        /// Whether to add this machine's address on the connection to the requested hosts.
+        /// Whether to add the local address of the connection to the controller to the hosts that the certificate
+        /// should name.
         var namesOwnAddress: Bool
     }
 
@@ -39,7 +40,8 @@ final class CertificateEnroller {
     private var client: RPCClient?
     private var timer: LoopTimer?
     private var lastError: DatabaseError?
-    /// The number of consecutive controllers that refused this daemon, or that it refused.
+    /// The number of connections in the current request that ended with an error other than `unavailable`, as when a
+    /// controller and this daemon reject each other.
     private var refusals = 0
 
     /// `clock` returns the wall-clock time in milliseconds since 1970.
@@ -50,8 +52,8 @@ final class CertificateEnroller {
         transport.security = self
     }
 
-    /// Starts a request, and later calls `completion` on the loop. The previous request must have ended, and this one
-    /// must name controllers.
+    /// Starts a certificate request, and later calls `completion` on the event loop. Preconditions: the previous
+    /// request has ended, and `application` names at least one controller.
     func apply(_ application: Application, _ completion: @escaping (Outcome) -> Void) {
         precondition(self.application == nil)
         self.application = application
@@ -140,7 +142,8 @@ extension CertificateEnroller: ConnectionSecurity {
     var accepting: TLSContext? { nil }
     var acceptsPlaintext: Bool { false }
 
-    /// Checks the controller before any secret is sent.
+    /// Returns an error unless the peer proves to be a controller, with a certificate that is valid now. The check runs
+    /// before any secret is sent.
     func refusal(of hello: Hello, _ certificate: Certificate?) -> DatabaseError? {
         guard hello.role == .controller, let certificate,
             certificate.identity == Identity(.controller, hello.name)

@@ -19,7 +19,7 @@ public struct Credentials: Sendable {
     var roots: [Certificate] = []
     /// The trusted CAs and this daemon's intermediates, as `recordIssuers` last found them.
     public private(set) var issuers = Issuers()
-    /// The join token, or nil if there is none.
+    /// The join token, or the error from reading its file; nil if no token is configured.
     var token: Result<JoinToken, DatabaseError>?
     public internal(set) var warnings: [String]
     /// The files that must be written.
@@ -31,14 +31,15 @@ public struct Credentials: Sendable {
     private var renewalRefusal: String?
     /// The number of a join token that failed while this daemon still had a certificate, and is not tried again.
     private var spentToken: UInt64?
-    /// Whether a certificate for `settings.hosts` was obtained since the start. It is not requested again, even if the
-    /// signer omitted some names.
+    /// Whether a certificate for `settings.hosts` was obtained since the daemon started. If so, it is not requested
+    /// again, even if the signer omitted some names.
     var hasAskedForHosts = false
 
     public var identity: Identity { settings.identity }
     public var certificate: Certificate? { content.chain.first }
 
-    /// Reads all files, blocking. Throws, with the remedy, if the daemon cannot start.
+    /// Loads the credentials from their files, with blocking I/O. A controller also durably stores a new root secret,
+    /// or a new cluster's security state. Throws, with the remedy, if the daemon cannot start.
     public init(_ settings: KeyringSettings) throws(DatabaseError) {
         self.settings = settings
         let read = try SecurityDirectory(settings.directories).read()
@@ -69,8 +70,8 @@ public struct Credentials: Sendable {
         (content.key, content.chain, content.hostChain) = (nil, [], [])
     }
 
-    /// The security state to assume until a controller sends one: mandatory mTLS with a certificate or token, else
-    /// open.
+    /// The security state to assume until a controller sends one. It requires mTLS if this daemon has a certificate or
+    /// a join token, and is otherwise open.
     private var strictest: SecurityState {
         guard certificate != nil || token != nil else { return SecurityState() }
         let known = roots.isEmpty ? content.chain.dropFirst().suffix(1) : roots[...]
@@ -97,7 +98,8 @@ public struct Credentials: Sendable {
         }
     }
 
-    /// Returns the files of the controller on this machine, or nil unless it has a root secret.
+    /// Reads the security files of the controller on this machine, which `join.controller` names. Returns nil unless
+    /// they are readable and include a root secret and a security state.
     static func neighbour(_ settings: KeyringSettings) -> SecurityDirectory.Content? {
         settings.controller.flatMap {
             try? SecurityDirectory([$0 + "/security"]).read().content
@@ -140,8 +142,9 @@ public struct Credentials: Sendable {
         return (key, chain, try certificates(files.authorities))
     }
 
-    /// Chooses between the reloaded certificate and the current one: a certificate that peers would refuse does not
-    /// replace one that they accept. The CAs are updated anyway, since one may have been removed for a reason.
+    /// Chooses between the reloaded files `read` and the current certificate, which is kept only if peers would accept
+    /// it and refuse the reloaded one. The CAs always come from `read`, since a CA may have been removed for a reason.
+    /// `objection` is why peers would refuse the reloaded certificate, or nil.
     func usable(of read: ExternalFiles) -> (ExternalFiles, objection: String?) {
         let objection = Self.objection(to: read)
         guard objection != nil, let key = content.key else { return (read, objection) }
@@ -165,7 +168,8 @@ public struct Credentials: Sendable {
         }
     }
 
-    /// Adopts the files' contents, and returns whether anything changed.
+    /// Adopts the key, certificate chain and CAs from an external CA's files. Returns false, and changes nothing, if
+    /// the chain and the CAs are the same as before.
     @discardableResult
     mutating func adopt(_ shown: ExternalFiles) -> Bool {
         guard
@@ -210,7 +214,9 @@ public struct Credentials: Sendable {
         unsaved.insert(.state)
     }
 
-    /// Returns the CAs of a new cluster. All its initial controllers derive the same ones from the same root secret.
+    /// Returns the CAs of a new cluster: the external CAs, or else CA 1 derived from the root secret, which is the same
+    /// on all initial controllers. Without a root secret, a single founding controller generates one, and any other
+    /// controller throws.
     private mutating func firstAuthorities() throws(DatabaseError) -> [CertificateAuthority] {
         guard roots.isEmpty else { return Self.authorities(roots[...]) }
         if content.rootSecret == nil {
@@ -306,7 +312,7 @@ extension Credentials {
         !isMissingOrRevoked && certificate?.validity.contains(Int64(now / 1_000)) == true
     }
 
-    /// The signer of a controller that has the cluster's root secret.
+    /// The signing CA with its key; nil unless this daemon is a controller that has the cluster's root secret.
     private var signer: Signer? {
         identity.kind == .controller ? Self.signer(content.rootSecret, state) : nil
     }
@@ -329,8 +335,8 @@ extension Credentials {
         return false
     }
 
-    /// Whether the certificate may lack host names that clients verify. A daemon learns its own
-    /// address only when it requests a certificate, and that may change with each start.
+    /// Whether to request a new certificate because the current one may lack host names that clients verify. A daemon
+    /// learns its own address only when it requests a certificate, and the address may change with each start.
     private var wantsHosts: Bool {
         let known = Set(content.hostChain.first?.hosts ?? [])
         return !hasAskedForHosts
@@ -343,8 +349,8 @@ extension Credentials {
         isMissingOrRevoked || isRejected || isDue(Int64(now / 1_000))
     }
 
-    /// When to renew, in seconds since 1970: after a third of the lifetime, plus up to a sixth by
-    /// the random part of the serial number, so that daemons do not all renew together.
+    /// Returns when to renew `certificate`, in seconds since 1970: after a third of its lifetime, plus up to a sixth
+    /// more. The random bits of the serial number choose the extra time, so that daemons do not all renew together.
     static func renewal(of certificate: Certificate) -> Int64 {
         let length = certificate.validity.upperBound - certificate.validity.lowerBound
         let spread = Int64(certificate.serial & 0xFFFF) * (length / 6) / 0x1_0000
@@ -355,12 +361,14 @@ extension Credentials {
 // MARK: - What changes them
 
 extension Credentials {
-    /// How long a locally signed certificate is valid after its issue, in seconds. It is also valid `tolerance` before.
+    /// How long a locally signed certificate is valid after its issue, in seconds. It is also valid for `tolerance`
+    /// seconds before its issue.
     static let lifetime: Int64 = 30 * 86_400
     static let tolerance: Int64 = 3_600
 
-    /// Generates a private key if there is none, or its certificate was revoked, since it may then be compromised.
-    /// Returns whether there is a new key, which must be durable before any request.
+    /// Generates a private key if there is none, or if its certificate was revoked, since the key may then be
+    /// compromised. The old certificates are dropped. Returns whether there is a new key, which must be durable before
+    /// any request.
     mutating func prepareKey() -> Bool {
         let isRevoked = certificate != nil && isMissingOrRevoked
         guard content.key == nil || isRevoked else { return false }
@@ -397,8 +405,9 @@ extension Credentials {
         adoptCertificate(of: signer, at: now)
     }
 
-    /// Signs a first certificate with the root secret of a controller whose files this daemon can
-    /// read. A revoked daemon cannot return this way. Returns false on failure.
+    /// Signs this daemon's first certificate with the root secret in `neighbour`, the files of a controller on this
+    /// machine, and adopts that controller's security state. Returns false, and changes nothing, if it may not or need
+    /// not, as when the daemon has a certificate or was ever revoked, or the cluster is in `open` mode.
     @discardableResult
     mutating func join(_ neighbour: SecurityDirectory.Content, at now: UInt64) -> Bool {
         guard certificate == nil, let known = neighbour.state, known.mode != .open,
@@ -435,7 +444,8 @@ extension Credentials {
         ]
     }
 
-    /// Adopts a controller's security state. Returns false if this daemon's is at least as new.
+    /// Adopts a controller's security state. Returns false, and changes nothing, if this daemon's state is at least as
+    /// new.
     mutating func learn(_ new: SecurityState) -> Bool {
         guard new.number > state.number else { return false }
         (state, content.state) = (new, new)
@@ -475,15 +485,15 @@ extension Credentials {
 
     // MARK: For TLS
 
-    /// The trusted CAs. For an operator's own CA, the files are authoritative.
+    /// The trusted CAs. If external CAs are configured, their files replace the external CAs that `state` lists.
     public var trusted: [Certificate] {
         roots
             + state.authorities.filter { roots.isEmpty || $0.number > 0 }
             .compactMap { Certificate(der: $0.certificate) }
     }
 
-    /// The external CAs as the files list them now, or nil if the cluster has its own CA. `state` has only those of its
-    /// creation.
+    /// The external CAs as their files list them now; nil if the cluster has its own CA. By contrast, `state` lists the
+    /// external CAs as of the cluster's creation.
     public var operatorsAuthorities: [CertificateAuthority]? {
         state.hasOperatorsAuthority && !roots.isEmpty ? Self.authorities(roots[...]) : nil
     }

@@ -16,8 +16,8 @@ public final class Keyring {
     public private(set) var credentials: Credentials
     /// Why this daemon lacks a valid certificate that it wants, or nil.
     public private(set) var problem: String?
-    /// Returns whether the node with this ID has this name. It is needed because a certificate has only the name.
-    /// Controllers check that at registration.
+    /// Returns whether the node with this ID has this name. The check is needed because a certificate has only the
+    /// name. By default it accepts all nodes; controllers make the check when a node registers.
     public var knowsNode: (_ id: NodeID, _ name: String) -> Bool = { _, _ in true }
     /// Returns the addresses of controllers that may admit this daemon.
     private var controllers: () -> [SocketAddress] = { [] }
@@ -42,8 +42,8 @@ public final class Keyring {
     private var saving: Set<SecurityDirectory.File> = []
     private var savers: [(DatabaseError?) -> Void] = []
     private var isApplying = false
-    /// The earliest time at which a controller's refusal triggers another renewal. One controller, such as one with a
-    /// wrong clock, may keep refusing.
+    /// The earliest time at which a controller's refusal may trigger another renewal. The limit is needed because one
+    /// controller, for example with a wrong clock, may keep refusing.
     private var nextForcedRenewal = Instant.origin
     /// When `step` next checks the certificate, unless an event brings that forward.
     private var nextStep = Instant.origin
@@ -58,7 +58,8 @@ public final class Keyring {
 
     /// Values that the admin server's thread reads.
     private final class SharedState: Sendable {
-        /// When the own certificate ends, in seconds since 1970; 0 without one.
+        /// When this daemon's certificate, or a CA in its chain, expires, in seconds since 1970; 0 without a
+        /// certificate.
         let end = Atomic<Int64>(0)
         /// The incoming connections that this daemon refused, by error code.
         let refusals = Mutex<[ErrorCode: UInt64]>([:])
@@ -77,7 +78,8 @@ public final class Keyring {
     /// The period over which daemons spread their renewals after the signing CA has changed.
     private static let exchangeTime = Nanoseconds.seconds(20)
 
-    /// `clock`: milliseconds since 1970.
+    /// Creates the keyring and its TLS contexts. A controller that has the root secret and needs a certificate signs it
+    /// at once. `clock` returns the time in milliseconds since 1970.
     public init(
         _ credentials: Credentials, loop: EventLoop, log: ComponentLog,
         operations: FileOperations = SecurityDirectory.privateFiles,
@@ -111,8 +113,8 @@ public final class Keyring {
         }
     }
 
-    /// Applies this keyring to all connections of `transport`, including established ones, at each
-    /// change and when a certificate expires.
+    /// Makes this keyring authenticate all connections of `transport`. Established connections are checked again
+    /// whenever the credentials change, and periodically for expired certificates.
     public func secure(_ transport: RPCTransport) {
         transport.security = self
         self.transport = transport
@@ -120,8 +122,9 @@ public final class Keyring {
         transport.wasRefused = { [weak self] address, _ in self?.wasRefused(by: address) }
     }
 
-    /// Schedules a renewal after a controller has refused this daemon. Its result shows whether the certificate was
-    /// revoked, since a revoked daemon never receives that state.
+    /// Schedules a certificate renewal if `address`, which has refused this daemon, is a controller; at most once per
+    /// `forcedRenewalInterval`. The renewal's result shows whether the certificate was revoked, which a revoked daemon
+    /// cannot learn from the security state.
     private func wasRefused(by address: SocketAddress) {
         guard !credentials.isRejected, certificate != nil, loop.now >= nextForcedRenewal,
             controllers().contains(address)
@@ -184,13 +187,14 @@ public final class Keyring {
     /// certificate.
     public var clients: TLSContext? { contexts.clients }
 
-    /// A client context that uses TLS in any mode. Nil without a certificate.
+    /// The TLS context for outgoing connections that must use TLS whatever the cluster's security mode. Nil while this
+    /// daemon has no certificate.
     public var secureDialling: TLSContext? { certificate == nil ? nil : contexts.dialling }
 
     /// Whether this daemon meets its cluster's security requirements.
     public var isReady: Bool { state.mode != .require || credentials.isGood(at: clock()) }
 
-    /// Runs `body` at once when `isReady`, or else as soon as that is so.
+    /// Runs `body` at once if `isReady`, or else as soon as the daemon becomes ready.
     public func whenReady(_ body: @escaping () -> Void) {
         if isReady { body() } else { whenReady.append(body) }
     }
@@ -198,7 +202,8 @@ public final class Keyring {
     /// Registers `body` to run after every change of the state or the certificates.
     public func onChange(_ body: @escaping () -> Void) { observers.append(body) }
 
-    /// Writes the unsaved files. Call it after the event loop has ended.
+    /// Stops the keyring's background work, and writes the unsaved files, ignoring errors. Call it after the event loop
+    /// has ended.
     public func close() {
         isClosed = true
         jobs.close()
@@ -209,8 +214,8 @@ public final class Keyring {
 
     // MARK: News
 
-    /// Adopts a controller's state unless this daemon has one with a higher number. It takes effect
-    /// at once, and is written to disk shortly after.
+    /// Adopts a controller's security state if its number is higher than the current one. The state takes effect at
+    /// once, and is written to disk shortly after. In any case it records that a controller has accepted this daemon.
     public func learn(_ new: SecurityState) {
         if credentials.isRejected { nextStep = loop.now }
         credentials.recordAcceptance()
@@ -439,7 +444,9 @@ public final class Keyring {
         }
     }
 
-    /// Checks again for a local controller, which may have appeared or got its root secret.
+    /// If this daemon has no certificate, rereads the local controller's files in the background, and signs a
+    /// certificate with the root secret in them if it can. The controller may have appeared, or got its root secret,
+    /// since the last check.
     private func checkLocalController() {
         let settings = credentials.settings
         guard settings.controller != nil, certificate == nil else { return }
@@ -485,8 +492,8 @@ public final class Keyring {
 }
 
 extension Keyring: ConnectionSecurity {
-    /// The context for outgoing connections. While peers still accept plaintext, it is nil for a daemon without a valid
-    /// certificate.
+    /// The TLS context for outgoing connections; nil means plain text. Unless the cluster requires TLS, it is nil until
+    /// `state.dialsSecurely` is set and this daemon has a valid certificate.
     public var dialling: TLSContext? {
         switch state.mode {
         case .require: contexts.dialling

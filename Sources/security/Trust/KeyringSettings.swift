@@ -23,7 +23,8 @@ public struct KeyringSettings: Sendable {
     public var directories: [String]
     /// The path of the file with a `JoinToken`.
     public var token: String?
-    /// A local controller's data directory. A daemon that can read its root secret needs no token.
+    /// The data directory of a controller on this machine. A daemon that can read the root secret there needs no join
+    /// token.
     public var controller: String?
     /// For controllers, the file with the root secret, in the format of `RootSecretText`.
     public var rootSecretFile: String?
@@ -168,7 +169,8 @@ public struct KeyringSettings: Sendable {
         clientTLSVersion = TLSContext.Version(rawValue: settings.string("clients.tls-min-version"))!
     }
 
-    /// Adds the hosts at which clients reach `listening` and its announced address.
+    /// Adds to `hosts` the names and addresses at which clients reach the `listening` and `announced` addresses. A
+    /// listener on all interfaces adds the loopback names and the machine's host name, and sets `namesOwnAddress`.
     public mutating func addHosts(_ listening: SocketAddress?, _ announced: SocketAddress?) {
         var found = hosts + [announced?.host, listening?.host].compactMap(\.self)
         if let listening, listening.isEveryInterface || listening.isLoopback {

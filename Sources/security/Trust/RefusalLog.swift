@@ -3,7 +3,8 @@
 
 import KVBase
 
-/// The connection refusals already logged.
+/// Remembers which connection refusals were logged, so that each pair of host and reason is logged at most once per
+/// `interval`.
 struct RefusalLog {
     private struct Subject: Hashable {
         var host: String
@@ -12,18 +13,19 @@ struct RefusalLog {
 
     private struct Entry {
         var reportedAt: Instant
-        /// The identical refusals that were suppressed since then.
+        /// The number of identical refusals that were not logged since `reportedAt`.
         var suppressed = 0
     }
 
     static let interval = Nanoseconds.seconds(60)
-    /// Bounds the entries. The log's own rate limit handles a client that varies its errors.
+    /// The most pairs of host and reason that are remembered. The log's own rate limit handles a client that varies its
+    /// errors.
     static let entriesMax = 500
 
     private var entries: [Subject: Entry] = [:]
 
-    /// Counts a refusal. If it is due to be logged, returns the occurrences since the last log entry, including this
-    /// one.
+    /// Counts a refusal. If it is due to be logged, returns the number of occurrences since the last log entry,
+    /// including this one; otherwise nil.
     mutating func record(_ reason: String, from host: String, at now: Instant) -> Int? {
         let subject = Subject(host: host, reason: reason)
         let known = entries[subject]

@@ -1,6 +1,6 @@
 import KVBase
 
-/// Detects hosts that keep being refused. Such a daemon retries every second or two, for days.
+/// Detects hosts whose connections keep being refused. A refused daemon retries every second or two, possibly for days.
 struct RepeatedRefusals {
     /// A host and the reason for its refusal, without the remedy after the semicolon, which only some messages include.
     private struct Cause: Hashable {

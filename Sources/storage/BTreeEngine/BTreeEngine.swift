@@ -98,8 +98,8 @@ final class TreeStore: BaseStore, @unchecked Sendable {
         try tree.write(writes)
     }
 
-    /// Returns the first part of `ranges` if they are too large to delete at once, since LMDB
-    /// deletes record by record.
+    /// Returns the leading part of `ranges` that one transaction can delete, or nil if it can delete them all. The
+    /// limit is needed because LMDB deletes record by record.
     func firstPart(toClear ranges: [KeyRange]) throws(DatabaseError) -> [KeyRange]? {
         guard !ranges.isEmpty else { return nil }
         let reader = try tree.beginRead()
@@ -125,15 +125,16 @@ final class TreeStore: BaseStore, @unchecked Sendable {
         try tree.write(slice, changedBytesMax: options.transactionBytesMax)
     }
 
-    /// Whether `writes` fill a transaction. Its size is limited, because LMDB keeps the memory of
-    /// all pages that its largest transaction changed.
+    /// Returns whether the memtable `writes`, which follows the unflushed memtables `earlier`, fills one LMDB
+    /// transaction. A transaction's size is limited, because LMDB keeps the memory of all pages that its largest
+    /// transaction changed.
     func isFull(_ writes: RecentSize, behind earlier: [RecentSize]) -> Bool {
         tree.changedBytes(by: writes, behind: earlier) >= transactionBytes(behind: earlier.count)
     }
 
-    /// The byte limit of a transaction that follows `waiting` unflushed memtables. LMDB writes and syncs it in one go,
-    /// so it is small while writes are rate-limited. It doubles with each such memtable, since reads must search them
-    /// all.
+    /// Returns the byte limit of a transaction that follows `waiting` unflushed memtables. LMDB writes and syncs a
+    /// transaction in one go, so the limit is small while writes are rate-limited. It doubles with each waiting
+    /// memtable, since reads must search them all.
     private func transactionBytes(behind waiting: Int) -> Int {
         guard let step = options.rateLimiter?.stepBytes else { return options.transactionBytesMax }
         return min((4 * step) << min(waiting, 8), options.transactionBytesMax)
@@ -145,9 +146,9 @@ final class TreeStore: BaseStore, @unchecked Sendable {
     func didCheckpoint(bytes: Int) {}
     func endWaiting() {}
 
-    /// Returns the tree's free pages to the file system. Holes fragment the file, so this happens
-    /// only if the file system is nearly full, or they exceed half of its free space. Otherwise
-    /// LMDB reuses them.
+    /// Gives the tree's free pages back to the file system by punching holes, whatever `ranges` is. Holes fragment the
+    /// file, so this happens only if the file system is nearly full, or the free pages exceed half of its free space.
+    /// Otherwise LMDB reuses the pages.
     func reclaim(_ ranges: [KeyRange]) throws(DatabaseError) {
         guard let size = FileSystemSize(at: path),
             size.freeBytes < size.totalBytes / 100 * options.releaseBelowFreePercent

@@ -18,15 +18,15 @@ public struct BTreeOptions: Sendable {
     public var rateLimiter: WriteRateLimiter?
     /// The most snapshots that may be open at once.
     public var snapshotsMax = 500
-    /// The percentage of free space in the file system below which the pages of deleted ranges are
-    /// returned to it.
+    /// The percentage of free space in the file system below which the pages of deleted ranges are given back to the
+    /// file system.
     public var releaseBelowFreePercent: UInt64 = 15
 
     public init() {}
 
-    /// Returns the address space to reserve, with a margin for a file system that is enlarged while
-    /// the tree is open. A process has about 127 TiB of address space for all of its disks, and
-    /// some file systems report no bound.
+    /// Returns the address space to reserve for a tree on a file system of `totalBytes`, with a margin in case the file
+    /// system is enlarged while the tree is open. The result is at most 64 TiB, because a process has about 127 TiB of
+    /// address space for all of its disks, and some file systems report an unlimited size.
     static func mapBytes(forFileSystemOf totalBytes: UInt64) -> Int {
         let spareBytesMin = 512 << 30
         let tebibytes = (Int(min(totalBytes, 63 << 40)) + spareBytesMin) >> 40 + 1

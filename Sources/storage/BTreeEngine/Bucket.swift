@@ -8,9 +8,9 @@
 
 import KVBase
 
-/// Packs the records whose keys share their first 511 bytes, LMDB's key limit, into one LMDB value.
-/// For each record, in key order, it holds: length of the rest of the key (4 bytes), length of the
-/// value (4 bytes), rest, value. Integers are little-endian.
+/// Packs the records whose keys share their first 511 bytes, LMDB's key limit, into one LMDB value. For each record, in
+/// key order, the value holds the length of the key's remainder (4 bytes), the length of the record's value (4 bytes),
+/// the remainder and the value. Integers are little-endian.
 enum Bucket {
     static let nameBytes = 511
 
@@ -24,8 +24,8 @@ enum Bucket {
         UnsafeRawBufferPointer(rebasing: key[nameBytes...])
     }
 
-    /// Iterates over the records of a bucket. A length that does not fit ends it and sets
-    /// `isDamaged`.
+    /// Iterates over the records of a bucket. If a record's lengths exceed the bucket, the iteration ends and
+    /// `isDamaged` is set.
     struct Reader {
         private let bytes: UnsafeRawBufferPointer
         private var offset = 0
@@ -58,7 +58,8 @@ enum Bucket {
         }
     }
 
-    /// Whether the value under the LMDB key `name` is well-formed. Only a bucket can fail, if its lengths do not fit.
+    /// Returns whether `content`, the value under the LMDB key `name`, is well-formed. It is false only for a bucket
+    /// whose record lengths do not match its size.
     static func isWhole(
         _ content: UnsafeRawBufferPointer, of name: UnsafeRawBufferPointer
     ) -> Bool {

@@ -8,14 +8,14 @@ struct FreePages {
     /// The fewest adjacent free pages for which a hole is punched. Shorter runs are not worth a
     /// system call and an extent.
     private static let runPagesMin = 8
-    /// About this many pages are released per hold of the write lock, which blocks checkpoints.
+    /// About how many pages are released each time LMDB's write lock is taken. Holding the lock blocks checkpoints.
     private static let slicePages = 1 << 18
     private let tree: Tree
 
     init(of tree: Tree) { self.tree = tree }
 
-    /// Punches holes for the free pages. It waits up to 5 s for readers that still see them, and
-    /// then throws a transient error.
+    /// Punches holes for the free pages. It waits up to 5 s for readers that still see some of them. If such a reader
+    /// remains, it releases the other pages and throws a transient error.
     func release() throws(DatabaseError) {
         var info = MDB_envinfo()
         try tree.check(mdb_env_info(tree.environment, &info), "inspect")
@@ -34,8 +34,8 @@ struct FreePages {
         }
     }
 
-    /// Releases a batch of the pages that `transactions` freed, and returns the transaction to
-    /// continue with.
+    /// Punches holes for a batch of the pages that `transactions` freed. Returns the ID of the transaction to continue
+    /// with, or nil when done.
     private func releaseSlice(freedBy transactions: ClosedRange<Int>) throws(DatabaseError) -> Int?
     {
         // Holds LMDB's write lock: no page is reused meanwhile, and new readers see the last commit, which is durable.
@@ -50,8 +50,8 @@ struct FreePages {
     /// The id of the transaction that the oldest reader sees; 0 if it is unknown.
     private var oldestReader: Int { Int(clamping: rangekeeper_oldest_reader(tree.environment)) }
 
-    /// Returns a batch of the pages that `transactions` freed, and the transaction to continue
-    /// with. A freed page is part of neither that transaction's state nor a later one.
+    /// Returns a batch of the pages that `transactions` freed, and the ID of the transaction to continue with, or nil
+    /// when done. A freed page is part of neither the freeing transaction's state nor a later one.
     private func slice(freedBy transactions: ClosedRange<Int>) throws(DatabaseError) -> (
         pages: [Int], next: Int?
     ) {
@@ -78,8 +78,8 @@ struct FreePages {
         }
     }
 
-    /// Punches holes for these runs of pages. On a file system without holes they stay, for LMDB to
-    /// reuse.
+    /// Punches a hole for each run of at least `runPagesMin` pages. On a file system without holes, the pages stay for
+    /// LMDB to reuse.
     private func punch(_ runs: [Range<Int>]) {
         var (status, file) = (MDB_stat(), Int32(-1))
         guard mdb_env_stat(tree.environment, &status) == 0,

@@ -12,7 +12,8 @@ final class Tree: @unchecked Sendable {
     let environment: OpaquePointer
     let database: MDB_dbi
     let pacer: WriteRateLimiter?
-    /// An upper bound on the memory that LMDB keeps until close, from its largest transaction.
+    /// An upper bound on the bytes of memory that LMDB keeps until the tree is closed, which its largest transaction
+    /// determines.
     let keptBytes = Atomic<Int>(0)
 
     init(path: String, options: BTreeOptions) throws(DatabaseError) {
@@ -75,8 +76,9 @@ final class Tree: @unchecked Sendable {
         return content
     }
 
-    /// Estimates the most page bytes that a transaction changes for `writes`, after the `earlier`
-    /// ones. Each record may change its own page, while deleted ranges reuse the same memory.
+    /// Returns an upper estimate, in bytes, of the pages that a transaction changes to apply `writes`, once the
+    /// `earlier` writes are in the tree. Each record may change its own page, while deleted ranges reuse the same
+    /// memory.
     func changedBytes(by writes: RecentSize, behind earlier: [RecentSize] = []) -> Int {
         var status = MDB_stat()
         guard mdb_env_stat(environment, &status) == 0 else { return 0 }
@@ -123,7 +125,7 @@ final class Tree: @unchecked Sendable {
         return max(usedBytes, min(fileBytes, UInt64(status.st_blocks) * 512))
     }
 
-    /// Throws unless `code` is 0.
+    /// Throws an error for the action `what`, such as "read", unless the LMDB return code `code` is 0.
     func check(_ code: Int32, _ what: String) throws(DatabaseError) {
         if code != 0 { throw error(code, what) }
     }

@@ -9,8 +9,9 @@ struct TreeFile {
 
     init(_ environment: OpaquePointer) { self.environment = environment }
 
-    /// Whether the file was truncated. An intact one may also end early, since pages that a
-    /// transaction allocated and freed are never written.
+    /// Returns whether the file lacks pages that the tree uses. An intact file may also end before its last page
+    /// number, since pages that a transaction allocated and freed are never written. To tell the two apart, it extends
+    /// a short file temporarily.
     func isTruncated() -> Bool {
         var (info, tree, file) = (MDB_envinfo(), MDB_stat(), stat())
         var descriptor: Int32 = -1
@@ -26,7 +27,7 @@ struct TreeFile {
         return freePages(from: there) < wanted - there
     }
 
-    /// Counts the free pages from `first` on, as far as their list can be read.
+    /// Counts the free pages whose number is at least `first`, as far as LMDB's list of free pages can be read.
     private func freePages(from first: Int) -> Int {
         var (transaction, cursor): (OpaquePointer?, OpaquePointer?) = (nil, nil)
         guard mdb_txn_begin(environment, nil, UInt32(MDB_RDONLY), &transaction) == 0 else {

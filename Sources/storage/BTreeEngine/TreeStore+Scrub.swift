@@ -53,9 +53,9 @@ extension TreeStore {
 }
 
 extension Tree {
-    /// Verifies about `bytesMax` bytes stored after the LMDB key `name`. Returns the bytes checked
-    /// and the last key, or nil at the end. Each call has its own transaction, since a long one
-    /// would keep freed pages from being reused.
+    /// Verifies the checksums and order of about `bytesMax` bytes of records after the LMDB key `name`. Returns the
+    /// bytes checked and the last key, which is nil at the end of the tree. Each call has its own transaction, since a
+    /// long transaction would keep freed pages from being reused.
     fileprivate func verify(
         behind name: Bytes, bytesMax: Int
     ) throws(DatabaseError) -> (bytes: Int, last: Bytes?) {

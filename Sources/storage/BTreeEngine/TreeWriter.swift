@@ -19,8 +19,8 @@ extension Tree {
         }
     }
 
-    /// The size limit of a transaction that writes a slice. LMDB writes all its pages at the
-    /// commit, and syncs of the log queue behind them.
+    /// The size limit of a transaction that writes a `Slice` of ingested records. LMDB writes all of a transaction's
+    /// pages at the commit, and syncs of the log queue behind them.
     private static let sliceTransactionBytes = 4 << 20
 
     /// Writes a slice durably, in transactions that change at most about `changedBytesMax` of
@@ -79,8 +79,8 @@ extension Tree {
         records.next()
     }
 
-    /// Rewrites one bucket with all of its changes, which lie side by side in `records`, and moves
-    /// past them.
+    /// Rewrites the bucket of the cursor's current key with all of its changes, which are adjacent in `records`, and
+    /// advances the cursor past them.
     private func mergeBucket(
         _ records: some ChangeCursor, _ transaction: OpaquePointer
     ) throws(DatabaseError) {

@@ -4,8 +4,8 @@ import StorageOverlay
 import Synchronization
 import Threads
 
-/// Refuses to repeat a flush that did not fit on the disk while nothing has changed. Each attempt encodes the whole
-/// memtable, and meanwhile takes all free space from the log.
+/// Keeps a flush that did not fit on the disk from being repeated while the memtable's size is unchanged and no space
+/// was freed. Each attempt encodes the whole memtable, and meanwhile takes all free space from the log.
 final class FlushRetries: Sendable {
     private struct Failure {
         var size: RecentSize
@@ -19,7 +19,9 @@ final class FlushRetries: Sendable {
 
     private let last = Mutex<Failure?>(nil)
 
-    /// Runs `flush`, which writes a memtable of `size` to the directory `path`, or throws its previous error.
+    /// Runs `flush`, which writes a memtable of `size` to the directory `path`. If a flush of the same size found the
+    /// disk full within the last `interval`, and no space was freed since, it throws that error again without running
+    /// `flush`.
     func attempt(
         _ size: RecentSize, in path: String, _ flush: () throws(DatabaseError) -> Void
     ) throws(DatabaseError) {

@@ -25,9 +25,9 @@ public final class LSMCache: @unchecked Sendable {
     deinit { rocksdb_cache_destroy(handle) }
 }
 
-/// The conditions under which compactions are deferred. A compaction rewrites all that its files
-/// overlap, so waiting for more files writes less. They take space and slow down reads meanwhile,
-/// so it waits only while all these conditions hold.
+/// The conditions under which compactions are deferred. A compaction rewrites all data that its input files overlap, so
+/// waiting for more files reduces the bytes written. The waiting files take space and slow down reads, so compactions
+/// are deferred only while all these conditions hold.
 struct CompactionDeferral: Sendable {
     /// The fewest bytes that the last checkpoint must have written for compactions to be deferred; less gains little.
     var checkpointBytesMin = 16 << 20
@@ -58,10 +58,10 @@ public struct LSMOptions: Sendable {
     public var expectExisting = false
     /// The memory limit for unflushed writes, beyond which `apply` writes a table file and waits.
     public var overlayBytesMax = 96 << 20
-    /// The memory size of a memtable at which it is closed, to be written as one table file.
+    /// The memory size, in bytes, at which a memtable is closed, to be written as one table file.
     public var tableBytesMax = 48 << 20
-    /// The size of unflushed writes at which a checkpoint is requested, early enough for it to make
-    /// one file.
+    /// The size of unflushed writes at which a checkpoint is requested. It is below `tableBytesMax`, so that the
+    /// checkpoint writes only one table file.
     var tableBytesDue: Int { tableBytesMax - tableBytesMax / 6 }
     var deferral = CompactionDeferral()
     /// A block cache that is shared with other engines. Nil creates one of `cacheBytes`.
@@ -81,14 +81,15 @@ public struct LSMOptions: Sendable {
     public var levelZeroStopFiles = 60
     /// The rate limiters of background writes. Nil writes at full speed.
     public var rateLimiters: LSMRateLimiters?
-    /// Whether a thread samples RocksDB's statistics, so that `statistics` and `isStalled` never wait for RocksDB. The
-    /// values are then as old as the previous call.
+    /// Whether a background thread samples RocksDB's statistics, so that `statistics` and `isStalled` never wait for
+    /// RocksDB. Each call then returns values that date from the previous call.
     public var samplesStatistics = false
 
     public init() {}
 
-    /// The `openFilesMax` of each of a process's engines. Together they leave half of its descriptors to connections
-    /// and logs. The upper bound limits the memory of open files, and suffices for 4 TiB of compacted ones.
+    /// Returns the `openFilesMax` for each of a process's `engines`. Together the engines leave half of the process's
+    /// descriptors to connections and logs. The upper bound limits the memory of open files, and suffices for 4 TiB of
+    /// compacted files.
     public static func openFilesMax(descriptorLimit: UInt64, engines: Int) -> Int {
         min(max(Int(descriptorLimit / 2) / engines, 32), 1 << 16)
     }

@@ -1,6 +1,6 @@
 import CRocksDB
 
-/// Blocks (of data, indexes and filters) that the reads of one thread asked for.
+/// The numbers of RocksDB blocks (data, index and filter) that one thread's reads have requested.
 public struct LSMReadCounts: Hashable, Sendable {
     /// The blocks that were found in the cache.
     public var hits: UInt64 = 0

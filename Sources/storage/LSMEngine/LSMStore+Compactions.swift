@@ -8,7 +8,8 @@ import Synchronization
 import Threads
 
 extension LSMStore {
-    /// Starts to defer compactions if slices are expected. Call before adding a file, which could otherwise start one.
+    /// Starts to defer compactions if `LSMEngine.expectSlices` was called recently. Call before adding a table file,
+    /// which could otherwise start a compaction.
     func deferCompactionsIfSlicesAreExpected() throws(DatabaseError) {
         guard expectsSlices, !defersForSlices.load(ordering: .relaxed) else { return }
         try didCheckpoint(bytes: 0)
@@ -38,8 +39,8 @@ extension LSMStore {
         defersCompactions.store(defers || mayBeUndone, ordering: .relaxed)
     }
 
-    /// Whether pinned blocks fill half the cache. Indexes and filters of the files that wait for
-    /// compaction cannot be evicted, and those of long keys are large.
+    /// Whether pinned blocks fill more than half of the block cache. The indexes and filters of files that wait for
+    /// compaction cannot be evicted, and they are large if keys are long.
     private var isCacheCrowded: Bool {
         property("rocksdb.block-cache-pinned-usage") > property("rocksdb.block-cache-capacity") / 2
     }

@@ -33,7 +33,8 @@ extension LSMStore {
         }.sorted()
     }
 
-    /// Verifies the table file `name`. Returns false if `rateLimiter` ended the scrub.
+    /// Verifies the table file `name`. Returns false if `rateLimiter` ended the scrub, and otherwise true. Throws if
+    /// the file fails the check and is still part of the database.
     private func check(_ name: String, _ rateLimiter: any ScrubRateLimiter) throws(DatabaseError)
         -> Bool
     {

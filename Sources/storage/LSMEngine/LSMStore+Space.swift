@@ -10,7 +10,7 @@ import Synchronization
 extension LSMStore {
     /// The size of the files that compactions write: RocksDB's default.
     private static let compactedFileBytes: UInt64 = 64 << 20
-    /// RocksDB's `kForceOptimized`: files of the last level are rewritten too, but not twice.
+    /// RocksDB's compaction option `kForceOptimized`: files of the last level are rewritten too, but not twice.
     private static let lastLevelOnce: UInt8 = 3
 
     /// Drops the table files that lie entirely within the range, except those in level 0 or under
@@ -27,12 +27,12 @@ extension LSMStore {
         }
     }
 
-    /// Calls `ingest` to add the file with `writes`, and then drops the files that its range
-    /// deletions cover completely. Unlike a compaction, that needs no free space, and no time in
-    /// proportion to the data.
+    /// Calls `ingest` to add the table file that holds `writes`, and then drops the table files that lie entirely
+    /// within the deleted `ranges`, unless an older snapshot is open. Unlike a compaction, this needs no free space,
+    /// and no time in proportion to the data.
     ///
-    /// All other files are older than the new one as long as no compaction rewrites it, hence the
-    /// lock.
+    /// It holds a lock against compactions, because all other files are older than the new file only until a compaction
+    /// rewrites it.
     func discardFiles(
         in ranges: [KeyRange], deletedBy writes: FrozenWrites,
         after ingest: () throws(DatabaseError) -> Void
@@ -84,12 +84,13 @@ extension LSMStore {
         }
     }
 
-    /// Makes RocksDB delete the files that compactions have replaced. It does so itself when a
-    /// compaction or the last iterator over them ends. If a lookup is the last to hold them, they
-    /// stay until the next compaction, which an idle node does not run.
+    /// Makes RocksDB delete the files that compactions have replaced. RocksDB does so itself when a compaction or the
+    /// last iterator over the files ends. But if a point lookup is the last to hold them, they stay until the next
+    /// compaction, which an idle node does not run.
     private func removeReplacedFiles() throws(DatabaseError) {
         wait(.seconds(1)) { property("rocksdb.num-live-versions") <= 1 }
-        // The one way to have it look for them. Never by force: after an error of its manifest it must keep all files.
+        // Disabling and enabling deletions is the only way to make RocksDB look for obsolete files. Enabling is never
+        // forced: after an error of its manifest, RocksDB must keep all files.
         try Self.checked("remove files of", path) { error in
             rocksdb_disable_file_deletions(database, &error)
             rangekeeper_enable_file_deletions(UnsafeMutableRawPointer(database), &error)
@@ -106,8 +107,8 @@ extension LSMStore {
         while !isMet(), ContinuousClock.now < end { usleep(Self.pauseMicroseconds) }
     }
 
-    /// Returns sorted ranges that cover all of `ranges`, merging those that touch or whose gap
-    /// `isNarrow`. Precondition: all have ends.
+    /// Returns sorted ranges that cover all of `ranges`. Two ranges are merged if they overlap or touch, or if
+    /// `isNarrow` returns true for the gap between them. Precondition: all ranges have ends.
     static func join(_ ranges: [KeyRange], across isNarrow: (KeyRange) -> Bool) -> [KeyRange] {
         var joined: [KeyRange] = []
         for range in ranges.sorted(by: { compareBytes($0.start, $1.start) < 0 })

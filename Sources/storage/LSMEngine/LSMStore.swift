@@ -13,8 +13,8 @@ import Synchronization
 
 /// One RocksDB database, which is thread-safe.
 final class LSMStore: BaseStore, @unchecked Sendable {
-    /// The name of a table file that RocksDB has not ingested yet. Its own files have other names,
-    /// and it leaves this one alone.
+    /// The name of a table file that is being written, and that RocksDB has not ingested yet. RocksDB's own files have
+    /// other names, so it leaves this file alone.
     static let unfinishedName = "incoming"
 
     let path: String
@@ -33,12 +33,12 @@ final class LSMStore: BaseStore, @unchecked Sendable {
     private let isEnding = Atomic<Bool>(false)
     /// The RocksDB sequence number of the last table file that deleted a range.
     let lastRangeDeletion = Atomic<UInt64>(0)
-    /// Whether compactions are deferred. This flag and the next change only under the engine's
-    /// checkpoint lock.
+    /// Whether compactions are deferred. This flag and `defersForSlices` change only under the engine's checkpoint
+    /// lock.
     let defersCompactions = Atomic<Bool>(false)
     let defersForSlices = Atomic<Bool>(false)
     let slicesExpectedUntil = Mutex(Instant.origin)
-    /// The read counts of the threads that read ahead for the owner.
+    /// The block cache hits and misses of the helper threads that read ahead for the engine's owner thread.
     let countsOfOthers = Mutex(LSMReadCounts())
 
     init(path: String, options: LSMOptions) throws(DatabaseError) {
@@ -139,7 +139,8 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         }
     }
 
-    /// The space that a large flush leaves unless it deletes a range: enough to log a drop and to flush it.
+    /// The disk space that a flush larger than this must leave free, unless it deletes a range. It is enough to log the
+    /// drop of a table and to flush that deletion.
     private static let dropBytes = 512 << 10
 
     private func flush(_ writes: FrozenWrites) throws(DatabaseError) {
@@ -164,16 +165,17 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         try discardFiles(in: deleted, deletedBy: writes, after: ingest)
     }
 
-    /// The smallest slice for which a table file is split. For less, the split is not worth its
-    /// syncs.
+    /// The smallest ingested `Slice` for which a table file of the last level is split. For a smaller slice, the split
+    /// is not worth its syncs.
     private static let splitSliceBytesMin = 256 << 10
     /// A table file is split only if it is at most this many times as large as the slice. A compaction rewrites about
     /// as many bytes for each byte that it moves.
     private static let splitCostFactor = 10
     private static let splitFreeBytesMin = 512 << 20
 
-    /// Splits the last level's file around a slice that goes into an empty range, so that it and
-    /// the following slices can be ingested there.
+    /// Waits while compactions lag. Then, if the slice is large enough and goes into an empty key range, splits the
+    /// last level's file around that range, so that this slice and the following ones can be ingested into the last
+    /// level.
     func prepare(for slice: Slice) {
         let bytes = slice.byteCount
         awaitCompaction(before: bytes, filesMax: options.levelZeroSlowdownFiles * 4 / 5)
@@ -189,8 +191,8 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         }
     }
 
-    /// Whether a snapshot from before the last checkpoint is open. Its reader may not expect slices
-    /// in its ranges.
+    /// Whether a snapshot from before the last checkpoint is open. Ingested slices must be hidden from such a snapshot,
+    /// since its reader may not expect them.
     private var hasOldSnapshot: Bool {
         hasSnapshot(before: rocksdb_get_latest_sequence_number(database))
     }
@@ -206,8 +208,9 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         }
     }
 
-    /// Whether deleting the range may have an effect. A needless deletion would keep later slices from the last level.
-    /// Deleted records count, because `discard` may drop the file with their deletion.
+    /// Returns whether the range may hold records or tombstones, so that deleting it may have an effect. A needless
+    /// range deletion would keep later slices out of the last level. Deleted records count, because `discard` may drop
+    /// the file that holds their deletion.
     private func mayHaveRecords(in range: KeyRange) -> Bool {
         range.withBounds { from, to in
             let options = Self.makeReadOptions()
@@ -218,7 +221,8 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         }
     }
 
-    /// Returns the path of a synced table file; nil if there is nothing to write.
+    /// Writes `records` and the range deletions `deleted` to a synced table file, and returns its path; nil if there is
+    /// nothing to write.
     private func makeTable(
         of records: some ChangeCursor, deleting deleted: [KeyRange]
     ) throws(DatabaseError) -> String? {
@@ -239,16 +243,17 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         return file
     }
 
-    /// To choose the level of a new file, RocksDB seeks to its first key in every level, under its global lock. This
-    /// makes the same seeks first, so that those find their blocks in the cache. RocksDB reports any error itself.
+    /// Seeks to `key`, the first key of a new table file, to load the blocks there into the cache. To choose the file's
+    /// level, RocksDB makes the same seek in every level under its global lock. Errors are ignored, since RocksDB
+    /// reports them itself.
     private func cacheBlocks(at key: Bytes) {
         let options = Self.makeReadOptions()
         rocksdb_readoptions_set_ignore_range_deletions(options, 1)
         key.withUnsafeBytes { _ = try? LSMCursor(self, options, to: nil, passing: 1).seek($0) }
     }
 
-    /// Ingests a finished table file into RocksDB. One that overlaps stored keys is always hidden
-    /// from open snapshots.
+    /// Ingests a finished table file into RocksDB. With `hidesFromSnapshots`, open snapshots do not see its records. A
+    /// file that overlaps stored keys is always hidden from them.
     private func ingestFile(_ file: String, hidesFromSnapshots: Bool) throws(DatabaseError) {
         // A snapshot makes the first file get sequence number 1 instead of 0. Compactions would drop records of number
         // 0 despite a snapshot at 0, which they take for no snapshot.
@@ -304,20 +309,21 @@ final class LSMStore: BaseStore, @unchecked Sendable {
     // MARK: Waiting
 
     static let pauseMicroseconds: useconds_t = 10_000
-    /// While compactions lag, a write pauses once for each this many bytes, which limits it to 16 MiB a second.
+    /// While compactions lag, a write pauses for `pauseMicroseconds` per this many bytes, which limits it to 16 MiB a
+    /// second.
     private static let bytesPerPause = 160 << 10
 
-    /// Makes the writes of `body` wait for disk space and descriptors. Any change to the manifest
-    /// needs this, because RocksDB would treat such a lack as permanent.
+    /// Runs `body`, and makes RocksDB's file writes on this thread wait for disk space and descriptors instead of
+    /// failing. Any change to the manifest needs this, because RocksDB would treat such a failure as permanent.
     func waitingForResources<Failure>(_ body: () throws(Failure) -> Void) throws(Failure) {
         rangekeeper_patience_has_thread(1)
         defer { rangekeeper_patience_has_thread(0) }
         try body()
     }
 
-    /// Delays a write of `bytes` while compactions lag, since each further file slows reads, unless they lack space,
-    /// which the write's deletions may free. Slices also wait from `filesMax` files in level 0, so that they slow down
-    /// early and rarely delay checkpoints.
+    /// Delays a write of `bytes` while compactions lag, since each further file slows reads. It does not wait if
+    /// compactions lack disk space, which the write's deletions may free. The write is also slowed once level 0 has
+    /// `filesMax` files, which lets slices slow down early and rarely delay checkpoints.
     private func awaitCompaction(before bytes: Int, filesMax: Int = .max) {
         var left = bytes / Self.bytesPerPause
         while !isEnding.load(ordering: .relaxed),

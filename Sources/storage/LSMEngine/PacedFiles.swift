@@ -6,8 +6,8 @@ import StorageAPI
 /// thread.
 final class PacedFiles: Sendable {
     private let pacers: LSMRateLimiters
-    /// Deletes files in the background. The last thread to release a file deletes it, and that may
-    /// be the event loop.
+    /// Deletes files in the background. RocksDB deletes a file on the last thread that releases it, which may be the
+    /// event loop.
     private let deleter: RateLimitedDeleter
 
     init(_ pacers: LSMRateLimiters, descriptorsMax: Int) throws(DatabaseError) {
@@ -16,7 +16,8 @@ final class PacedFiles: Sendable {
             pacers.compactions, threadName: "lsm-delete", descriptorsMax: descriptorsMax)
     }
 
-    /// Installs the callbacks. The caller keeps this object until the database is closed.
+    /// Installs the rate-limiting callbacks in `patience`, the C shim's handle for the database. The caller must keep
+    /// this object alive until the database is closed.
     func attach(to patience: OpaquePointer) {
         let calls = rangekeeper_pacing(
             context: Unmanaged.passUnretained(self).toOpaque(),
@@ -38,11 +39,11 @@ final class PacedFiles: Sendable {
         rangekeeper_pace_files(patience, calls)
     }
 
-    /// Frees the remaining files at once. To be called after the database is closed.
+    /// Frees the blocks of all deleted files at once, without the rate limit. Call after the database is closed.
     func close() { deleter.close() }
 
-    /// Returns the rate limiter for a table file, or nil for other files such as the manifest,
-    /// which are small and which writers wait for.
+    /// Returns the rate limiter for writes to the table file at `path`. Returns nil for other files, such as the
+    /// manifest, which are small and which writers wait for.
     private func pacer(of path: String, isCompaction: Bool) -> WriteRateLimiter? {
         guard path.hasSuffix(".sst") || path.hasSuffix("/" + LSMStore.unfinishedName) else {
             return nil

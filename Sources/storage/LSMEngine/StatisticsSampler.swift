@@ -9,7 +9,8 @@ import Threads
 final class StatisticsSampler: Sendable {
     typealias Measure = @Sendable () -> EngineStatistics
 
-    /// A sample stays fresh for this many times as long as it took, within the bounds below.
+    /// A sample stays fresh for this many times as long as it took to measure, but between `lifetimeMin` and
+    /// `lifetimeMax`.
     private static let costFactor = 50
     private static let lifetimeMin = Duration.milliseconds(200)
     private static let lifetimeMax = Duration.milliseconds(900)

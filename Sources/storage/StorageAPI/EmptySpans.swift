@@ -5,7 +5,8 @@ import KVBase
 ///
 /// Invariants: the ranges are in order, not empty, and neither overlap nor touch; their ends are not nil.
 public struct EmptySpans: Sendable {
-    /// The fewest tombstones for which a range is recorded, unless it extends a known one.
+    /// The fewest tombstones for which an empty range is recorded, unless it overlaps or touches a range that is
+    /// recorded already.
     public static let deletedMin = 64
     private static let spansMax = 1_024
     /// The longest key at which a range may begin or end, so that all ranges take a few megabytes
@@ -18,7 +19,8 @@ public struct EmptySpans: Sendable {
 
     public var isEmpty: Bool { spans.isEmpty }
 
-    /// Returns a later key at which a scan from `key` may begin, or nil if there is none.
+    /// Returns the end of the known empty range that contains `key`, where a scan from `key` may begin instead; nil if
+    /// no such range contains it.
     public func start(for key: UnsafeRawBufferPointer) -> Bytes? {
         guard let index = position(of: key) else { return nil }
         return spans[index].end
@@ -29,7 +31,7 @@ public struct EmptySpans: Sendable {
         guard !range.isEmpty, let end = range.end,
             max(range.start.count, end.count) <= Self.keyBytesMax
         else { return }
-        // Those that it overlaps or touches.
+        // Find the spans that the range overlaps or touches.
         let first = spans.partitioningIndex { compareBytes($0.end!, range.start) >= 0 }
         let last = spans.partitioningIndex { compareBytes($0.start, end) > 0 }
         guard first < last || deleted >= Self.deletedMin else { return }
@@ -63,7 +65,7 @@ public struct EmptySpans: Sendable {
         }
     }
 
-    /// Forgets the spans in a range that may now have records anywhere.
+    /// Forgets all spans that overlap `range`, which may now have records anywhere.
     public mutating func forget(_ range: KeyRange) { spans.removeAll { $0.overlaps(range) } }
 
     private func position(of key: UnsafeRawBufferPointer) -> Int? {

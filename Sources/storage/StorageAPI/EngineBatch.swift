@@ -22,7 +22,8 @@ public struct EngineBatch: Sendable {
     private static let headBytes = 9
 
     private var bytes: Bytes = []
-    /// The offset of this batch's operations. Earlier bytes are retained from earlier batches.
+    /// The offset in `bytes` at which this batch's operations begin. The bytes before it are earlier batches that
+    /// `retainOperations` has kept.
     private var start = 0
     public private(set) var count = 0
 
@@ -98,11 +99,11 @@ public struct EngineBatch: Sendable {
         return start
     }
 
-    /// The size of all retained batches.
+    /// The size of the earlier batches that `retainOperations` has kept in the buffer.
     public var retainedByteCount: Int { start }
 
-    /// Empties the batch, and returns the earlier batches that `retainOperations` kept. Later ones
-    /// get a new buffer.
+    /// Empties the batch, and returns the earlier batches that `retainOperations` has kept. Later batches use a new
+    /// buffer.
     public mutating func removeRetained() -> RetainedBatches {
         removeAll()
         let kept = RetainedBatches(bytes: bytes)
@@ -113,7 +114,7 @@ public struct EngineBatch: Sendable {
         return kept
     }
 
-    /// The operations in the order they were added.
+    /// Calls `body` with each operation, in the order in which they were added.
     public func forEachOperation(_ body: (EngineOperation) -> Void) {
         bytes.withUnsafeBytes { buffer in
             var offset = start

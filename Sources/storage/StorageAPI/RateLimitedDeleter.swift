@@ -27,9 +27,9 @@ public final class RateLimitedDeleter: Sendable {
         thread = try WorkerThread(name: threadName)
     }
 
-    /// Unlinks a file, and frees its blocks gradually. Returns false if it has done nothing, so
-    /// that the caller must delete the file. After a crash, the file system frees the remaining
-    /// blocks.
+    /// Unlinks a file, frees its blocks gradually, and returns true. Returns false if it has done nothing, as when no
+    /// rate limit is set or too many files are pending; the caller must then delete the file. After a crash, the file
+    /// system frees the remaining blocks.
     public func delete(_ path: String) -> Bool {
         guard pacer.stepBytes != nil, pending.load(ordering: .relaxed) < pendingMax else {
             return false
@@ -50,15 +50,15 @@ public final class RateLimitedDeleter: Sendable {
         return true
     }
 
-    /// Frees the remaining files at once. No call of `delete` may follow.
+    /// Frees the blocks of all pending files at once, and ends the thread. No call of `delete` may follow.
     public func close() {
         isClosing.store(true, ordering: .relaxed)
         thread.finish()
     }
 
-    /// Whether no other link or descriptor refers to the file. The kernel grants a write lease only
-    /// on a file that is not open elsewhere. Breaking the lease sends a signal, so one is chosen
-    /// that is ignored by default.
+    /// Returns whether no other link or descriptor refers to the file. It tests that by taking a write lease, which the
+    /// kernel grants only on a file that is not open elsewhere. Breaking a lease sends a signal, so it selects SIGURG,
+    /// which is ignored by default.
     private static func isLastReference(_ file: Int32) -> Bool {
         var status = stat()
         guard fstat(file, &status) == 0, status.st_nlink == 0, fcntl(file, setSignal, SIGURG) == 0,

@@ -6,7 +6,7 @@ import KVBase
 /// Layout of a record: key length and value length (4 bytes each, little-endian), key, value. A
 /// deletion has the value length 0xFFFFFFFF. A sealed block ends with the CRC32C of its records.
 public struct RecordBlock: Sendable {
-    /// The target size of keys and values. A block may exceed it by its last record.
+    /// The target total size, in bytes, of a block's keys and values. A block may exceed it by its last record.
     public static let bytesTarget = 256 << 10
 
     /// The size beyond which a block is likely to be filled, so that its full capacity is reserved

@@ -7,8 +7,8 @@ public struct Slice: Sendable {
     public typealias Replaces =
         @Sendable (_ stored: UnsafeRawBufferPointer, _ incoming: UnsafeRawBufferPointer) -> Bool
 
-    /// A merge seeks after this many stored records in a row that the slice lacks, so that its cost
-    /// follows the size of the slice, not of the range.
+    /// After this many consecutive stored records that the slice lacks, `merged` seeks instead of stepping, so that its
+    /// cost follows the size of the slice, not of the key range.
     private static let mergeStepsMax = 64
 
     /// A record's storage key is this prefix followed by its key in the block.
@@ -17,7 +17,7 @@ public struct Slice: Sendable {
     public let cleared: [KeyRange]
     /// The records, in key order. No block is empty.
     public let blocks: [RecordBlock]
-    /// The ordinals of the records that a merge has dropped, ascending.
+    /// The indexes, among all records of the slice, of the records that `merged` has dropped, in ascending order.
     private(set) var dropped: [Int] = []
 
     public init(prefix: Bytes, cleared: [KeyRange] = [], blocks: [RecordBlock]) {
@@ -37,8 +37,8 @@ public struct Slice: Sendable {
         return KeyRange(start: prefix + first, end: prefix + last + [0])
     }
 
-    /// Throws `.malformed` if the slice is invalid, which a store would otherwise report as a
-    /// failed write.
+    /// Throws `.malformed` if the records are not sorted, a storage key is empty, or a cleared range has no end. A
+    /// store would otherwise report such a slice as a failed write.
     public func validate() throws(DatabaseError) {
         guard blocks.allSatisfy(\.isAscending),
             zip(blocks, blocks.dropFirst()).allSatisfy({
@@ -59,8 +59,8 @@ public struct Slice: Sendable {
         }
     }
 
-    /// Returns the slice without the values for which `replaces` prefers the one in `store`. Deletions, and values in
-    /// cleared ranges, are always kept.
+    /// Returns the slice without the records that must not overwrite the record in `store`, because `replaces` returns
+    /// false for their two values. Deletions, and values in cleared ranges, are always kept.
     public func merged(
         with store: any EngineReader, replaces: Replaces
     ) throws(DatabaseError) -> Slice {

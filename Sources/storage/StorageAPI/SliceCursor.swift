@@ -5,7 +5,8 @@ public protocol ChangeCursor: AnyObject {
     var key: UnsafeRawBufferPointer { get }
     /// The new value; nil if the key is deleted.
     var value: UnsafeRawBufferPointer? { get }
-    /// Whether a range deletion that is written with these changes makes this one unnecessary.
+    /// Whether the current key is covered by a newer range deletion that is written with these changes, so that the
+    /// current change need not be written.
     var isInDeletedRange: Bool { get }
     func next()
 }

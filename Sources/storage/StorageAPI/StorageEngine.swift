@@ -26,7 +26,8 @@ public protocol EngineReader: AnyObject, Sendable {
     ) throws(DatabaseError) -> Bytes?
 }
 
-/// A checkpoint that is run later, in place of `StorageEngine.checkpoint` and under the same rules.
+/// A function that runs a checkpoint which `StorageEngine.prepareCheckpoint` has prepared. The rules of
+/// `StorageEngine.checkpoint` apply to it.
 public typealias PreparedCheckpoint = @Sendable () throws(DatabaseError) -> Void
 
 /// A sorted store of raw keys, which are never empty, without a write-ahead log of its own: the replicated log is the only
@@ -53,8 +54,9 @@ public protocol StorageEngine: EngineReader {
     /// owner thread may ask.
     var readAheadCount: Int { get }
 
-    /// Has helper threads look the keys up in parallel, which changes no result, and returns how many keys they got.
-    /// The owner calls it even with no keys, so that the engine learns when collecting keys does not pay.
+    /// Has helper threads look the keys up in parallel, to speed up the owner thread's next reads without changing
+    /// their results. Returns the number of lookups that were queued. The owner calls it even with no keys, so that the
+    /// engine learns when collecting keys does not pay.
     func readAhead(_ wanted: WantedKeys) -> Int
 
     /// Returns a reader for another thread, or nil if nothing can be read quickly. Any thread may
@@ -65,18 +67,17 @@ public protocol StorageEngine: EngineReader {
     /// takes.
     func checkpoint() throws(DatabaseError)
 
-    /// Returns a checkpoint of the batches applied so far, which leaves out later ones whenever it runs. Those become
-    /// durable with another checkpoint, or if memory runs short.
+    /// Returns a function that makes the batches applied so far durable. It leaves out later batches, whenever it runs.
+    /// They become durable with another checkpoint, or if memory runs short.
     func prepareCheckpoint() -> PreparedCheckpoint
 
-    /// Writes a slice durably into the store, below the batches that no checkpoint has written yet.
-    /// Without `replaces` its records replace all stored ones. Returns false if the permit was
-    /// revoked before any record was written; ranges may then be partly cleared.
+    /// Writes a slice durably into the on-disk store. Batches that no checkpoint has written yet take precedence over
+    /// its records. `replaces` decides whether a record overwrites a stored one; if it is nil, all do. Returns false if
+    /// the permit was revoked before any record was written; ranges may then be partly cleared.
     ///
-    /// It is not atomic: a crash or an error may leave a prefix of the slice, and until `didIngest`
-    /// a read may find either version of a record. A lack of space is a transient fault; an invalid
-    /// slice is `.malformed`. It blocks, taking turns with checkpoints, and any thread but the
-    /// owner's may call it.
+    /// It is not atomic: a crash or an error may leave a prefix of the slice, and until `didIngest` a read may find
+    /// either version of a record. A lack of space is a transient fault; an invalid slice is `.malformed`. It blocks,
+    /// taking turns with checkpoints, and any thread but the owner's may call it.
     func ingest(
         _ slice: Slice, permit: IngestPermit, replaces: Slice.Replaces?
     ) throws(DatabaseError) -> Bool
@@ -95,10 +96,10 @@ public protocol StorageEngine: EngineReader {
     /// checkpoint has written a later batch.
     func snapshot() throws(DatabaseError) -> any EngineSnapshot
 
-    /// Gives back the disk space of keys whose deletion a checkpoint has written, as far as the
-    /// engine can. The ranges have ends, and may come in any order: many in one call cost far less
-    /// than each in its own. Blocks for as long as the disk takes; on a thread of its own. After a
-    /// transient error, some of it may be left to do.
+    /// Gives back the disk space of keys in `ranges` whose deletion a checkpoint has written, as far as the engine can.
+    /// The ranges must have ends, and may come in any order; many ranges in one call cost far less than one call each.
+    /// It blocks for as long as the disk takes, so call it on a separate thread. After a transient error, some space
+    /// may remain to be reclaimed.
     func reclaim(_ ranges: [KeyRange]) throws(DatabaseError)
 
     /// Frees the space of a deleted range whose keys are never used again, as far as that needs no free disk space.
@@ -112,8 +113,8 @@ public protocol StorageEngine: EngineReader {
     /// with everything but `close`.
     func scrub(_ rateLimiter: any ScrubRateLimiter) throws(DatabaseError) -> Bool
 
-    /// Whether so much is unflushed that another batch might block. Ask before each batch that can
-    /// wait, since the calls also measure how long writes are held back.
+    /// Whether so much is unflushed that applying another batch might block. Read it before each batch that can wait,
+    /// since reading it also starts and stops the measurement of write stalls.
     var isStalled: Bool { get }
 
     var statistics: EngineStatistics { get }
@@ -121,8 +122,8 @@ public protocol StorageEngine: EngineReader {
     /// Makes writes fail instead of waiting for disk space. Only `close` may follow.
     func endWaiting()
 
-    /// Releases files and memory. Promises nothing about what no checkpoint made durable. No call
-    /// may follow or be under way, and every snapshot must be released before.
+    /// Releases files and memory. Writes that no checkpoint has made durable may be lost. No other call may follow or
+    /// be under way, and every snapshot must be released first.
     func close()
 }
 
@@ -164,7 +165,8 @@ public struct EngineStatistics: Hashable, Sendable {
     public var liveBytes: UInt64 = 0
     /// The total size of the engine's files.
     public var diskBytes: UInt64 = 0
-    /// How much more the engine can store, if it is near a limit other than the file system's.
+    /// How many more bytes the engine can store, if it is near a limit other than the file system's; otherwise
+    /// `UInt64.max`.
     public var spaceBytes = UInt64.max
     /// The number of bytes that a scrub reads.
     public var scrubBytes: UInt64 = 0
@@ -176,9 +178,11 @@ public struct EngineStatistics: Hashable, Sendable {
     public var memtablePercent = 0
     /// The number of operations applied since the engine was opened.
     public var appliedChanges: UInt64 = 0
-    /// The id of the snapshot that has been open for longest. It is not part of a sum of engines.
+    /// The ID of the snapshot that has been open for longest; nil if none is open. `add` does not combine it across
+    /// engines.
     public var oldestView: UInt64?
-    /// Whether unflushed writes have begun to slow down reads.
+    /// Whether a checkpoint should run, because a closed memtable waits to be flushed or so much is unflushed that
+    /// writes stall. Unflushed memtables slow down reads.
     public var isCheckpointDue = false
     /// The bytes that wait for compaction; 0 for an engine that does not compact.
     public var compactionPendingBytes: UInt64 = 0
@@ -197,7 +201,8 @@ public struct EngineStatistics: Hashable, Sendable {
 
     public init() {}
 
-    /// The live bytes in the engine's files. The rest is deleted, overwritten or free.
+    /// The estimated size of the live records in the engine's files. The rest of `diskBytes` is deleted, overwritten or
+    /// free.
     public var liveBytesOnDisk: UInt64 {
         min(diskBytes, liveBytes - min(liveBytes, unflushedBytes))
     }

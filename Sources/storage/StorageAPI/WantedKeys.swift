@@ -1,7 +1,7 @@
 import KVBase
 
-/// The keys that the engine's owner is about to read, in order, for read-ahead. They are grouped in
-/// parts, each of which is read in one go.
+/// The keys that the engine's owner thread is about to read, in order, for read-ahead. Keys are added in parts, each of
+/// which the owner reads in one go, and which `endPart` keeps or discards as a whole.
 public struct WantedKeys: Sendable {
     /// All keys concatenated, and the end offset of each.
     @usableFromInline var bytes: Bytes = []
@@ -17,8 +17,8 @@ public struct WantedKeys: Sendable {
         ends.append(bytes.count)
     }
 
-    /// Ends the current part, and keeps it only if `isKept`, which gets its numbers of keys and
-    /// bytes, returns true.
+    /// Ends the current part, which is the keys added since the previous call. The part is kept only if `isKept`, which
+    /// gets its numbers of keys and bytes, returns true. Returns whether it was kept.
     @discardableResult
     public mutating func endPart(
         if isKept: (_ keys: Int, _ bytes: Int) -> Bool = { _, _ in true }

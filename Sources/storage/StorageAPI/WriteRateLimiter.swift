@@ -13,8 +13,8 @@ public final class WriteRateLimiter: Sendable {
     /// pauses alone never hold a writer below it.
     private static let bytesPerSecondMin = Double(48 << 20)
     private static let grownStepBytesMax = 4 << 20
-    /// The longest pauses for a sync and for CPU time. A paused writer notices a new limit after
-    /// their sum at the latest.
+    /// The longest pause that a sync's duration can cause; `cpuPauseMax` is the same for CPU time. A paused writer
+    /// notices a new limit after their sum at the latest.
     private static let pauseMax = Duration.milliseconds(20)
     private static let cpuPauseMax = Duration.milliseconds(50)
 
@@ -36,8 +36,9 @@ public final class WriteRateLimiter: Sendable {
 
     public init() {}
 
-    /// Sets the limit. It expires after `lifetime` unless it is set again, because the event loop
-    /// may itself be waiting for a limited writer.
+    /// Sets the limit: writers sync after every `stepBytes`, and then pause for up to `restPercent` percent of the time
+    /// that the sync took. The limit expires after `lifetime` unless it is set again, because the event loop may itself
+    /// be waiting for a limited writer.
     public func set(stepBytes: Int, restPercent: Int, lifetime: Duration = .milliseconds(250)) {
         precondition(stepBytes > 0 && restPercent >= 0)
         let limit = Limit(stepBytes: stepBytes, restPercent: restPercent, expiry: .now + lifetime)
@@ -47,7 +48,7 @@ public final class WriteRateLimiter: Sendable {
     /// Removes the limit, so that writers run at full speed until the next `set`.
     public func clear() { state.withLock { $0.limit = nil } }
 
-    /// How much to write before the next sync; nil at full speed.
+    /// How many bytes a writer should write before its next sync; nil if no limit is in effect.
     public var stepBytes: Int? {
         state.withLock { state in
             guard let limit = state.validLimit else { return nil }
@@ -59,8 +60,8 @@ public final class WriteRateLimiter: Sendable {
     /// The number of syncs that have been rate-limited.
     public var syncCount: Int { state.withLock { $0.syncCount } }
 
-    /// Pauses the calling writer, which has just synced `bytes` in `duration`. A background writer
-    /// also passes the CPU time of the step, and pauses in proportion to that, regardless of the
+    /// Sleeps for the pause that the limit requires after the calling writer has synced `bytes` in `duration`. A
+    /// background writer also passes the CPU time of the step, and pauses in proportion to it, regardless of the
     /// minimum rate.
     public func rest(
         afterSyncing bytes: Int, in duration: Duration, computing cpuTime: Duration = .zero

@@ -30,8 +30,8 @@ public protocol BaseCursor: AnyObject {
     func next() throws(DatabaseError)
     /// The number of tombstones that the cursor has skipped.
     var deletedCount: Int { get }
-    /// The last key examined if the cursor gave up because of tombstones, after which it is not
-    /// valid.
+    /// The last key examined if the cursor gave up after too many tombstones, which also makes `isValid` false;
+    /// otherwise nil.
     var stop: Bytes? { get }
 }
 
@@ -40,7 +40,8 @@ public protocol BaseState: BaseReader {
     func release()
 }
 
-/// The on-disk store below the overlay. The owner reads, and one other thread writes.
+/// The sorted on-disk store below an engine's in-memory overlay of recent writes. The engine's owner thread reads it,
+/// and one other thread writes.
 public protocol BaseStore: BaseReader {
     /// Returns a snapshot of the store, which any thread may read, one at a time.
     func state() throws(DatabaseError) -> any BaseState
@@ -56,18 +57,19 @@ public protocol BaseStore: BaseReader {
     /// Whether one write can delete ranges of any size at little cost.
     var deletesRangesInOneWrite: Bool { get }
 
-    /// Does the slow preparation for writing a slice, before the lock is taken that blocks checkpoints.
+    /// Does the slow preparation for writing a slice. It is called before the lock that blocks checkpoints is taken.
     func prepare(for slice: Slice)
 
-    /// The first part of `ranges`, if deleting them all at once would keep checkpoints waiting; otherwise nil.
+    /// Returns the leading part of `ranges` to delete first, if deleting them all at once would keep checkpoints
+    /// waiting; otherwise nil.
     func firstPart(toClear ranges: [KeyRange]) throws(DatabaseError) -> [KeyRange]?
 
-    /// Makes a valid slice durable; after an error, a prefix of it. It does not wait for disk
-    /// space.
+    /// Writes a valid slice durably. After an error, only a prefix of it may have been written. It does not wait for
+    /// disk space.
     func write(_ slice: Slice) throws(DatabaseError)
 
-    /// Called on the checkpoint's thread after it has written `bytes` of keys and values, possibly
-    /// 0.
+    /// Tells the store that a checkpoint has written `bytes` of keys and values, possibly 0. It is called on the
+    /// checkpoint's thread.
     func didCheckpoint(bytes: Int) throws(DatabaseError)
 
     /// Whether a memtable of size `writes` is large enough to be closed, given the unflushed `earlier` ones.
@@ -76,7 +78,7 @@ public protocol BaseStore: BaseReader {
     /// Whether a write is waiting for disk space or descriptors.
     var lacksSpace: Bool { get }
 
-    /// Why the store currently accepts writes slowly or not at all; nil if it accepts them.
+    /// Why the store currently accepts writes slowly or not at all; nil if it accepts them at full speed.
     var obstacle: WriteStallReason? { get }
 
     /// Estimates each range's size on disk. This and the following methods behave like those of `StorageEngine`.

@@ -1,7 +1,7 @@
 import KVBase
 
-/// Deleted key ranges. The parts are in order, not empty, and do not overlap; their ends are not
-/// nil. Where ranges overlapped the newest counts.
+/// A set of deleted key ranges, each with its position in the order of changes. The parts are sorted, not empty, and do
+/// not overlap; their ends are not nil. Where deletions overlap, the newest counts.
 public struct DeletedRanges: Sendable {
     struct Part: Sendable {
         var range: KeyRange

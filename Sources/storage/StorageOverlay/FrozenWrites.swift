@@ -43,7 +43,7 @@ public final class RecentCursor: ChangeCursor {
     @exclusivity(unchecked) public private(set) var isInDeletedRange = false
     public var isValid: Bool { count > 0 }
 
-    /// Begins at the first key that is not below `from`. The newest layer comes first.
+    /// Creates a cursor at the first key that is not below `from`. `layers` must be ordered newest first.
     public init(_ layers: [FrozenWrites], from: UnsafeRawBufferPointer) {
         self.layers = layers
         deletesRanges = layers.contains { !$0.deleted.isEmpty }
@@ -70,7 +70,8 @@ public final class RecentCursor: ChangeCursor {
         loadFirst()
     }
 
-    /// Returns a recently deleted range that contains `key`, a key of the store below.
+    /// Returns a range that one of the layers has deleted and that contains `key`, a key of the on-disk store; nil if
+    /// there is none.
     public func deletedRange(around key: UnsafeRawBufferPointer) -> KeyRange? {
         guard deletesRanges else { return nil }
         for layer in layers {

@@ -1,15 +1,17 @@
 import KVBase
 
-/// Scans recent writes above a store. The store may already contain them, which changes no result.
+/// A scan that merges recent in-memory writes with the on-disk store below them. The store may already contain those
+/// writes, which changes no result.
 struct LayeredScan {
     /// The layers of recent writes, newest first.
     let layers: [FrozenWrites]
     let deletedMax: Int
 
-    /// The key of the first record found, and the number of tombstones before it.
+    /// The key of the first record found; nil if there was none. `deletedBeforeFirst` counts the tombstones skipped
+    /// before it.
     private(set) var first: Bytes?
     private(set) var deletedBeforeFirst = 0
-    /// The last key that was looked at before the scan gave up.
+    /// The last key examined if the scan gave up after about `deletedMax` tombstones; otherwise nil.
     private(set) var stop: Bytes?
 
     init(_ layers: [FrozenWrites], passing deletedMax: Int = .max) {
@@ -70,7 +72,8 @@ struct LayeredScan {
                     deleted += 1
                 }
             }
-            // The store has looked further already, unless this was its record.
+            // The store's tombstone count applies only if this key was the store's, since its cursor is otherwise
+            // further ahead.
             if deleted >= deletedMax || (order >= 0 && base.deletedCount >= deletedMax) {
                 stop = Bytes(key)
                 return

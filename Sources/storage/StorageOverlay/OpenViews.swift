@@ -24,8 +24,8 @@ final class OpenViews: Sendable {
         }
     }
 
-    /// Throws if the snapshot has read a discarded range. The fault is a transient one, because the
-    /// disk is healthy.
+    /// Throws if `wasRead` returns true for a range that was discarded while the snapshot `view` was open. The fault is
+    /// transient, because the disk is healthy.
     func check(_ view: UInt64, wasRead: (KeyRange) -> Bool) throws(DatabaseError) {
         let ranges = discarded.withLock { $0[view] ?? [] }
         guard ranges.contains(where: wasRead) else { return }

@@ -15,10 +15,10 @@ import Threads
 public struct OverlayBounds: Sendable {
     /// The limit on unflushed writes. Beyond it, `apply` flushes some to the store and waits.
     public var bytesMax: Int
-    /// The unflushed bytes above which the engine reports a stall, so that callers that can wait do so. The memory up
-    /// to `bytesMax` is for those that cannot.
+    /// The unflushed bytes above which the engine reports a stall, so that callers that can wait do so. The remaining
+    /// memory up to `bytesMax` is for callers that cannot wait.
     var heldUpBytes: Int { bytesMax - bytesMax / 6 }
-    /// The additional memory for records that were read from the store.
+    /// The size, in bytes, of the cache of records that were read from the store, in addition to `bytesMax`.
     public var cacheBytes: Int
 
     public init(bytesMax: Int, cacheBytes: Int = 0) {
@@ -34,14 +34,15 @@ public struct OverlayBounds: Sendable {
 open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     private struct Layers {
         var recent = RecentLayers()
-        /// Whether the last flush failed for lack of disk space.
+        /// Whether the last flush failed with a transient fault, such as a lack of disk space.
         var lacksSpace = false
         /// The first permanent failure of a checkpoint.
         var failure: DatabaseError?
         var stalls = StallClock()
-        /// The number of layers that have been closed since the engine was opened.
+        /// The number of memtables that have been closed to further writes since the engine was opened.
         var closedCount = 0
-        /// How many of them have been flushed. A merged layer counts as all of its parts.
+        /// The number of closed memtables that have been flushed since the engine was opened. A merged memtable counts
+        /// as all of its parts.
         var writtenCount = 0
         var appliedChanges: UInt64 = 0
 
@@ -67,8 +68,8 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     @exclusivity(unchecked) private var view: RecentLayers?
     private let isClosed = Atomic<Bool>(false)
 
-    /// Creates an engine above `base`. `readers` are the threads for read-ahead, without which
-    /// there is none.
+    /// Creates an engine above the on-disk store `base`. `readers` are the threads for read-ahead; if nil, the engine
+    /// does not read ahead.
     public init(above base: any BaseStore, _ bounds: OverlayBounds, readers: Helpers? = nil) {
         ahead = readers.map { ReadAhead($0, in: base) }
         self.base = base
@@ -109,7 +110,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
         layers.withLock { $0.stalls.begin(base.obstacle ?? .memtables) }
         defer { layers.withLock { $0.stalls.end() } }
         do throws(DatabaseError) {
-            // A checkpoint that is under way may find that out only now.
+            // A checkpoint that is under way may run out of space only now, so check again in each round.
             while !lacksSpace, layers.withLock({ $0.memoryBytes }) > bounds.bytesMax {
                 let done: Void? = try checkpointing.withLockIfAvailable {
                     (_) throws(DatabaseError) in
@@ -148,9 +149,9 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
         }
     }
 
-    /// Flushes the layers that are closed now, oldest first, and returns their key and value bytes.
-    /// After an error the rest stays readable. Layers closed meanwhile wait for the next
-    /// checkpoint, so that this one ends. It stops early once `Layers.writtenCount` reaches `end`.
+    /// Flushes the memtables that are closed now, oldest first, and returns the size of their keys and values. After an
+    /// error the unflushed ones stay readable. Memtables closed meanwhile wait for the next checkpoint, so that this
+    /// call ends. It stops early once `Layers.writtenCount` reaches `end`.
     private func writeClosed(until end: Int = .max) throws(DatabaseError) -> Int {
         let found: Result<Int, DatabaseError> = layers.withLock { layers in
             layers.failure.map { .failure($0) } ?? .success(min(layers.closedCount, end))
@@ -184,8 +185,9 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
         return bytes
     }
 
-    /// After a flush has found no space, merges the layers up to the newest range deletion. The records of a dropped
-    /// table would otherwise have to be written before the deletion that frees its space.
+    /// If the last flush found no space, merges the oldest memtables, through the newest one that deletes a range,
+    /// which drops the deleted records. The records of a dropped table would otherwise have to be written before the
+    /// deletion that frees its space.
     private func omitDeletedRecords() {
         guard base.deletesRangesInOneWrite else { return }
         let oldest: [FrozenWrites] = layers.withLock { layers in
@@ -250,8 +252,8 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
         return false
     }
 
-    /// Merges and writes a slice. The caller holds `checkpointing`, since the store must not change
-    /// in between.
+    /// Writes a slice to the store, without the records that `replaces` rejects. The caller must hold `checkpointing`,
+    /// since the store must not change between the comparison and the write.
     private func write(_ slice: Slice, replaces: Slice.Replaces?) throws(DatabaseError) {
         if let failure = layers.withLock({ $0.failure }) { throw failure }
         var slice = slice
@@ -289,8 +291,8 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
         return try body(view!)
     }
 
-    /// Sets `view`, which keeps the memory of found records alive. Returns false if it is called
-    /// inside another read.
+    /// Begins a read by setting `view`, which keeps the memory of found records alive, and returns true. Returns false,
+    /// and leaves `view` unchanged, inside another read.
     private func beginRead() -> Bool {
         guard case nil = view else { return false }
         view = layers.withLock { $0.recent }

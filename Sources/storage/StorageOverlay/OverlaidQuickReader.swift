@@ -6,8 +6,8 @@ import StorageAPI
 import Threads
 
 final class OverlaidQuickReader: QuickReader {
-    /// The on-disk store is read only while its lookups take at most this long on average, with `slack` added to their
-    /// total. Slower ones go to the engine's owner thread, which thereby learns to read ahead.
+    /// The longest average time of a lookup, with `slack` added to their total, for which this reader keeps using the
+    /// on-disk store. Beyond it, lookups are left to the engine's owner thread, which thereby learns to read ahead.
     static let lookUpMax = Nanoseconds.microseconds(5)
     static let slack = Nanoseconds.microseconds(50)
 
@@ -17,7 +17,8 @@ final class OverlaidQuickReader: QuickReader {
     @exclusivity(unchecked) private var credit = slack
     @exclusivity(unchecked) private var hits: UInt64 = 0
 
-    /// `store` must be a snapshot that was taken after `recent`.
+    /// Creates a reader of `recent`, `cache` and, if it is not nil, `store`, which must be a snapshot that was taken
+    /// after `recent`.
     init(_ recent: RecentLayers, _ cache: RecordCache?, _ store: (any BaseState)?) {
         (self.recent, self.cache, self.store) = (recent, cache, store)
     }

@@ -2,11 +2,12 @@ import KVBase
 import StorageAPI
 import Threads
 
-/// Has helper threads look keys up just before the engine's owner reads them. Its results always
-/// match the engine: a round gets only keys without recent writes, and drops those that a later
-/// batch writes.
+/// Has helper threads look keys up just before the engine's owner thread reads them, in batches called rounds. Its
+/// results always match the engine: a round gets only keys without recent writes, and drops any key that is written
+/// later.
 final class ReadAhead {
-    /// While a helper reads a key, the owner looks up at most this many others, to bound its turn.
+    /// The most lookups of later keys that the owner thread does while a helper is still reading the key that it needs.
+    /// The limit bounds the length of the event loop turn.
     private static let laterKeysMax = 4
 
     @exclusivity(unchecked) private(set) var policy: ReadAheadPolicy
@@ -63,7 +64,8 @@ final class ReadAhead {
         }
     }
 
-    /// Returns the result of a key's read-ahead, once. Nil means that the owner must look it up.
+    /// Removes and returns the read-ahead result for `key`. If a helper is still reading the key, it may first do other
+    /// lookups, or wait. Nil means that the owner thread must look the key up itself.
     func take(_ key: HashedKey) -> SharedLookUp.Finding? {
         guard let round = last?.round, let lookUp = round.lookUp(of: key) else { return nil }
         var laterKeys = 0
@@ -94,8 +96,8 @@ final class ReadAhead {
         }
     }
 
-    /// Ends read-ahead, after which no helper reads the store. It waits for helpers that work for
-    /// other engines too.
+    /// Ends read-ahead, after which no helper reads the store. It also waits for helpers that are working for other
+    /// engines.
     func close() {
         endRound()
         helpers.withdrawAll()

@@ -8,7 +8,7 @@ final class ReadRound: Sendable {
     /// The index of a wanted key, and its `HashedKey.hash`.
     typealias Key = (place: Int, hash: Int)
 
-    /// No further look-up begins once the values found reach this size.
+    /// The total size of found values, in bytes, at which a round begins no further lookups.
     static let bytesMax = 4 << 20
 
     /// The lookups, in the order in which their keys will be read.
@@ -17,8 +17,8 @@ final class ReadRound: Sendable {
     private let next = Atomic<Int>(0)
     private let byteCount: Atomic<Int>
 
-    /// Creates one lookup per distinct key, and adopts those that the `former` round had already
-    /// begun.
+    /// Creates one lookup per distinct key, but reuses the lookups that the `former` round has begun and whose results
+    /// were not taken.
     init(_ keys: [Key], of wanted: WantedKeys, after former: ReadRound?) {
         var byHash = [Int: SharedLookUp](minimumCapacity: keys.count)
         var heldBytes = 0
@@ -41,7 +41,7 @@ final class ReadRound: Sendable {
         byteCount = Atomic(heldBytes)
     }
 
-    /// The number of look-ups, not counting adopted ones.
+    /// The number of lookups that this round has created, not counting those reused from the previous round.
     var count: Int { lookUps.count }
 
     var hasMore: Bool {
@@ -55,8 +55,8 @@ final class ReadRound: Sendable {
         byHash[key.hash].flatMap { compareBytes($0.key, key.bytes) == 0 ? $0 : nil }
     }
 
-    /// Runs the next lookup. Returns false if no key is left or the lookup fails, in which case the
-    /// key's reader meets the error later.
+    /// Runs the next lookup in `reader`. Returns false if none is left to begin, or if the lookup fails. The owner
+    /// thread then meets the error when it reads that key itself.
     func lookUpNext(in reader: any BaseReader) -> Bool {
         guard let lookUp = beginNext() else { return false }
         let began = Instant.monotonic

@@ -7,7 +7,7 @@ struct RecentRecord: @unchecked Sendable {
 
     let address: UnsafeRawPointer
 
-    /// The change's sequence number: changes of one overlay are numbered as they arrive.
+    /// The change's sequence number within its memtable. A later change has a higher number.
     var order: UInt32 { address.load(as: UInt32.self) }
 
     var key: UnsafeRawBufferPointer {

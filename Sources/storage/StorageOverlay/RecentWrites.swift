@@ -12,11 +12,12 @@ enum RecentResponse {
     case unknown
 }
 
-/// The size of the writes that a store must take, without those that later changes replaced.
+/// The size of a memtable's writes. `keys` and `byteCount` count what a flush must write, without changes that later
+/// ones replaced.
 public struct RecentSize: Hashable, Sendable {
-    /// The number of keys with a value or a deletion.
+    /// The number of distinct keys that were put or deleted.
     public var keys = 0
-    /// The size of these keys and their values.
+    /// The total size, in bytes, of the distinct keys and their newest values.
     public var byteCount = 0
     /// The memory in use, including replaced changes.
     public var memoryBytes = 0
@@ -29,7 +30,7 @@ public struct RecentSize: Hashable, Sendable {
 /// A key with its hash, which is valid for every `RecentWrites`.
 struct HashedKey {
     let bytes: UnsafeRawBufferPointer
-    /// The hash is seeded per process, so that clients cannot choose colliding keys.
+    /// The hash of `bytes`. It is seeded per process, so that clients cannot choose colliding keys.
     let hash: Int
 
     init(_ bytes: UnsafeRawBufferPointer) {
@@ -57,7 +58,7 @@ public final class RecentWrites: @unchecked Sendable {
     private static let slotsMin = 1_024
     private static let addedMax = 32
 
-    /// The hash table. Its size is a power of two, and a third of it is free.
+    /// The hash table. Its size is a power of two, and at least a third of it is free.
     private var slots: UnsafeMutableBufferPointer<Slot>
     private var keys = 0
     private var liveBytes = 0
@@ -130,7 +131,8 @@ public final class RecentWrites: @unchecked Sendable {
         if added.count == Self.addedMax { insertAdded() }
     }
 
-    /// Inserts the added records. Prefetching their slots together hides most of the cache misses.
+    /// Moves the records in `added` into the hash table. Prefetching their slots together hides most of the cache
+    /// misses.
     private func insertAdded() {
         for (_, hash) in added {
             let slot = slots[hash & (slots.count - 1)]

@@ -4,11 +4,11 @@ import KVBase
 import StorageAPI
 import Synchronization
 
-/// A cache of small records in a ring buffer, which overwrites the oldest. An index of small
-/// buckets finds them, and a full bucket forgets its oldest, so collisions only cause misses.
+/// A cache of small records in a ring buffer, in which new records overwrite the oldest. A hash index of small buckets
+/// finds the records, and a full bucket forgets its oldest entry, so collisions only cause misses.
 ///
-/// Invariant: its entries match the engine, since it sees every batch and slice. Only the engine's
-/// owner uses it, except for `usage` and quick readers.
+/// Invariant: its entries match the engine, since it sees every batch and slice. Only the engine's owner thread uses
+/// it, except for `usage` and quick readers.
 final class RecordCache {
     private struct Slot {
         var hash: UInt64
@@ -40,8 +40,8 @@ final class RecordCache {
     @exclusivity(unchecked) private var head: Int
     /// The position of the oldest valid record; earlier ones are overwritten or invalidated.
     @exclusivity(unchecked) private var tail: Int
-    /// The recently deleted ranges. Cached records are unordered, so those of a deleted range stay
-    /// until they are looked up or overwritten.
+    /// The recently deleted ranges. Cached records are not sorted, so the records of a deleted range stay in the ring
+    /// until they are overwritten, and each lookup checks these ranges.
     private var deleted = DeletedRanges()
     /// The value of `head` at each range deletion, indexed by its `order`.
     @exclusivity(unchecked) private var deletedAt: [Int] = []
@@ -85,7 +85,7 @@ final class RecordCache {
         find(key).map { UnsafeRawBufferPointer($0.value) }
     }
 
-    /// Adds the hits of a quick reader when it ends.
+    /// Adds `count` to the number of cache hits. A `QuickReader` calls it with its own hits when it ends.
     func count(hits count: UInt64) { hits.add(count, ordering: .relaxed) }
 
     /// Prefetches the bucket of a key that will be looked up soon.
@@ -174,8 +174,8 @@ final class RecordCache {
         (tail, deleted, deletedAt) = (head, DeletedRanges(), [])
     }
 
-    /// Updates a key if it is cached. Evicting it instead would make one that is read and written,
-    /// such as a page of a collection, miss after each checkpoint.
+    /// If `key` is cached, replaces its value, or evicts it if `value` is nil. Always evicting would make a key that is
+    /// both read and written, such as a page of a collection, miss after each checkpoint.
     private func replace(_ key: UnsafeRawBufferPointer, by value: UnsafeRawBufferPointer?) {
         guard let (index, former) = find(key) else { return }
         if let value, value.count == former.count {

@@ -28,7 +28,8 @@ final class SharedLookUp: Sendable {
 
     var isUnderWay: Bool { stage.withLock { if case .underWay = $0 { true } else { false } } }
 
-    /// The size of the value that waits to be taken, or nil if none does or is about to.
+    /// The size of the found value that has not been taken yet, or 0 while the lookup runs. Nil if the lookup has not
+    /// begun, or is over.
     var heldByteCount: Int? {
         stage.withLock { stage in
             switch stage {
@@ -39,7 +40,8 @@ final class SharedLookUp: Sendable {
         }
     }
 
-    /// Claims the look-up, which the caller must then `end`. False if another thread has it.
+    /// Marks the lookup as running, and returns true; the caller must then call `end`. Returns false if another thread
+    /// has begun it, or it is over.
     func begin() -> Bool {
         stage.withLock { stage in
             guard case .open = stage else { return false }
@@ -58,7 +60,8 @@ final class SharedLookUp: Sendable {
         awaited?.signal()
     }
 
-    /// Blocks the owner until the lookup is not running. No thread begins it afterwards.
+    /// Blocks the engine's owner thread while the lookup is running. If the lookup has not begun, it is cancelled, so
+    /// that no thread begins it afterwards.
     func wait() {
         let ended = Semaphore()
         let isUnderWay = stage.withLock { stage in
@@ -70,7 +73,8 @@ final class SharedLookUp: Sendable {
         if isUnderWay { ended.wait() }
     }
 
-    /// The owner takes the result, or nil if there is none yet. No result arrives afterwards.
+    /// Removes and returns the result, for the engine's owner thread; nil if there is none yet. Either way the lookup
+    /// is then over, and a later result is discarded.
     func take() -> Finding? {
         guard case .found(let finding) = stage.withLock({ exchange(&$0, with: .over) }) else {
             return nil

@@ -61,8 +61,8 @@ final class SortedRun: @unchecked Sendable {
     }
 }
 
-/// Sorts records by eight bytes of their keys at a time, which it keeps beside them, so that most
-/// comparisons read no record.
+/// Sorts records by comparing eight bytes of their keys at a time. It keeps those bytes in an array beside the record
+/// pointers, so that most comparisons read no record.
 private struct RecordSorter {
     private struct Entry {
         /// The key's bytes at the current depth, padded with zeros.
@@ -97,7 +97,8 @@ private struct RecordSorter {
         }
     }
 
-    /// The most 8-byte words compared this way. Keys that agree in more are compared whole.
+    /// The most 8-byte words of a key that are compared one at a time. Keys with a longer common prefix are compared
+    /// whole.
     private static let wordsMax = 16
 
     private let target: UnsafeMutablePointer<RecentRecord>
@@ -107,7 +108,7 @@ private struct RecordSorter {
         self.target = target.baseAddress!
     }
 
-    /// Sorts `records` into the target, and returns the number of distinct keys.
+    /// Writes the newest of `records` for each key to `target`, in key order, and returns the number of distinct keys.
     mutating func sort(_ records: [RecentRecord]) -> Int {
         var entries = records.map { Entry(record: $0) }
         entries.withUnsafeMutableBufferPointer { sort($0, word: 0) }

@@ -1,9 +1,9 @@
-/// Creates each executor that most connections never need when a command first uses it.
+/// Holds the executors that most connections never need, and creates each when a command first uses it.
 ///
-/// Together they take about 2.5 KiB, against about 4 KiB for the rest of an idle connection. They depend only on each
-/// other and on the parts that `init` receives, so none of them can call the code that calls it.
+/// Together the executors take about 2.5 KiB, against about 4 KiB for the rest of an idle connection. They depend only
+/// on each other and on the objects that `init` receives, so none of them can call back into its caller.
 final class LazyExecutors {
-    /// The executors that have been created. One that is nil has no work in flight.
+    /// The executors that have been created. A nil executor has never been used, so it has no work in flight.
     struct Existing {
         var pushes: PushWriter?
         var pubSub: PubSubExecutor?

@@ -24,7 +24,8 @@ extension Pipeline {
                 "unknown subcommand '\(command.text(1).prefix(32))'. Try \(name) HELP."))
     }
 
-    /// Checks that a word has only printable characters and no space, as CLIENT LIST needs. Returns false after an error reply.
+    /// Checks that `word` has only printable ASCII characters and no space, as CLIENT LIST needs. Otherwise replies
+    /// with an error that calls the word `what`, and returns false.
     func checkWord(_ word: Bytes, _ what: String) -> Bool {
         if word.allSatisfy({ $0 > 0x20 && $0 < 0x7F }) { return true }
         reply(
@@ -53,15 +54,16 @@ extension Pipeline {
         return false
     }
 
-    /// Checks permissions on `name` that a command turns out to need while it runs, such as that to create a table.
-    /// Returns false after replying with an error.
+    /// Checks that the client has the `wanted` permissions on `name`. It is for needs that appear only while a command
+    /// runs, such as creating a table. Returns false after replying with an error.
     func checkPermissions(_ wanted: TablePermissions, on name: UnsafeRawBufferPointer) -> Bool {
         guard let denial = connection.denial(of: wanted, on: name) else { return true }
         refuse(denial)
         return false
     }
 
-    /// Replies that a permission is missing. `slot` is that of the command, if it has one already.
+    /// Records the refusal, and replies that a permission is missing. `slot` is the command's reply slot, if it has one
+    /// already.
     func refuse(_ denial: Denial, in slot: UInt32? = nil) {
         connection.recordRefusal(.rights, denial.reason)
         func write(_ writer: inout RESPWriter) {

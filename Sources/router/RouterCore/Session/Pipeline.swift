@@ -10,10 +10,12 @@ protocol ResponseReceiver: AnyObject {
 
 /// The only calls that lead from a `Pipeline` up to the executors that use it. Ordinary reads and writes make none.
 protocol PipelineDelegate: ResponseReceiver {
-    /// The command that runs alone, such as EXEC, is aborted or restarted, so executors must forget its reply slots.
+    /// Tells the executors to forget their reply slots, because the command that runs alone, such as EXEC, is about to
+    /// be aborted or restarted.
     func pipelineWillDropSlots()
     func pipelineDidFinishScan()
-    /// The connection accepts no more input, so blocking commands such as BLPOP must time out now.
+    /// Tells the executors that the connection accepts no more input, so blocking commands such as BLPOP must time out
+    /// now.
     func pipelineWillClose()
 }
 
@@ -67,7 +69,8 @@ final class Pipeline {
     var isMapConfirmed: Bool { deferred.isMapConfirmed }
     var isHashFound: Bool { deferred.isHashFound }
 
-    /// The client has closed the connection or only its own side, which look the same, or the router is stopping.
+    /// Whether no more input is read: the client has closed the connection or only its sending side, which look the
+    /// same, or the router is stopping.
     var hasInputEnded: Bool { lifecycle.isDraining }
 
     var wantsInput: Bool { lifecycle.wantsInput }
@@ -86,20 +89,20 @@ final class Pipeline {
 
     func beginCommand(byteCount: Int) { flow.beginCommand(byteCount: byteCount) }
 
-    /// Call after dispatching a command. Pauses the session if too much is in flight, and returns whether the next may
-    /// run.
+    /// Ends the dispatch of a command, and pauses the session if too much is in flight. Returns whether the next
+    /// command may run.
     func endCommand() -> Bool {
         if replies.delivery == .skipping { endSkip() }
         if mode == .open, FlowControl.isFull(replies) { lifecycle.enter(.congested) }
         return mode == .open
     }
 
-    /// The client has left so many replies unread that `refusesUnread` must check each command.
+    /// Whether the client has left so many replies unread that `refusesUnread` must check each command.
     var isRefusing: Bool { flow.isRefusing }
 
     /// Refuses the command with an error, and returns true, if the client still has too many unread replies. A
-    /// transaction is refused only at EXEC, since its commands must not run without MULTI. SELECT and RESET are never
-    /// refused, since later commands would run in the wrong database.
+    /// transaction is refused only at EXEC, since its commands must not run without MULTI. Outside a transaction,
+    /// SELECT and RESET are never refused, since later commands would run in the wrong database.
     func refusesUnread(_ command: ParsedCommand) -> Bool {
         let isExempt =
             transaction.isOpen
@@ -116,7 +119,7 @@ final class Pipeline {
 
     // MARK: Slots
 
-    /// Opens the slot of a command that has `parts` operations.
+    /// Opens and returns the reply slot of a command that has `parts` operations. A replayed command reuses its slot.
     func openSlot(_ id: CommandID, parts: Int = 1, hasValues: Bool = false) -> UInt32 {
         if let reopened = replayedSlot {
             replies.reopen(reopened, parts: parts)
@@ -134,7 +137,8 @@ final class Pipeline {
 
     func commandID(_ slot: UInt32) -> CommandID { CommandID(rawValue: replies[slot].kind) }
 
-    /// Whether the destination's slot still exists. False after closing, when another session may have its number.
+    /// Returns whether the destination's reply slot still exists. Always false once the connection has closed, since
+    /// another session may then have the same client number.
     func isWaiting(for destination: Destination) -> Bool {
         !isClosed && replies.contains(destination.slot)
     }
@@ -150,7 +154,8 @@ final class Pipeline {
         }
     }
 
-    /// Completes an operation that no node responds to, before this call returns.
+    /// Delivers a response that the router has produced itself, instead of a node. The delegate receives it before this
+    /// call returns.
     func respond(_ destination: Destination, _ response: OperationResponse) {
         delegate?.receive(destination, response)
     }
@@ -201,7 +206,7 @@ final class Pipeline {
         }
     }
 
-    /// Writes the slot's reply, which is sent after those of earlier slots.
+    /// Finishes a command by writing its reply with `body`. The reply is sent after the replies of all earlier slots.
     func finish(_ slot: UInt32, _ body: (inout RESPWriter) -> Void) {
         let (id, opened) = (commandID(slot), replies[slot].opened)
         var error: String?
@@ -247,7 +252,8 @@ final class Pipeline {
         }
     }
 
-    /// Writes a part of the oldest slot's reply, to be sent in this turn. `finish` writes the last part.
+    /// Writes part of the oldest slot's reply, or a whole reply if no slot is open, to be sent in this turn. `finish`
+    /// writes the last part of a slot's reply.
     func writePart(_ body: (inout RESPWriter) -> Void) {
         replies.write(body)
         scheduleFlush()
@@ -272,13 +278,15 @@ final class Pipeline {
         reply { $0.error(error) }
     }
 
-    /// Fails a command that has had no effect. Within a transaction that command must be EXEC.
+    /// Replies with `error` to a command that has had no effect, and discards the open transaction, if any. Within a
+    /// transaction the command must be EXEC.
     func reject(_ error: DatabaseError) {
         if transaction.isOpen { transaction.reset() }
         reply(error)
     }
 
-    /// Answers EXEC with `error`, or with the null reply of a changed watched key if that is nil.
+    /// Discards the transaction, and answers EXEC with `error`. If `error` is nil, the reply is the null array, which
+    /// means that a watched key has changed.
     func abortTransaction(_ error: DatabaseError?) {
         count(.other, error?.code ?? .conditionFailed, slot: replies.ring.head)
         if error == nil { router.errorStatistics.recordWatchConflict() }
@@ -307,7 +315,8 @@ final class Pipeline {
         if lifecycle.scheduleFlush(), !isClosed { router.clients.scheduleFlush(client) }
     }
 
-    /// Call before `flush`. Returns whether a data command is among those that were answered in this turn.
+    /// Clears the scheduled flush; call it before `flush`. Returns whether a data command was answered since the last
+    /// flush.
     func beginFlush() -> Bool { lifecycle.beginFlush(isPartial: hasPartialReply, now: router.now) }
 
     /// Sends the turn's replies. Returns false if the connection closes with them.
@@ -345,10 +354,11 @@ final class Pipeline {
     /// Makes the running command a barrier: no later command starts until it is answered.
     func beginBarrier() { lifecycle.enter(.working) }
 
-    /// The next command waits until the running one and all before it are answered.
+    /// Makes the next command wait until the running command and all earlier ones are answered.
     func waitForEarlier() { lifecycle.enter(.waitingForEarlier) }
 
-    /// Like `waitForEarlier`, for a replayed command, during which the session may be reading or waiting for something else.
+    /// Stops reading, and makes the next command wait until all commands in flight are answered. Does nothing unless
+    /// the session is open or congested. Used for a replayed command, which may run while the session is in any mode.
     func suspendUntilAnswered() {
         guard mode == .open || mode == .congested else { return }
         waitForEarlier()
@@ -404,7 +414,8 @@ final class Pipeline {
     /// Call when a scheduled resumption starts. Returns false if the connection is closed, so that no command may run.
     func beginResume() -> Bool { lifecycle.beginResume() }
 
-    /// Returns whether commands may run again, because what the pipeline waited for has happened.
+    /// Returns the session to the `open` mode if its wait for replies or free slots is over. Returns whether commands
+    /// may run.
     func endWait() -> Bool {
         switch mode {
         // A replayed scan leaves its state behind.
@@ -425,7 +436,9 @@ final class Pipeline {
 
     // MARK: Timeouts
 
-    /// The timeout error for a command that needs something unreachable since `outage`; nil while time is left.
+    /// Returns a timeout error if the request deadline has passed since both `outage` and the arrival of the buffered
+    /// commands; otherwise nil. `outage` is when a server that the command needs became unreachable, or nil if it is
+    /// reachable.
     func timeoutError(since outage: Instant?) -> DatabaseError? {
         guard let outage,
             deadline.hasPassed(router.core.tuning.requestDeadline, since: outage, now: router.now)
@@ -475,7 +488,8 @@ final class Pipeline {
     /// Whether enough replies may be unread for `pauseForReader` to pause. This check avoids asking the transport.
     var mayPause: Bool { flow.mayPause }
 
-    /// Runs no more commands while too many replies are unread. The caller must stop reading if this returns true.
+    /// Stops running commands if the client has too many unread replies. Returns true if it paused the session, and the
+    /// caller must then stop reading.
     func pauseForReader() -> Bool {
         guard mode == .open, hasTooManyUnread else { return false }
         lifecycle.enter(.congested)
@@ -497,7 +511,8 @@ final class Pipeline {
         }
     }
 
-    /// Records a value from a node. Returns false if buffering it would exceed the limit on replies.
+    /// Records the size of a value from a node for flow control. Returns false if buffering the value would exceed the
+    /// connection's limit on buffered and unread reply bytes.
     func admitsValue(of byteCount: Int) -> Bool {
         flow.admitValue(
             of: byteCount, buffered: replies.readyBytes + replies.stashedBytes + collectedBytes,
@@ -506,7 +521,8 @@ final class Pipeline {
 
     // MARK: Closing
 
-    /// Reads no more, and closes when every complete command is answered. Call at the end of the input.
+    /// Stops reading, and closes the connection once every fully received command is answered. Call at the end of the
+    /// input.
     func drain() {
         if !lifecycle.isDraining {
             lifecycle.drain()

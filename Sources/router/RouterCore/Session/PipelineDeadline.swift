@@ -17,7 +17,8 @@ struct PipelineDeadline {
 
     init(now: Instant) { (arrivedAt, readAt, retriesBeganAt) = (now, now, now) }
 
-    /// Records a read. `isFull` means that it filled its buffer, so the bytes of the next one have arrived already.
+    /// Records a socket read. `isFull` means that the read filled its buffer, so the bytes of the next read have
+    /// arrived already.
     mutating func didRead(isFull: Bool, now: Instant) {
         if !wasReadFull { arrivedAt = now }
         if !wasReadFull || !haveRetriesExpired { retriesBeganAt = now }

@@ -85,7 +85,8 @@ final class ReplyQueue {
         return true
     }
 
-    /// Writes ahead of all slots: a part of the oldest one's reply, or a whole reply if there are none.
+    /// Writes directly to the output, ahead of all stashed replies: part of the oldest slot's reply, or a whole reply
+    /// if no slot is open.
     func write(_ body: (inout RESPWriter) -> Void) { body(&output) }
 
     private func releaseStash() {
@@ -108,14 +109,15 @@ final class ReplyQueue {
         return takeReady()
     }
 
-    /// Removes the replies that are in order, and returns them unless they are suppressed.
+    /// Removes and returns the replies that are ready to send. Discards them and returns no bytes if CLIENT REPLY
+    /// suppresses replies.
     func takeReady() -> Bytes {
         ring.shrinkIfEmpty()
         let bytes = output.take()
         return delivery == .on ? bytes : []
     }
 
-    /// Writes the next replies into this empty buffer. Must follow `takeReady`.
+    /// Adopts the empty `buffer` as the storage for the next replies. Must follow `takeReady`.
     func reuse(_ buffer: Bytes) {
         invariant(output.isEmpty)
         output.handOut { _ in buffer }

@@ -6,21 +6,23 @@ import KVBase
 /// A slot is identified by a serial, which increases by one with each command and wraps around.
 struct ReplyRing: Sendable {
     struct Slot: Sendable {
-        /// The raw value of its `CommandID`.
+        /// The raw value of the command's `CommandID`.
         var kind: UInt16
-        /// `CommandReplay` retains the command, to run it again if its key has become a table.
+        /// Whether `CommandReplay` keeps a copy of the command, to run it again if its key has become a table.
         var isRetained = false
-        /// The command is blocked. It has been charged once, and its waits and futile attempts cost nothing more.
+        /// Whether quotas ignore the command because it is blocked, as BLPOP can be. It has been charged once, and its
+        /// waits and futile attempts cost nothing more.
         var isExemptFromQuotas = false
         /// The number of the command's operations that have no response yet.
         var remaining: UInt32
-        /// A count over the responses so far, a `RecordDetail` or a virtual range, depending on the command.
+        /// A value whose meaning depends on the command: a count over the responses so far, a `RecordDetail`, a virtual
+        /// range, or for WATCH the index of its first key among the watched keys.
         var tally: UInt32 = 0
         /// The CPU time that nodes have spent executing the command since `opened`, in microseconds.
         var executedMicros: UInt32 = 0
         /// When the command began.
         var opened: Instant { didSet { executedMicros = 0 } }
-        /// The table and shard of its last operation.
+        /// The table and shard of the command's last operation.
         fileprivate(set) var table = TableID.none
         fileprivate(set) var shard = ShardID.none
         /// The total size of the nodes' responses.
@@ -80,7 +82,7 @@ struct ReplyRing: Sendable {
         slots[index].shard = shard
     }
 
-    /// Records the size of a node's response to an operation, and returns its table.
+    /// Adds the size of a node's response to the slot's total, and returns the table of the slot's last operation.
     mutating func recordResponse(_ byteCount: Int, in serial: UInt32) -> TableID {
         let index = index(serial)
         slots[index].answeredBytes += byteCount
@@ -137,7 +139,7 @@ struct ReplyRing: Sendable {
         return Int(serial) & (slots.count - 1)
     }
 
-    /// Frees the slots that a large transaction has needed, once none is in use.
+    /// Frees the slot storage if the ring is empty and has grown beyond `keptSlotsMax`, as for a large transaction.
     mutating func shrinkIfEmpty() { if slots.count > Self.keptSlotsMax, isEmpty { slots = [] } }
 
     private mutating func grow() {

@@ -21,16 +21,16 @@ struct SessionLifecycle {
     }
 
     private(set) var mode = Mode.open
-    /// Reads no more, and closes when all complete commands are answered.
+    /// Whether the session has stopped reading, and closes once all fully received commands are answered.
     private(set) var isDraining = false
-    /// The transport has reported its end.
+    /// Whether the transport has reported that the connection is closed.
     private(set) var isClosed = false
     /// Whether the session is in the router's list of those to flush at the end of the turn.
     private(set) var isFlushScheduled = false
     private var isResumeScheduled = false
     /// Whether the router has closed the connection. `isClosed` follows when the transport reports that.
     private var isDisconnected = false
-    /// The unflushed replies include one to a data command.
+    /// Whether the unflushed replies include a reply to a data command.
     private var hasServed = false
     private var flushedAt: Instant
 
@@ -55,7 +55,8 @@ struct SessionLifecycle {
 
     // MARK: The end of the turn
 
-    /// True if the caller must add the session to the router's list.
+    /// Marks the session as due to resume at the end of the turn. Returns true if the caller must add it to the
+    /// router's list of sessions to resume; false if it is listed already or closed.
     mutating func scheduleResume() -> Bool {
         guard !isResumeScheduled, !isClosed else { return false }
         isResumeScheduled = true
@@ -71,7 +72,8 @@ struct SessionLifecycle {
 
     mutating func didServe() { hasServed = true }
 
-    /// True if the caller must add the session to the router's list.
+    /// Marks the session as due to flush at the end of the turn. Returns true if the caller must add it to the router's
+    /// list of sessions to flush; false if it is listed already.
     mutating func scheduleFlush() -> Bool {
         defer { isFlushScheduled = true }
         return !isFlushScheduled

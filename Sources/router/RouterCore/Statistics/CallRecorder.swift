@@ -15,7 +15,8 @@ final class CallRecorder {
     private let connection: Connection
     private let transaction: ClientTransaction
 
-    /// The client's latest command. It stays the latest while it is deferred, or its reply slot has an internal ID.
+    /// The client's latest command. A reply is attributed to it if the reply has no slot, or a slot with an internal
+    /// command ID. It stays the latest while it is deferred.
     @exclusivity(unchecked) private var latest = Call()
     /// The command within EXEC that is being planned.
     @exclusivity(unchecked) private var planned = Call()
@@ -37,10 +38,12 @@ final class CallRecorder {
     /// Starts a call, before its command is checked. `id` is nil for input that is no known command.
     func begin(_ id: CommandID?) { current = Call(id: id ?? .other, began: router.now) }
 
-    /// The command has passed its checks, so an error from now on is a failure instead of a rejection.
+    /// Records that the current command has passed its checks, so that a later error counts as a failure instead of a
+    /// rejection.
     func admit() { current.isAdmitted = true }
 
-    /// The current command was answered without a slot of its own.
+    /// Counts the reply to the current command, for a command that has no reply slot under its own ID. A QUEUED reply
+    /// is not counted.
     func didReply(isError: Bool) {
         let call = current
         if call.isAdmitted {

@@ -8,7 +8,7 @@ public struct ClientMeter: Sendable {
     /// further requests are counted for their client under shard `.none`.
     static let clientsMax = 16_384
     static let cellsMax = 4_096
-    /// The most clients in a report, which has those that cost nodes the most time.
+    /// The most clients in a report. The report keeps the clients that cost nodes the most time.
     static let reportedMax = 256
 
     /// Identifies a client until the round ends, which saves hashing its name for each request.
@@ -53,8 +53,8 @@ public struct ClientMeter: Sendable {
         return ticket
     }
 
-    /// Counts an operation and its bytes. Precondition here and below: the ticket is valid. Without `time`, the cost is
-    /// estimated from the kind and size of the operation.
+    /// Counts an operation and its bytes for the ticket's client and `shard`. Without `time`, the node time is
+    /// estimated from the kind and size of the operation. Precondition, here and in `add`: the ticket is valid.
     mutating func count(
         isWrite: Bool, bytes: Int, time: NodeTime? = nil, of shard: ShardID, by ticket: Ticket
     ) {
@@ -90,7 +90,7 @@ public struct ClientMeter: Sendable {
         return cells.count - 1
     }
 
-    /// Ends the round, and returns the clients with the most load, in descending order.
+    /// Ends the round, and returns the load by shard of up to `reportedMax` clients, in descending order of node time.
     public mutating func takeReport() -> [ClientHeat] {
         var times = [UInt64](repeating: 0, count: names.count)
         var reported = names.map { ClientHeat(name: $0, shards: []) }

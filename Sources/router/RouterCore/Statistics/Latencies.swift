@@ -3,8 +3,8 @@
 import KVBase
 import ShardCore
 
-/// The latencies of one turn. Pipelined requests share their start and end times, so a run of them costs one update
-/// of a histogram.
+/// The latencies measured in one turn. Consecutive equal latencies, as pipelined requests have, are stored as one
+/// `Run`, which costs one histogram update.
 public struct LatencySamples: Sendable {
     public struct Run: Sendable {
         public let operation: OperationClass
@@ -54,7 +54,7 @@ public struct LatencySamples: Sendable {
 }
 
 public struct LatencySummary: Sendable {
-    /// The number of commands, including those that exceeded the last bound.
+    /// The number of commands, including commands slower than the last bound in `buckets`.
     public var count: UInt64 = 0
     public var sum = Nanoseconds.zero
     /// The histogram's buckets in ascending order, each with its upper bound and its own count, which is not

@@ -5,7 +5,7 @@ import KVBase
 public struct ProcessIdentity: Sendable {
     let version: String
     let processID: Int32
-    /// Distinguishes the runs of a program.
+    /// A random ID for this start of the process, which INFO reports as `run_id`.
     let runID: String
 
     public init(version: String, processID: Int32, runID: String) {

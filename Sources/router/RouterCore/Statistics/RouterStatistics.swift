@@ -59,15 +59,18 @@ public struct RouterStatistics: Sendable {
     public var receivedBytes: UInt64 = 0
     public var sentBytes: UInt64 = 0
     public var mapUpdates: UInt64 = 0
-    /// Turns in which operations were sent or replies written.
+    /// The number of event loop turns in which operations were sent or replies written.
     public var busyTurns: UInt64 = 0
-    /// The times that a command waited for a controller to confirm the map, usually because its table was not in it.
+    /// The number of times that a command waited for a controller or a key lookup, usually because its table was not in
+    /// the cluster map.
     public var unknownTables: UInt64 = 0
     /// The commands that a quota has refused, which are also counted as `overloaded`.
     public var quotaRefusals: UInt64 = 0
-    /// Requests whose client timed out and disconnected. They never get a `CommandResult`.
+    /// The number of requests that had waited at least `Router.clientTimeoutMin` when their client disconnected, and so
+    /// count as timed out. They never get a `CommandResult`.
     public var abandonedRequests: UInt64 = 0
-    /// Messages that the hub accepted from this router, and copies written to its subscribers.
+    /// The number of pub/sub messages that the hub accepted from this router. `deliveredMessages` counts the copies
+    /// written to this router's subscribers.
     public var publishedMessages: UInt64 = 0
     public var deliveredMessages: UInt64 = 0
     /// The subscribers that were disconnected for too many unread messages. `interruptedSubscribers` counts those that

@@ -6,7 +6,7 @@ import ShardCore
 
 /// Counts the requests of each database, and those among them that a sharded database would refuse.
 struct ShardingSurvey {
-    /// Indexed by database number.
+    /// The number of requests, indexed by database number.
     private var requests = [UInt64](repeating: 0, count: DatabaseID.count)
     private var refusals = [[String: UInt64]](repeating: [:], count: DatabaseID.count)
 
@@ -29,7 +29,8 @@ struct ShardingSurvey {
         }
     }
 
-    /// Counts the scripts in which a leader has found an obstacle. They have been counted as requests already.
+    /// Counts a refusal for each script that a leader has found would fail in a sharded database. The scripts have been
+    /// counted as requests already.
     mutating func count(_ obstacles: [ShardingObstacle], in database: DatabaseID) {
         for obstacle in obstacles {
             switch obstacle {
@@ -69,7 +70,7 @@ struct ShardingSurvey {
         return fits
     }
 
-    /// Whether all keys of the command are in `slot`, which the first key sets if it is nil.
+    /// Returns whether all keys of the command are in the hash slot `slot`. If `slot` is nil, the first key sets it.
     private static func keys(of command: ParsedCommand, _ id: CommandID, share slot: inout UInt16?)
         -> Bool
     {
@@ -84,7 +85,8 @@ struct ShardingSurvey {
 }
 
 extension CommandID {
-    /// Whether the command may name several keys, and is not divided among their slots outside a transaction.
+    /// Whether the command may name several keys that must share a hash slot, because it is not split by key outside a
+    /// transaction.
     fileprivate var needsOneSlot: Bool {
         !traits.isMultiKey
             && (definition.spec.lastKeyPosition != nil || definition.spec.findKeys != nil)

@@ -13,7 +13,7 @@ public struct SlowLog {
 
         /// The entry's number, which starts at 0 and is never reused.
         public var number: UInt64 = 0
-        /// Milliseconds since 1970, when it ended.
+        /// When the command ended, in milliseconds since 1970.
         public var endedAt: UInt64
         public var took: Nanoseconds
         public var command: String
@@ -21,8 +21,8 @@ public struct SlowLog {
         public var result = CommandResult.ok
         /// The table; empty for plain keys and for commands without a table.
         public var table = ""
-        /// The key, truncated if long; empty for scans. Of several keys it is the last, or the first if a leader
-        /// evaluates the command.
+        /// The key, truncated if long; empty for scans. For a command with several keys it is the last key, or the
+        /// first if a leader evaluates the command.
         public var key: Bytes = []
         /// The SHA-1 digest of a script in hexadecimal, as in `kvctl load who`. Empty for other commands.
         public var script = ""
@@ -35,13 +35,13 @@ public struct SlowLog {
         /// nil if the router answered by itself.
         public var queued: Nanoseconds?
         public var upstream: Nanoseconds?
-        /// The CPU time of its scripts, collection commands and scan pages on nodes, at most `took`. Plain reads and
-        /// writes take microseconds, which count as zero. Nil if the nodes do not measure it.
+        /// The CPU time that nodes spent on the command's scripts, collection commands and scan pages, at most `took`.
+        /// Plain reads and writes take microseconds, which count as zero. Nil if the nodes do not measure CPU time.
         public var executed: Nanoseconds?
         /// The node that responded; empty if the router answered by itself.
         public var node = ""
-        /// The periods that the command's last slow operation spent at nodes or held; empty if no single operation was
-        /// slow.
+        /// The periods that the command's last slow operation spent at nodes or waiting for a node; empty if no single
+        /// operation was slow.
         public var stays: [Stay] = []
 
         /// `took` minus `executed`: the time spent waiting for other requests, disks, replication and the network.

@@ -2,7 +2,7 @@ import KVBase
 
 /// The name, user and host under which usage reports group a client's connections.
 public struct ClientKey: Hashable, Comparable, Sendable {
-    /// From CLIENT SETNAME; empty for none.
+    /// The name that CLIENT SETNAME has set; empty if there is none.
     public var name: String
     public var user: String
     public var host: String

@@ -34,8 +34,8 @@ final class UsageRecorder {
         ticket = ClientMeter.Ticket()
     }
 
-    /// Returns the client's `ClientMeter` ticket for the current round, obtained under its name, or else under its
-    /// user.
+    /// Returns the client's `ClientMeter` ticket for the current round. The ticket is for the client's name, or for its
+    /// user name if the client is unnamed.
     private func validTicket() -> ClientMeter.Ticket {
         if !router.meter.isValid(ticket) {
             ticket = router.meter.ticket(
@@ -67,7 +67,8 @@ final class UsageRecorder {
         }
     }
 
-    /// Records the size of a response to an operation of the slot.
+    /// Counts a response of `byteCount` bytes in its reply slot, the usage and quotas, and, unless a scan is running,
+    /// in the load history.
     func charge(sent byteCount: Int, _ destination: Destination, isQuorum: Bool = false) {
         let table = pipeline.replies.recordResponse(byteCount, in: destination.slot)
         if router.quotas.hasQuotas {
@@ -98,7 +99,8 @@ final class UsageRecorder {
         router.meter.add(time: time, of: shard, by: ticket)
     }
 
-    /// Charges quotas for the reply of a blocked command that has ended, and for whatever the slot uses from now on.
+    /// Ends a blocked command's exemption from quotas, and charges its reply of `replyBytes` bytes. Does nothing if the
+    /// slot is not exempt.
     func endExemption(of slot: UInt32, replyBytes: Int) {
         guard exchange(&pipeline.replies[slot].isExemptFromQuotas, with: false) else { return }
         guard router.quotas.hasQuotas, replyBytes > 0 else { return }
@@ -118,8 +120,8 @@ final class UsageRecorder {
             now: router.now)
     }
 
-    /// Records a page of a scan as nodes do: one read and an equal part of the bytes for each shard. The first read was
-    /// counted when it was sent.
+    /// Records a page of a scan in the usage and the load history. As on nodes, each of `shards` gets one read and an
+    /// equal part of the bytes. The first shard's read was counted when the request was sent.
     func charge(_ page: ListPage, of shards: [ShardID]) {
         unreported.add(records: page.records.count)
         let byteCount = page.records.reduce(0) { $0 + $1.key.count + $1.value.count }

@@ -13,19 +13,19 @@ final class ClientTransaction {
 
     /// True from MULTI until EXEC has its result.
     @exclusivity(unchecked) private(set) var isOpen = false
-    /// The commands that the checks before EXEC read, encoded: the first `headByteCount` bytes of those that were queued,
-    /// and then those that stand for `overflow`.
+    /// The encoded commands that are checked before EXEC runs. The first `headByteCount` bytes are the commands that
+    /// were queued first. The rest are copies of the commands that represent `overflow` in those checks.
     @exclusivity(unchecked) private(set) var commands: Bytes = []
     @exclusivity(unchecked) private(set) var headByteCount = 0
     @exclusivity(unchecked) private(set) var overflow = TransactionOverflow()
     @exclusivity(unchecked) private(set) var count = 0
-    /// A command was refused, so EXEC is too.
+    /// Whether a command after MULTI was refused, which makes EXEC fail.
     @exclusivity(unchecked) private(set) var isRefused = false
-    /// The transaction is too large for a `TransactionPlan`, so EXEC tries to run it as a program.
+    /// Whether the transaction is too large for a `TransactionPlan`, so that EXEC tries to run it as a program.
     @exclusivity(unchecked) var exceedsPlan = false
     /// Why the transaction failed as a program on the leader, so that EXEC now tries it as a plan of plain operations.
     @exclusivity(unchecked) private(set) var evaluationFailure: EvaluationFailure?
-    /// Collects the operations while EXEC runs the queued commands.
+    /// The plan under construction while EXEC runs the queued commands; nil at other times.
     @exclusivity(unchecked) private var draft: TransactionPlan?
     /// The operations of the last plan, which say where their responses belong.
     @exclusivity(unchecked) private(set) var steps: [TransactionPlan.Step] = []
@@ -98,13 +98,14 @@ final class ClientTransaction {
     /// Tracks the keys of failed WATCH commands. Call for each command before any check.
     func observe(_ command: ParsedCommand) { failedWatches.observe(command, isQueued: isOpen) }
 
-    /// False if EXEC would refuse that many keys.
+    /// Returns whether the keys of this WATCH, together with the keys already watched, fit a transaction's limits on
+    /// operations and bytes.
     func canWatch(_ command: ParsedCommand) -> Bool {
         watched.count + command.names.count <= Limits.atomicOperationsMax
             && watched.reduce(command.byteCount) { $0 + $1.name.count } <= Limits.atomicBytesMax
     }
 
-    /// Adds the keys of a WATCH, and returns the index of the first.
+    /// Appends the keys of a WATCH to `watched`, and returns the index of the first new key.
     func beginWatch(_ command: ParsedCommand, in database: DatabaseID) -> Int {
         invariant(!isOpen)
         defer {
@@ -115,8 +116,8 @@ final class ClientTransaction {
 
     func recordWatch(_ index: Int, _ sequencer: Sequencer) { watched[index].sequencer = sequencer }
 
-    /// Ends the WATCH whose keys start at `index` in `watched`. If it failed they are removed, and only `failedWatches`
-    /// tracks them.
+    /// Ends the WATCH whose keys start at `index` in `watched`. If the WATCH failed, its keys are removed from
+    /// `watched`, and only `failedWatches` tracks them.
     func endWatch(from index: Int, succeeded: Bool) {
         guard succeeded else { return watched.removeSubrange(index...) }
         for key in watched[index...] { failedWatches.confirm(key.name) }
@@ -140,7 +141,7 @@ final class ClientTransaction {
     }
 
     /// Starts to collect the commands' operations in `plan`. If a request to create a table interrupted the previous
-    /// attempt, `foundHash` tells whether that name turned out to be a hash.
+    /// attempt, `foundHash` tells whether the table's name turned out to belong to a hash.
     func beginPlan(_ plan: TransactionPlan, foundHash: Bool) {
         invariant(isOpen && !isRefused && !isPlanning)
         tables.endRequest(foundHash: foundHash)
@@ -148,7 +149,8 @@ final class ClientTransaction {
         draft = plan
     }
 
-    /// Adds an operation to the plan. `isCharged` means that the cluster has quotas.
+    /// Adds an operation to the plan. If `isCharged`, which means that the cluster has quotas, it also adds the
+    /// operation to `charges`.
     func plan(
         _ code: OperationCode, flags: OperationFlags, expected: Sequencer?,
         route: ClusterMap.Route, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer,
@@ -160,12 +162,12 @@ final class ClientTransaction {
             for: destination)
     }
 
-    /// The size of the planned updates to a key.
+    /// Returns the encoded size, in bytes, of the `updateKey` operations planned so far for the key `name`.
     func updateBytes(of name: UnsafeRawBufferPointer) -> Int { draft?.updateBytes(of: name) ?? 0 }
 
     func setEvaluationFailure(_ failure: EvaluationFailure?) { evaluationFailure = failure }
 
-    /// Interrupts planning at the end of a turn. `resumePlan` takes the result.
+    /// Interrupts planning at the end of a turn, and returns the unfinished plan, to be passed to `resumePlan`.
     func suspendPlan() -> TransactionPlan { draft.take()! }
 
     func resumePlan(_ plan: TransactionPlan) { draft = plan }
@@ -181,7 +183,8 @@ final class ClientTransaction {
 
 struct EvaluationFailure {
     let error: DatabaseError
-    /// Evaluating again would not help, so `error` is the reply if a plan cannot do the work either.
+    /// Whether running the program again would not help, so that `error` is the reply if a plan cannot run the
+    /// transaction either.
     let isFinal: Bool
 }
 
@@ -220,7 +223,7 @@ struct TableRequests {
 }
 
 struct WatchedKey {
-    /// No record has this sequencer.
+    /// A sequencer that no record has, so a watch on it always fails.
     static let neverMatches = Sequencer(time: .max, counter: 0, node: .none)
 
     var name: Bytes

@@ -79,7 +79,8 @@ struct DividedBlock: Sendable {
         return divide(plan.steps.enumerated().map { ($0.offset, $0.element.route) })
     }
 
-    /// Replaces a part that was rejected without effect by one for each group that has its keys now.
+    /// Replaces a part that was rejected without effect by one new part for each group that now has its keys, and
+    /// returns the requests to send. Operations whose table is gone fail instead.
     mutating func reroute(_ part: UInt32, in map: ClusterMap) -> [Request] {
         var routed: [(step: Int, route: ClusterMap.Route)] = []
         for step in end(part) {
@@ -115,7 +116,7 @@ struct DividedBlock: Sendable {
                 partIndexes[route.location.group] = partIndex
                 added.append((Part(route: route), ByteWriter()))
             }
-            // One log entry has the whole part.
+            // The whole part is one log entry, so the strictest acknowledgement level applies.
             if route.acks == .all { added[partIndex].part.route.acks = .all }
             added[partIndex].part.steps.append(step)
             plan.write(plan.steps[step], at: route.location, into: &added[partIndex].operations)
@@ -136,7 +137,8 @@ struct DividedBlock: Sendable {
 
     // MARK: Responses
 
-    /// The part was applied, and `payload` is the node's response.
+    /// Ends a part that was applied, and stores its operations' results from `payload`, the node's response. A read
+    /// fails if its value would take the results beyond `valueBytesMax`.
     mutating func commit(
         _ part: UInt32, _ payload: UnsafeRawBufferPointer, isOnAllReplicas: Bool = false
     ) {
@@ -160,7 +162,7 @@ struct DividedBlock: Sendable {
         }
     }
 
-    /// The part is not sent again, and each of its operations has the error as its result.
+    /// Ends a part without resending it, and makes `error` the result of each of its operations.
     mutating func fail(_ part: UInt32, _ error: DatabaseError) { fail(end(part), error) }
 
     private mutating func fail(_ steps: [Int], _ error: DatabaseError) {
@@ -180,13 +182,13 @@ struct DividedBlock: Sendable {
 
     // MARK: Outcome
 
-    /// The error of the whole block, if it is certain that no part was applied. Precondition: it is finished.
+    /// The first error, if it is certain that no part was applied; otherwise nil. Precondition: `isFinished`.
     var failure: DatabaseError? {
         precondition(isFinished)
         return mayHaveApplied ? nil : firstError
     }
 
-    /// Calls `body` with a result for each operation, in the order of the plan. Precondition: it is finished.
+    /// Calls `body` once with the results of all operations, in the order of the plan. Precondition: `isFinished`.
     func withResponses<R>(
         _ body: ([(answer: TransactionResponse, isOnAllReplicas: Bool)]) -> R
     ) -> R {

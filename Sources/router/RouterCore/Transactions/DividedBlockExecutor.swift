@@ -15,7 +15,8 @@ final class DividedBlockExecutor {
     private let sender: OperationSender
     private let plans: PlanSender
 
-    /// The slot of EXEC, while there is a block. `Destination.part` is the number of the block's part.
+    /// The reply slot of EXEC; nil unless a block is in flight. In its destinations, `Destination.part` is the number
+    /// of the block's part.
     @exclusivity(unchecked) private var slot: UInt32?
     @exclusivity(unchecked) private var block: DividedBlock? {
         didSet { byteCount = block?.bufferedBytes ?? 0 }
@@ -37,7 +38,8 @@ final class DividedBlockExecutor {
 
     func isWaiting(for destination: Destination) -> Bool { slot == destination.slot }
 
-    /// Sends the plan in parts. `slot` is that of EXEC. Precondition: the plan `isDivisible`.
+    /// Sends the plan as one transaction per group. `slot` is the reply slot of EXEC. Precondition: the plan
+    /// `isDivisible`.
     func execute(_ plan: TransactionPlan, slot: UInt32) {
         var block = DividedBlock(plan, in: router.core.map, valueBytesMax: ReplyLimits.bytesMax)
         let requests = block.start()
@@ -45,7 +47,8 @@ final class DividedBlockExecutor {
         send(requests, slot)
     }
 
-    /// Sends the parts. One may fail at once, but all are pending already, so only the last can finish the block.
+    /// Sends each part to its group. A part may fail during this call, but all parts are pending already, so only the
+    /// last can finish the block.
     private func send(_ requests: [DividedBlock.Request], _ slot: UInt32) {
         for request in requests {
             request.value.withUnsafeBytes {
@@ -80,7 +83,9 @@ final class DividedBlockExecutor {
         if block!.isFinished { finish(to: receiver) }
     }
 
-    /// The error that prevents resending a part, if any. A change of permissions also makes a part return with a stale epoch.
+    /// The error that prevents resending a part after a stale epoch: the deadline has passed, or the user has lost a
+    /// needed permission. Nil if the part may be resent. A change of permissions also makes a part return with a stale
+    /// epoch.
     private var obstacleToRetry: DatabaseError? {
         guard pipeline.admitsRetry() else { return .keepsChanging }
         guard account !== connection.account else { return nil }

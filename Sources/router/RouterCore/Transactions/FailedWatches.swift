@@ -9,13 +9,13 @@ import RedisCommands
 struct FailedWatches {
     /// For the hash of each key whose WATCH has not succeeded, whether a later command has named the key.
     private var isUsed: [UInt64: Bool] = [:]
-    /// There were too many keys to remember.
+    /// Whether there were too many keys to remember, which makes EXEC abort.
     private var hasOverflowed = false
 
     var abortsTransaction: Bool { hasOverflowed || isUsed.values.contains(true) }
 
-    /// Records the keys of a WATCH as unconfirmed, or marks those that another command names as used. Call for each
-    /// command before any check. `isQueued` means that the command follows MULTI.
+    /// For WATCH, records its keys as unconfirmed. For any other command, marks the unconfirmed keys that it names as
+    /// used. Call for each command before any check. `isQueued` means that the command follows MULTI.
     mutating func observe(_ command: ParsedCommand, isQueued: Bool) {
         if command.argument(0, is: "WATCH") {
             for position in command.names where !isQueued && !hasOverflowed {

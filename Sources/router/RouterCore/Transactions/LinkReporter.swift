@@ -1,13 +1,13 @@
 import KVBase
 import ShardCore
 
-/// Collects links, the pairs of shards that transactions need in one group, for the controller, so that no rule
-/// separates them. Nothing is remembered beyond a report: while the map lacks a colocation, the next transaction yields
-/// the link again, which also replaces a report that was lost or had no room for it.
+/// Collects links, the pairs of shards that transactions need in one group, and reports them to the controller so that
+/// no rule separates the shards. Nothing is remembered after a report: while the map lacks the colocation, the next
+/// transaction yields the link again. This also makes up for a report that was lost or full.
 struct LinkReporter: Sendable {
     static let interval = Nanoseconds.seconds(1)
-    /// The most links in a report from transactions that were refused for spanning groups. A table that stays spread
-    /// over groups causes them endlessly, and they must not crowd out the other links.
+    /// The most links in a report that come from transactions refused for spanning groups. A table that stays spread
+    /// over groups causes such links endlessly, and they must not crowd out the others.
     static let refusalsMax = TransactionLink.countMax / 2
 
     /// The pair that a link connects, with the lower ID first.
@@ -23,7 +23,8 @@ struct LinkReporter: Sendable {
     private var refusalCount = 0
     private var nextReportAt = Instant.origin
 
-    /// Records a plan that is sent or refused. Allocates nothing and does not call `client` unless there is a new link.
+    /// Records the links, pairs of shards that must share a group, of a plan that is sent or refused. Allocates
+    /// nothing, and does not call `client` for the client's description, unless there is a new link.
     mutating func observe(
         _ plan: TransactionPlan, in map: ClusterMap, client: () -> String
     ) {

@@ -20,7 +20,8 @@ final class PlanSender {
         (self.usage, self.sender) = (usage, sender)
     }
 
-    /// Sends the plan as one atomic operation, or responds with its obstacle.
+    /// Sends the plan as one atomic operation, or responds with an error if it has an `obstacle`. If `needsOneGroup`,
+    /// the shards that the plan uses together are also recorded in the `LinkReporter`.
     func submit(_ plan: TransactionPlan, _ destination: Destination, needsOneGroup: Bool = true) {
         if needsOneGroup, router.formatVersion >= .colocation {
             router.links.observe(plan, in: router.core.map) { connection.clientDescription }

@@ -92,7 +92,8 @@ final class TransactionEvaluator {
             (slot, command.bytes(1), command.bytes(2), id == .shardPublish))
     }
 
-    /// Call when a transaction that was planned over several turns has no more commands to plan.
+    /// Forgets the cached results of script lookups. Call when a transaction that was planned over several turns has no
+    /// more commands to plan.
     func forgetLookups() { programSender.forgetLookups() }
 
     func endPlanning(_ plan: TransactionPlan) {
@@ -156,7 +157,8 @@ final class TransactionEvaluator {
         plans.submit(plan, destination)
     }
 
-    /// Charges quotas for a program within a plan. EXEC itself is not charged, and the operations on tables already were.
+    /// Charges the keyspace table's quotas for a program that is sent within a plan. EXEC itself is not charged, and
+    /// the plan's operations on tables are charged separately.
     private func charge(_ charge: QuotaCharge) {
         guard router.quotas.hasQuotas, let route = programSender.route(of: nil) else { return }
         usage.chargeQuotas(charge, table: route.table)
@@ -221,7 +223,8 @@ final class TransactionEvaluator {
         finish(pending.commands, with: result.replies, from: 0, isLarge: isLarge)
     }
 
-    /// Writes the replies from the command at `start` on. Those of a large transaction take several turns.
+    /// Writes the replies to `commands`, beginning at index `start`. If `isLarge`, the writing is spread over several
+    /// turns.
     private func finish(
         _ commands: [QueuedCommand], with replies: [Bytes], from start: Int, isLarge: Bool
     ) {

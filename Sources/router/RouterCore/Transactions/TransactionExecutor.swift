@@ -49,7 +49,7 @@ extension CommandTable {
             name: "unwatch", arity: 1, group: .transactions, access: .nothing,
             summary: "stop watching all keys"
         ) { session, _ in
-            // Within a transaction EXEC does it.
+            // Within a transaction, EXEC ends the watches.
             if !session.transaction.isOpen { session.transaction.reset() }
             session.pipeline.reply { $0.ok() }
         },
@@ -94,7 +94,8 @@ final class TransactionExecutor {
         (self.databases, self.dividedBlock) = (databases, dividedBlock)
     }
 
-    /// Queues or refuses a command that follows MULTI. Returns false for one that must run at once, such as EXEC.
+    /// Queues or refuses a command that follows MULTI, replies to it, and returns true. Returns false for a command
+    /// that must run at once, such as EXEC.
     func queue(_ command: ParsedCommand, _ id: CommandID) -> Bool {
         func refuse(_ error: DatabaseError) {
             transaction.refuse()
@@ -136,7 +137,7 @@ final class TransactionExecutor {
         return true
     }
 
-    /// Whether the cluster has this format version, or its version is not known yet.
+    /// Returns whether the cluster's format version is at least `version`, or is not known yet.
     private func mayHave(_ version: FormatVersion) -> Bool {
         router.formatVersion >= version || !router.knowsFormatVersion
     }
@@ -237,8 +238,8 @@ final class TransactionExecutor {
         return transaction.isPlanning
     }
 
-    /// Plans one chunk in each of the following turns, and then sends the transaction. In between, EXEC is in the same
-    /// state as while it waits for a response.
+    /// Plans one chunk of the queued commands in each of the following turns, and then sends the transaction. Between
+    /// turns, EXEC is in the same state as when it waits for a response.
     private func planLater(
         _ chunks: ArraySlice<Bytes>, _ need: EvaluationPolicy.Need?, slot: UInt32,
         _ run: @escaping (ParsedCommand) -> Void
@@ -278,7 +279,8 @@ final class TransactionExecutor {
         plans.submit(plan, pipeline.destination(slot, 0), needsOneGroup: !isDivisible)
     }
 
-    /// Handles a plan with too many operations or bytes. Returns true if EXEC must run again, as a program.
+    /// Marks a transaction whose plan has too many operations or bytes as `exceedsPlan`, if the format version allows
+    /// that and it is not marked yet. Returns true if EXEC must then run again, as a program.
     private func switchesToProgram() -> Bool {
         guard !transaction.exceedsPlan, router.formatVersion >= .longPrograms else { return false }
         transaction.exceedsPlan = true

@@ -6,7 +6,8 @@ import ShardCore
 /// The commands of a transaction beyond `headCommandsMax` or `Limits.programBytesMax`, in chunks that EXEC plans in
 /// one turn each.
 struct TransactionOverflow {
-    /// What the checks before EXEC can tell apart about a command.
+    /// The properties of a command that matter to the checks before EXEC: its ID, and whether it has a key outside the
+    /// hash slot `firstSlot`.
     private struct Kind: Hashable {
         let id: UInt16
         let hasOtherSlot: Bool
@@ -24,8 +25,8 @@ struct TransactionOverflow {
 
     var isEmpty: Bool { chunks.isEmpty }
 
-    /// Adds a command, and returns whether it is the first of its kind or names a table. Those stand for all others in the
-    /// checks before EXEC, which would otherwise read the whole transaction in one turn.
+    /// Adds a command, and returns whether it is the first of its `Kind` or names a table. Such commands represent all
+    /// others in the checks before EXEC, which would otherwise read the whole transaction in one turn.
     mutating func append(_ command: ParsedCommand, _ id: CommandID, namesTable: Bool) -> Bool {
         if isEmpty || lastChunkCount == Self.chunkCommandsMax
             || chunks.last!.count + command.byteCount > Self.chunkBytes

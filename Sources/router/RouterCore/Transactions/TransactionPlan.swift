@@ -55,7 +55,7 @@ struct TransactionPlan: Sendable {
     private var watched: [Watched] = []
     private var watchedKeys: Bytes = []
     private var operations = ByteWriter()
-    /// The size of the updates to each key.
+    /// The encoded size, in bytes, of the `updateKey` operations on each key.
     private var updateBytes: [Bytes: Int] = [:]
 
     /// Makes the plan conditional on the record still having this sequencer, or being absent if that is `.zero`.
@@ -78,7 +78,7 @@ struct TransactionPlan: Sendable {
         for destination: Destination
     ) {
         guard admits(key, at: route) else { return }
-        // One log entry has them all.
+        // All operations share one log entry, so the strictest acknowledgement level applies.
         if route.acks == .all { self.route?.acks = .all }
         let start = operations.count
         operations.writeOperation(
@@ -95,7 +95,7 @@ struct TransactionPlan: Sendable {
         checkSize()
     }
 
-    /// The size of the updates to a key that the plan has so far.
+    /// Returns the encoded size, in bytes, of the plan's `updateKey` operations on the key `name`.
     func updateBytes(of name: UnsafeRawBufferPointer) -> Int {
         updateBytes[Bytes(name)] ?? 0
     }
@@ -115,7 +115,8 @@ struct TransactionPlan: Sendable {
         return writer.take()
     }
 
-    /// Whether the plan needs to be atomic only within each shard: it watches nothing, and all its tables have that scope.
+    /// Returns whether the plan needs to be atomic only within each shard: it has operations, watches nothing, uses no
+    /// quorum table, and all its tables have the transaction scope `shard`.
     func isDivisible(in map: ClusterMap) -> Bool {
         guard watched.isEmpty, !hasQuorumTable, !steps.isEmpty else { return false }
         var previous = TableID.none

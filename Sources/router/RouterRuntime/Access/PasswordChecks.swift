@@ -36,8 +36,8 @@ final class PasswordChecks {
     private var gate = LoginGate()
     /// The checks that wait for a thread, in order of arrival.
     private var verifications: [Verification] = []
-    /// The pairs of user and host with a running check. Each has at most one, so that a guesser cannot occupy all
-    /// threads.
+    /// The pairs of user and host that have a running check. A pair runs at most one check at a time, so that a
+    /// password guesser cannot occupy all threads.
     private var busy: Set<Source> = []
     private var threads: [WorkerThread] = []
     private var idle: [WorkerThread] = []
@@ -60,7 +60,8 @@ final class PasswordChecks {
 
     // MARK: Asking
 
-    /// Starts to check a password. The waiter's `completion` is never called before this returns.
+    /// Checks a password against `secret`, and returns the verdict if it is known at once. Otherwise returns
+    /// `.pending`, and calls the waiter's `completion` later, never before this returns.
     func check(_ password: Bytes, _ secret: Secret, from source: Source, _ waiter: Waiter)
         -> Verdict
     {

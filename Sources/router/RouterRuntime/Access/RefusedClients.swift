@@ -2,8 +2,8 @@ import Cryptography
 import EventLoop
 import KVBase
 
-/// Tells clients that the router is full. It keeps a few connections open until their first bytes show whether they use
-/// TLS. The others get the error in plain text at once.
+/// Tells refused clients that the router has too many connections. It keeps a few connections open until their first
+/// bytes show whether they use TLS. The other connections get the error in plain text at once.
 final class RefusedClients: TCPConnectionDelegate {
     /// The most refused connections that are held open. They use descriptors from the router's reserve.
     private static let connectionsMax = 16
@@ -18,7 +18,9 @@ final class RefusedClients: TCPConnectionDelegate {
 
     init(loop: EventLoop) { self.loop = loop }
 
-    /// `candidates` is the number of sessions beyond the limit, which use the same reserve.
+    /// Sends the "max number of clients" error on `connection` and closes it. With `security`, it first waits to see
+    /// whether the client uses TLS, if descriptors allow. `candidates` is the number of sessions beyond the client
+    /// limit, which use the same reserve of descriptors.
     func add(_ connection: TCPConnection, security: TLSContext?, isProxy: Bool, candidates: Int) {
         let reserved = min(candidates, Self.connectionsMax / 2)
         guard let security, count + reserved < Self.connectionsMax else {

@@ -23,7 +23,7 @@ enum QuotaMetrics {
         ) { samples(status) { Double($0.refused[$1]) } }
     }
 
-    /// One sample for each limit that is set.
+    /// Returns a sample for each quota and resource that has a limit, with the number that `value` computes.
     private static func samples(
         _ status: RouterStatus, _ value: (QuotaLimiter.Statistics, QuotaResource) -> Double
     ) -> [MetricSample] {

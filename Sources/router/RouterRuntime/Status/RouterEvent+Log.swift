@@ -51,8 +51,8 @@ extension RouterEvent {
         }
     }
 
-    /// Returns the log fields of a slow command. With several operations, the queue and upstream times are the last
-    /// one's.
+    /// Returns the log fields of a slow command. If the command has several operations, the queue and upstream times
+    /// refer to the last operation.
     private static func fields(of slow: SlowLog.Entry) -> [LogField] {
         func milliseconds(_ name: String, _ duration: Nanoseconds) -> LogField {
             LogField("\(name)_ms", duration.count / 1_000_000)

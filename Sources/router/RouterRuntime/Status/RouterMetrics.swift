@@ -94,7 +94,7 @@ enum RouterMetrics {
         }
     }
 
-    /// The metrics that are labelled with table and user names.
+    /// Registers the request and byte counters that are labelled with table and user names.
     static func registerUsage(_ registry: MetricsRegistry, _ status: RouterStatus) {
         registry.collector(
             "kvrouter_table_operations_total", .counter, by: "table",
@@ -262,7 +262,7 @@ enum RouterMetrics {
 }
 
 extension MetricsRegistry {
-    /// Registers a family with one label. `values` returns each value of the label with its count.
+    /// Registers a metric family with one label. `values` returns each value of the label with its count.
     fileprivate func collector<Count: BinaryInteger & Sendable>(
         _ name: String, _ kind: FamilyType, by label: String, _ help: String,
         _ values: @escaping @Sendable () -> [(String, Count)]

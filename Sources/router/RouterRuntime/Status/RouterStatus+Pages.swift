@@ -27,8 +27,8 @@ extension RouterStatus {
         }
     }
 
-    /// Returns a JSON object of `fields` plus `now`, this machine's clock in milliseconds, for comparison with their
-    /// times.
+    /// Returns a JSON object with `fields` and a field `now`, this machine's clock in milliseconds since 1970, with
+    /// which a reader can compare the times in `fields`.
     private static func dated(_ fields: String) -> AdminResponse {
         .json("{\(fields),\"now\":\(EventLoop.wallClockNanoseconds() / 1_000_000)}\n")
     }

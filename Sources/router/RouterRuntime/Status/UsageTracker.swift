@@ -17,7 +17,7 @@ struct UsageTracker {
     private var users = UsageTotals<String>(countMax: 1_000)
     private var uses = UsageTotals<UsageKey>(countMax: UsageKey.countMax)
     private var span: UsageSpan
-    /// The table names in the last report, so that a dropped table keeps its name as long as it has a line.
+    /// The table names in the last report, so that a dropped table keeps its name as long as reports list it.
     private var reportedNames: [TableID: String] = [:]
     var responses = ResponseHistory()
 
@@ -61,7 +61,8 @@ struct UsageTracker {
             span: span.length(at: now), busy: span.busy(busy),
             tables: (lines, tables.rest), clients: clients.busiest(Self.linesMax),
             tablesOfClients: used, responses: responses,
-            // A former name may be that of another table by now, and two series must not have one.
+            // Former names are not used here: another table may have that name by now, and two series must not share a
+            // name.
             tableSums: named(self.tables.largest(Self.seriesMax)),
             userSums: users.largest(Self.seriesMax))
     }
@@ -79,7 +80,7 @@ struct UsageReport: Sendable {
     /// The names of the tables that each client has used, the most used first.
     var tablesOfClients: [ClientKey: [String]] = [:]
     var responses = ResponseHistory()
-    /// The totals since the start, for metrics.
+    /// The usage of the busiest tables since the router started, for metrics. `userSums` is the same for users.
     var tableSums: [TableLine] = []
     var userSums: [UsageTotals<String>.Line] = []
 }
