@@ -18,18 +18,19 @@ public struct WatchID: Hashable, Comparable, Sendable {
 public protocol MetadataStore: AnyObject {
     typealias Completion<Value> = (Result<Value, MetadataError>) -> Void
 
-    /// Commits the transaction, and returns its revision. An empty one returns the current
+    /// Commits the transaction, and completes with its revision. An empty transaction completes with the current
     /// revision.
     func commit(_ transaction: MetadataTransaction, _ completion: @escaping Completion<Revision>)
 
     /// Reads the record of `key`, which is nil if there is none.
     func get(_ key: Bytes, _ completion: @escaping Completion<MetadataRecord?>)
 
-    /// All records whose key starts with `prefix`, at the present revision.
+    /// Reads all records whose key starts with `prefix`, at the current revision.
     func range(prefix: Bytes, _ completion: @escaping Completion<MetadataSnapshot>)
 
-    /// Calls `handler` with every event from revision `from` on that touches `prefix`, past ones first. Throws
-    /// `.compacted` if some of them are no longer available. A failure ends the watch.
+    /// Calls `handler` with every event from revision `from` on that changes a key with `prefix`, past events first.
+    /// Throws `.compacted` if some of the past events are no longer available. An error passed to `handler` ends the
+    /// watch.
     func watch(prefix: Bytes, from: Revision, _ handler: @escaping Completion<MetadataEvent>)
         throws(MetadataError) -> WatchID
     func cancel(_ watch: WatchID)
@@ -46,6 +47,6 @@ public protocol MetadataStore: AnyObject {
     /// Expires leases whose time has passed. Call a few times per shortest ttl.
     func tick(now: Instant)
 
-    /// Sends everything submitted so far. A local backend makes it durable with one sync.
+    /// Sends all requests submitted so far to the backend. A local backend makes them durable with one sync.
     func flush()
 }

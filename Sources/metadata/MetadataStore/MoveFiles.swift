@@ -10,7 +10,8 @@ import KVBase
 import MetadataCore
 import ReplicatedLog
 
-/// Records metadata migrations in a controller's data directory, and stages its replica for them.
+/// The files in a controller's data directory for migrations of the metadata between backends: the record of the last
+/// completed migration, and the embedded replica that is staged for a migration.
 public struct MoveFiles: Sendable {
     private static let magic: UInt64 = 0x3130_454D_4F48_4B52  // "RKHOME01"
 
@@ -43,14 +44,16 @@ public struct MoveFiles: Sendable {
         try DurableFile.replace(home, with: writer.take())
     }
 
-    /// Sets the migration record aside, because the metadata is being recreated in this directory.
+    /// Renames the record of the last migration, if any, so that it is no longer read. Used when the metadata is
+    /// recreated in this directory.
     public func forget() throws(DatabaseError) {
         if access(home, F_OK) == 0 { try rename(home, aside(home + ".old")) }
     }
 
     // MARK: Copies of groups
 
-    /// Returns which backend this controller must start with; see `MetadataStartAction.find`. Changes nothing.
+    /// Returns the metadata backend that this controller must start with; see `MetadataStartAction.find`. Changes
+    /// nothing.
     public func startAction(
         configured: MetadataBackendKind, prefix: String, name: String
     ) throws(DatabaseError) -> MetadataStartAction {

@@ -5,12 +5,12 @@ import KVBase
 import ReplicatedLog
 import StorageAPI
 
-/// Returns the error of a system call, by default the one that has just failed.
+/// Builds the error for a failed system call, which `what` describes. `code` defaults to the current `errno`.
 func systemError(_ what: String, code: Int32 = errno) -> DatabaseError {
     DatabaseError(StorageFault(errno: code), "\(what): \(String(cString: strerror(code)))")
 }
 
-/// Names in a directory, sorted.
+/// Returns the sorted names of a directory's entries, including `.` and `..`.
 func listDirectory(_ path: String) throws(DatabaseError) -> [String] {
     guard let stream = opendir(path) else { throw systemError("read directory \(path)") }
     defer { closedir(stream) }

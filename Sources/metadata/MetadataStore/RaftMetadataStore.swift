@@ -4,7 +4,8 @@ import ReplicationCore
 
 /// Performs a replicated store's I/O. Called on the thread that owns the store.
 public protocol MetadataRaftOutlet: AnyObject {
-    /// Writes to disk. Completion arrives as `.replication(.persisted(...))` in `handle`.
+    /// Starts writing the replica's Raft state to disk. Completion must be reported to the store's `handle` as
+    /// `.replication(.persisted(...))`.
     func persist(_ persist: Persist)
     func send(_ message: Message, to replica: ReplicaID)
     /// Sends a snapshot to a follower. Completion must be reported with `.snapshotSent`.
@@ -45,7 +46,7 @@ public final class RaftMetadataStore: MetadataStore {
         self.clock = clock
     }
 
-    /// The state as far as this copy has applied it.
+    /// The metadata as of the last log entry that this replica has applied.
     public var state: RevisionedState { replica.image.state }
 
     // MARK: Events
@@ -130,7 +131,8 @@ public final class RaftMetadataStore: MetadataStore {
         step(.submit(batch))
     }
 
-    /// Submits any command; see `MetadataReplicaEvent.submit`.
+    /// Queues a command for the next `flush` or read. `completion` gets its response; see
+    /// `MetadataReplicaEvent.submit`.
     public func submit(
         _ command: MetadataCommand, _ completion: @escaping Completion<MetadataResponse>
     ) {
@@ -182,7 +184,8 @@ public final class RaftMetadataStore: MetadataStore {
         }
     }
 
-    /// Orders a read after everything that was submitted before it.
+    /// Submits the queued commands, and calls `completion` once the replica's state includes them and every write
+    /// acknowledged earlier. The completion reads the state itself.
     private func read(_ completion: @escaping Completion<MetadataResponse>) {
         guard let token = register(completion) else { return }
         submit()

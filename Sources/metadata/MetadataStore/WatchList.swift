@@ -25,17 +25,19 @@ public final class WatchList {
 
     public func cancel(_ id: WatchID) { watches.removeAll { $0.id == id } }
 
-    /// Returns each watch's part of the event, in the order in which the watches were added.
+    /// Returns, for each watch that the event affects, the event reduced to the changes under the watch's prefix. The
+    /// watches are in the order in which they were added.
     public func parts(of event: MetadataEvent) -> [(id: WatchID, event: MetadataEvent)] {
         watches.compactMap { watch in event.cut(to: watch.prefix).map { (watch.id, $0) } }
     }
 
-    /// Calls the handler, if the watch is still there.
+    /// Passes `event` to the handler of the watch `id`. Does nothing if that watch has ended.
     public func send(_ event: MetadataEvent, to id: WatchID) {
         watches.first { $0.id == id }?.handler(.success(event))
     }
 
-    /// Ends all watches, and returns their handlers, to which the caller must deliver the reason.
+    /// Removes all watches and returns their handlers. The caller must pass each handler the error that ended its
+    /// watch.
     public func end() -> [Handler] {
         defer { watches.removeAll() }
         return watches.map(\.handler)

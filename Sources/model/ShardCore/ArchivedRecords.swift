@@ -1,7 +1,7 @@
 import KVBase
 
-/// Identifies a table's records in the backup at a recovery point. The reader finds the objects
-/// that contain them, and any choice of objects yields the same records.
+/// Identifies a table's records in the data backup as of a recovery point. It names no backup objects: a restore finds
+/// the objects that contain the records, and any choice of objects yields the same records.
 public struct ArchivedRecords: Hashable, Sendable {
     /// The cluster that wrote the backup.
     public var cluster: UInt64

@@ -9,11 +9,11 @@ public struct BackupReport: Hashable, Sendable {
     /// The groups whose replica on this node no longer has all the changes that are still to be backed up. Another
     /// replica should upload them, if there is one.
     public var lacking: [GroupID]
-    /// Why nothing can be uploaded now, or empty.
+    /// A message that says why the node cannot upload anything now. Empty if there is no problem.
     public var problem: String
     /// The bytes of captured changes that this node retains until it or another node has uploaded them.
     public var heldBytes: UInt64
-    /// The size of the objects that wait on disk for their upload.
+    /// The bytes of the backup objects that wait on the node's disk to be uploaded.
     public var spooledBytes: UInt64
 
     public init(
@@ -54,7 +54,7 @@ public struct UploadReport: Hashable, Sendable, ByteCodable {
     public var storedTerm: Term
     /// The watermark: the group's backup is complete up to this time. Zero while that is unknown.
     public var mark: Sequencer
-    /// The time since the oldest change that is not uploaded yet was applied.
+    /// The age of the oldest change that was applied but is not uploaded yet.
     public var lag: Nanoseconds
     /// Changes up to this log index were lost before their upload, so the affected keys must be
     /// copied again. Zero if none were lost.

@@ -7,18 +7,18 @@ public enum OperationCode: UInt8, Sendable {
     case get = 1
     case put = 2
     case delete = 3
-    /// A page of a sorted list; the value is an encoded `ListRequest`.
+    /// Reads one page of records in key order; the value is an encoded `ListRequest`.
     case list = 4
     /// Changes a table field based on its current value; the value is an encoded `ValueUpdate`.
     case update = 5
     /// Changes the record of a Redis key based on its current value; the value is an encoded
     /// `RecordUpdate`.
     case updateKey = 6
-    /// Reads a record with its kind and expiry time: the flags byte and what follows it. If the
-    /// value names fields (`FieldNames` in ValueCore), only those fields of an inline hash are
-    /// returned, and no content of any other record.
+    /// Reads a record with its kind and expiry time, returned as the stored flags byte and the bytes after it. If the
+    /// operation's value names fields (`FieldNames` in ValueCore), only those fields of an inline hash are returned,
+    /// and no content of any other kind of record.
     case readRecord = 7
-    /// Several operations that take effect at once, or none; an encoded `Transaction`.
+    /// Applies several operations atomically; the value is an encoded `Transaction`.
     case transact = 8
     /// Several `readRecord` reads at one log position, encoded like a `Transaction`. Never logged.
     case readRecords = 9
@@ -28,11 +28,11 @@ public enum OperationCode: UInt8, Sendable {
     case query = 11
     /// Only in a log: writes a record that a program produced. The value is the flags byte and what follows it.
     case store = 12
-    /// Only in a log: records a program's request number and, as the value, its response, in the
-    /// entry that has its effects.
+    /// Only in a log: records a program's request number and, as the value, the program's response. It is in the same
+    /// log entry as the program's effects.
     case result = 13
-    /// Tries a blocking Redis command without effect, and registers it if it would block. Before
-    /// format version 7, the response is instead delayed until one of its keys is written.
+    /// Evaluates a blocking Redis command without writing anything, and registers the command as waiting if it would
+    /// block. Before format version 7, the response is instead delayed until one of the command's keys is written.
     case wait = 14
     // Codes from 16 on occur only in a group's log (`LogCommand` and `ImportedRecord` in NodeCore).
 
@@ -71,27 +71,29 @@ public struct OperationFlags: OptionSet, Hashable, Sendable {
     /// The flag bits. Release 0.1 has all its flags in the low byte, and ignores the high byte.
     public var rawValue: UInt16
     public init(rawValue: UInt16) { self.rawValue = rawValue }
-    /// Takes effect only when the record's sequencer is the expected one (`.zero`: no record).
+    /// The operation takes effect only if the record's sequencer equals `expected`. An expected sequencer of `.zero`
+    /// requires that no record exists.
     public static let conditional = OperationFlags(rawValue: 1)
     /// The response to a put or delete says whether a record existed before.
     public static let wantsPrevious = OperationFlags(rawValue: 2)
     /// The leader confirms the read with a quorum instead of relying on its lease.
     public static let quorumRead = OperationFlags(rawValue: 4)
-    /// The response to a get omits the value. Responses that have a record's kind and expiry time, as for `readRecord`
-    /// and lists, keep those and omit the content, except for the table ID of a key that names a table.
+    /// The response omits the record's content. Responses that have a record's kind and expiry time, as for
+    /// `readRecord` and lists, still have both, and a key that names a table still has its table ID.
     public static let withoutValue = OperationFlags(rawValue: 8)
-    /// An imported record is a tombstone.
+    /// The record that a shard move imports from the former owner is a tombstone.
     public static let tombstone = OperationFlags(rawValue: 16)
-    /// During a shard move: the former owner's record of the key was logged before this operation,
-    /// or is older. Only the new owner's leader sets this, never a router.
+    /// During a shard move, the operation need not wait for its key to be imported: the former owner's record is
+    /// already earlier in the log, or is older than the new owner's record. Only the new owner's leader sets this,
+    /// never a router.
     public static let previousImported = OperationFlags(rawValue: 32)
     /// A `RequestNumber` follows the header.
     public static let numbered = OperationFlags(rawValue: 64)
-    /// Any replica may serve this get if its data is no older than the operation's value allows.
-    /// The response then states how stale it may be.
+    /// Any replica may serve this get if its data is no older than the maximum age that the operation's value holds.
+    /// The response then states how stale the result may be.
     public static let stale = OperationFlags(rawValue: 256)
-    /// A write is acknowledged by the leader alone or, with `acksAll`, by all replicas, not by a majority
-    /// (`WriteAcks`).
+    /// The leader acknowledges the write without waiting for a majority. With `acksAll`, it instead waits for all
+    /// voters. See `WriteAcks`.
     public static let acksLeader = OperationFlags(rawValue: 512)
     public static let acksAll = OperationFlags(rawValue: 1_024)
     /// Marks a read for Redis WATCH. For a missing key, the response has a token in place of a sequencer, with which
@@ -139,7 +141,8 @@ public struct RequestNumber: Hashable, Sendable {
 /// term 4; when numbered), expected sequencer 16 (when conditional), key, value.
 public struct OperationEncoding {
     public static let headerByteCount = 24
-    /// The offset of the flags of a record that is migrating to another group.
+    /// The offset of the header byte that holds the flags of a record imported from another group. In a client
+    /// operation, this byte holds the `UserTag`.
     public static let recordFlagsOffset = 14
 
     public var group: GroupID
@@ -233,7 +236,8 @@ public struct ClientOperation {
 }
 
 extension ByteWriter {
-    /// Appends one operation. `expected` makes it conditional.
+    /// Appends one client operation. A non-nil `expected` makes the operation conditional on the record having that
+    /// sequencer.
     public mutating func writeOperation(
         group: GroupID, shard: ShardID, epoch: Epoch, code: OperationCode,
         flags: OperationFlags = [], number: RequestNumber? = nil, expected: Sequencer? = nil,

@@ -20,12 +20,13 @@ public struct ClusterMap: Sendable {
     public private(set) var owners = SortedRecords<ShardID, QuorumPlacement>()
     /// The active tables, in byte order of their names.
     public private(set) var activeTables: [NamedTable] = []
-    /// The shards of tables that are unknown, not active, or not completely covered by shards.
+    /// The shards of each table that is not in `activeTables`, because the table is unknown, not active, or not
+    /// completely covered by shards.
     private var loose = SortedRecords<TableID, LooseShards>()
     /// The ids of the tables that are being created, by name. It is never iterated, so its order
     /// does not matter.
     private var appearing: [Bytes: TableID] = [:]
-    /// An update whose pieces have not all arrived.
+    /// The map update that is being received in several messages, until the last one arrives.
     private var incoming: Incoming?
     private let scope: MapScope
 
@@ -67,8 +68,8 @@ public struct ClusterMap: Sendable {
     private struct Incoming: Sendable {
         var update: MapUpdate
         var nextPiece: UInt32
-        /// Holds the full map that is being assembled from pieces, or nothing for an incremental update. It is an array
-        /// because a struct cannot contain itself.
+        /// The full map that is being assembled from the update's messages, as the only element. Empty for an
+        /// incremental update. It is an array because a struct cannot contain itself.
         var map: [ClusterMap]
     }
 
@@ -77,9 +78,9 @@ public struct ClusterMap: Sendable {
 
     // MARK: Updates
 
-    /// Applies an update. One that comes in pieces takes effect with the last. Returns false if it
-    /// does not follow this map's revision or leaves a table's keys uncovered; the caller must then
-    /// request the whole map.
+    /// Applies an update. An update that is split over several messages takes effect with the last message. Returns
+    /// false if the update does not start at this map's revision or leaves a table's keys uncovered; the caller must
+    /// then request the whole map.
     public mutating func apply(_ update: MapUpdate) -> Bool {
         guard update.piece == 0, update.isLast else { return applyPiece(update) }
         if let incoming, update.to >= incoming.update.to { self.incoming = nil }
@@ -139,7 +140,8 @@ public struct ClusterMap: Sendable {
         for leader in known.elements { observeLeader(leader) }
     }
 
-    /// Applies changes atomically. Returns false if some table's shards no longer tile its keys.
+    /// Applies a batch of changes. Returns false if the shards of an active table then have a gap or overlap; the
+    /// changes are not undone.
     private mutating func applyChanges(_ changes: [MapChange]) -> Bool {
         var touched: [(table: TableID, position: Int)] = []
         for (index, change) in changes.enumerated() {
@@ -246,7 +248,8 @@ public struct ClusterMap: Sendable {
         if appearing[name] == table.id { appearing[name] = nil }
     }
 
-    /// Applies changes to one table's shards. Returns false if they no longer tile an active table.
+    /// Applies changes to one table's shards, and updates `activeTables`. Returns false if the table is active and its
+    /// shards then have a gap or overlap.
     private mutating func applyChanges(_ changes: [ShardChange], of id: TableID) -> Bool {
         let table = tables[id]
         if let position = table.flatMap({ indexOfActive($0) }) {
@@ -275,7 +278,7 @@ public struct ClusterMap: Sendable {
         return true
     }
 
-    /// Returns the table's index in `activeTables`, or nil.
+    /// Returns the table's index in `activeTables`, or nil if it is not listed there.
     private func indexOfActive(_ table: Table) -> Int? {
         let index = Bytes(table.name.utf8).withUnsafeBytes { activeTables.firstIndex(named: $0) }
         guard let index, activeTables[index].table.id == table.id else { return nil }

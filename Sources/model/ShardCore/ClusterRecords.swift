@@ -1,6 +1,6 @@
 import KVBase
 
-/// A shard as the cluster map holds it. Invariant: the shards of a table tile its routed keys.
+/// A shard's record in the cluster map. Invariant: the shards of a table cover its routed keys without gap or overlap.
 public struct Shard: Hashable, Sendable {
     public enum State: UInt8, Sendable {
         /// The shard is being created in its group.
@@ -126,7 +126,7 @@ public struct Group: Hashable, Sendable, ByteCodable {
     }
 }
 
-/// A node as the cluster map holds it: what others need to reach it.
+/// A node's record in the cluster map, with the addresses at which other processes reach the node.
 public struct Node: Hashable, Sendable, ByteCodable {
     public var id: NodeID
     public var name: String

@@ -15,8 +15,8 @@ public struct Colocation: Hashable, Sendable {
     public var isDeclared = false
     /// The name of the client whose transaction caused the set to be inferred, or empty for a declared set.
     public var client = ""
-    /// Whether a transaction was refused because an automatic move had separated its keys, and they
-    /// are not in one group again yet.
+    /// Whether the set's shards wait to be moved back into one group, after a transaction was refused because an
+    /// automatic move had separated its keys.
     public var awaitsReunion = false
     /// Whether a restore or swap brought the table into its set, so that all shards of the set must
     /// be moved into one group, wherever they were created. Implies `awaitsReunion`.
@@ -41,18 +41,18 @@ public struct Colocation: Hashable, Sendable {
     }
 }
 
-/// Which part of a `MULTI` block without `WATCH` is atomic in a table.
+/// Whether a `MULTI` block without `WATCH` on a table is atomic as a whole or only per shard.
 public enum TransactionScope: UInt8, Sendable, CaseIterable, CustomStringConvertible {
-    /// The whole block, which must therefore lie in one group.
+    /// The whole block is atomic, so all its keys must be in one group.
     case block = 1
-    /// The part of the block that falls into one shard, so the table can be spread.
+    /// The block's commands are atomic only within each shard, so the table can be spread over groups.
     case shard = 2
 
     public var description: String { self == .block ? "block" : "shard" }
 }
 
-/// A router's report that a transaction needed records of two shards in one group. The shards are equal if it named
-/// several keys of one shard, which a split could separate.
+/// A router's report that a transaction needed the shards `first` and `second` to be in the same group. They are the
+/// same shard if the transaction used several keys of one shard, which a split could separate.
 public struct TransactionLink: Hashable, Sendable {
     /// The most links in one report.
     public static let countMax = 256
@@ -61,7 +61,8 @@ public struct TransactionLink: Hashable, Sendable {
     public var second: ShardID
     /// Whether the transaction was refused because the shards were in different groups.
     public var isRefused: Bool
-    /// The client's name for operators, at most `Colocation.clientBytesMax` bytes long.
+    /// The name of the client that sent the transaction, shown to operators. At most `Colocation.clientBytesMax` bytes
+    /// long.
     public var client: String
 
     public init(first: ShardID, second: ShardID, isRefused: Bool, client: String) {

@@ -42,7 +42,7 @@ extension Table {
     /// The Redis database whose keys this system table holds; nil for a user table.
     public var database: DatabaseID? { DatabaseID(tableName: name) }
 
-    /// Whether this is a database that always has exactly one shard, so that any of its keys can
-    /// change atomically.
+    /// Whether this is the table of an unsharded Redis database other than database 0. Such a table always has exactly
+    /// one shard, so that any of its keys can be changed together atomically.
     public var isIndivisible: Bool { partitioning == .range && database?.hasTables == false }
 }

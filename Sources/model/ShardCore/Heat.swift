@@ -8,7 +8,7 @@ public struct Heat: Hashable, Sendable {
     public var writes: UInt64
     /// The size of the keys and values that were received and sent.
     public var bytes: UInt64
-    /// The CPU time of nodes, in microseconds.
+    /// The CPU time that the requests took on nodes, in microseconds.
     public var time: UInt64
 
     public init(reads: UInt64 = 0, writes: UInt64 = 0, bytes: UInt64 = 0, time: UInt64 = 0) {
@@ -98,7 +98,8 @@ public struct ShardHeat: Hashable, Sendable, ByteCodable {
 public struct ClientHeat: Hashable, Sendable {
     /// The client's name, or its user name if it has none.
     public var name: String
-    /// The load by shard. Shard `.none` collects what exceeded the limit on entries.
+    /// The client's load on each shard. Load that did not fit the report's limit on entries is summed under the shard
+    /// `.none`.
     public var shards: [ShardHeat]
 
     public init(name: String, shards: [ShardHeat]) {

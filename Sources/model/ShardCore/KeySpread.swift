@@ -27,8 +27,9 @@ public struct KeySpread: Hashable, Sendable {
 
     public init(_ marks: [Mark] = []) { self.marks = marks }
 
-    /// Builds the quantiles from sorted `candidates`, each a key with the weight below it. Keeps the first that reaches
-    /// each of `parts` equal shares of `total`, and `greatest`, the last key with any weight, which weighs `own`.
+    /// Builds the quantiles from `candidates`, which are keys in ascending order, each with the weight below it. For
+    /// each multiple of `total / parts`, it keeps the first candidate that reaches that weight. The last quantile is
+    /// `greatest`, the highest key with any weight; `own` is the weight of that key alone.
     public init(
         _ candidates: some Sequence<(key: Bytes, below: UInt64)>, greatest: Bytes, own: UInt64,
         of total: UInt64, parts: UInt64 = KeySpread.parts

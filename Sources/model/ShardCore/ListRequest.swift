@@ -2,8 +2,8 @@
 
 import KVBase
 
-/// Asks a group for the records of some of its shards, merged in order of key. For a RANGE table it
-/// names one shard; for a HASH table all of the table's shards in the group.
+/// Asks a group for one page of the records of some of its shards, merged in key order. For a RANGE table the request
+/// names one shard; for a HASH table, all of the table's shards in the group.
 public struct ListRequest: Hashable, Sendable {
     public struct Part: Hashable, Sendable {
         public var shard: ShardID
@@ -18,7 +18,7 @@ public struct ListRequest: Hashable, Sendable {
     public var parts: [Part]
     /// First key of the page (the user's key, not the routed one).
     public var from: Bytes
-    /// Excludes `from` itself, as when it is the cursor of the previous page.
+    /// Whether the page excludes the key `from`, as when `from` is the last key of the previous page.
     public var isFromExclusive: Bool
     /// The exclusive end of the range, or nil for no end.
     public var to: Bytes?
@@ -97,12 +97,11 @@ public struct ListedRecord: Hashable, Sendable {
 
 /// The response to a `ListRequest`.
 public struct ListPage: Hashable, Sendable {
-    /// Records found; equals `records.count` unless only the count was asked for.
+    /// The number of records found. Equals `records.count`, unless the request asked only for the count.
     public var count: UInt32
-    /// Whether more records may follow `lastKey`, from which the next request then continues
-    /// exclusively.
+    /// Whether more records may follow. If so, the next request continues after `lastKey`.
     public var hasMore: Bool
-    /// The last key looked at; meaningful when `hasMore`.
+    /// The last key that the node examined for this page. Meaningful only if `hasMore` is true.
     public var lastKey: Bytes
     /// The records, in key order.
     public var records: [ListedRecord]

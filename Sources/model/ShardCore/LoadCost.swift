@@ -2,8 +2,9 @@ import KVBase
 
 /// The CPU time that a group's or shard's requests take on the leader and on each follower, in microseconds per second.
 ///
-/// Requests that nodes do not time are counted, with fixed weights. The controller converts those to time with the
-/// measured `RequestPrice`. All nodes therefore use one unit, and balancing plans can add costs up.
+/// For requests that nodes do not time, they estimate the cost from counts and fixed weights. The controller scales
+/// these estimates by the measured `RequestPrice`. All nodes therefore use one unit, and balancing plans can add costs
+/// up.
 public struct LoadCost: Hashable, Sendable {
     /// The assumed CPU time of each unit of work, in nanoseconds. Every replica applies a write,
     /// and the leader also replicates it.

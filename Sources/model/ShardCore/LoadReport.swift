@@ -29,10 +29,10 @@ public struct ShardLoad: Hashable, Sendable {
     public var epoch: Epoch
     public var reads: UInt32
     public var writes: UInt32
-    /// The routed key that halves the sampled load: as many requests below it as from it on. Inside
-    /// the shard and not its start; nil when there are too few samples or no such key.
+    /// The routed key that divides the sampled requests in half. It lies inside the shard, above the shard's start key.
+    /// Nil if there are too few samples or no such key.
     public var median: Bytes?
-    /// The routed key with the largest share of the samples, when one has a tenth or more.
+    /// The routed key with the largest share of the sampled requests. Nil if no key has a tenth or more.
     public var hottest: Bytes?
     public var hottestPercent: UInt8
     /// The distribution of the cost over the keys, according to the samples.
@@ -59,12 +59,12 @@ public struct ShardLoad: Hashable, Sendable {
     public var operations: UInt64 { UInt64(reads) + UInt64(writes) }
 }
 
-/// The load of everything that a node leads. It replaces the node's previous report.
+/// The load of all groups and shards that a node leads. It replaces the node's previous report.
 public struct LoadReport: Hashable, Sendable, ByteCodable {
     /// The most shards in a report, which names only the busiest so that its size is bounded.
     public static let shardsMax = 64
-    /// The most shards in a report's `heat`, the input of the load history. Its entries are smaller than those of
-    /// `shards`, so a report may have more of them.
+    /// The most shards in a report's `heat` list, which feeds the load history. It exceeds `shardsMax` because these
+    /// entries are smaller.
     public static let heatMax = 1_024
     /// The number of costliest shards whose key distribution has `KeySpread.fineParts` parts.
     public static let fineSpreadsMax = 8
@@ -81,7 +81,8 @@ public struct LoadReport: Hashable, Sendable, ByteCodable {
     /// Tables that recently served a transaction over several records. Reported below format version 6 too, because
     /// balancing does not wait for an upgrade to be finalized.
     public var transactionalTables: [TableID] = []
-    /// The links to other nodes. Sent only with `timings`, as the last field of the heartbeat.
+    /// The latency and packet loss of the links to other nodes. Sent only with `timings`, as the last field of the
+    /// heartbeat.
     public var links: [LinkMeasurement] = []
     /// The measured CPU times. Nil below format version 7.
     public var timings: LoadTimings?

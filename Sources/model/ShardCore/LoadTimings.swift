@@ -2,13 +2,13 @@ import KVBase
 
 /// The measured CPU times that accompany a node's load report from format version 7. All are in microseconds.
 public struct LoadTimings: Hashable, Sendable {
-    /// For each entry of the report's `groups`, `shards` and `heat`, in the same order, the part of
-    /// its leader cost or time that was measured rather than estimated.
+    /// For each entry of `LoadReport.groups`, in the same order, the microseconds of its leader cost that were measured
+    /// rather than estimated. `shards` and `heat` hold the same for the report's lists of those names.
     public var groups: [UInt32] = []
     public var shards: [UInt32] = []
     public var heat: [UInt32] = []
-    /// The process's CPU time since the previous report, without scripts, collection commands,
-    /// lists and idle work.
+    /// The microseconds of CPU time that the process used since the previous report, excluding scripts, collection
+    /// commands, lists and idle work.
     public var untimed: UInt32 = 0
     /// The estimated microseconds of CPU time (`NodeTime.weight`) of the untimed requests since the previous report.
     public var weight: UInt32 = 0
@@ -36,8 +36,8 @@ public struct LoadTimings: Hashable, Sendable {
 }
 
 extension LoadReport {
-    /// Returns the report with its estimated costs scaled by `price`; nodes estimate at the nominal
-    /// price. Measured time stays as it is, or each change of the price would look like a change of
+    /// Returns the report with its estimated costs multiplied by `price`, the ratio of real to estimated CPU time, and
+    /// with `timings` cleared. Measured time is not scaled, or each change of the price would look like a change of
     /// load.
     public func priced(at price: RequestPrice) -> LoadReport {
         guard let timings else { return self }

@@ -17,7 +17,7 @@ enum ShardChange {
 struct LooseShards: Sendable {
     private struct Entry: Sendable {
         var location: ShardLocation
-        /// The offset of the start key, which the end key follows.
+        /// The offset in `keys` of the shard's start key. Its end key follows directly.
         var keyOffset: Int
         var startCount: UInt32
         var endCount: UInt32
@@ -85,7 +85,7 @@ struct LooseShards: Sendable {
         return !entries.isEmpty
     }
 
-    /// The index of these shards, or nil when they do not tile the key space.
+    /// Builds the index of these shards. Returns nil unless they cover the key space without gap or overlap.
     mutating func tiling() -> ShardIndex? {
         guard compact(), let highest = entries.last?.location.shard else { return nil }
         return keys.withUnsafeBytes { keys -> ShardIndex? in

@@ -11,8 +11,8 @@ public struct MapUpdate: Hashable, Sendable {
     /// map.
     public var from: Revision
     public var to: Revision
-    /// An update that exceeds a frame is sent in pieces, numbered from 0. They take effect
-    /// together, with the last one.
+    /// The position of this message, from 0, within an update that is split because it exceeds a frame. The messages
+    /// take effect together, when the last one arrives.
     public var piece: UInt32
     public var isLast: Bool
     public var changes: [MapChange]
@@ -29,10 +29,11 @@ public struct MapUpdate: Hashable, Sendable {
         self.changes = changes
     }
 
-    /// The most pieces of an incremental update, which a subscriber must buffer.
+    /// The most messages into which an incremental update may be split. A subscriber must buffer them all.
     static let stepPiecesMax: UInt32 = 64
 
-    /// Divides the update into pieces that fit frames.
+    /// Splits the update into numbered messages that each have about `bytesMax` bytes of changes at most, so that they
+    /// fit frames.
     public func pieces(bytesMax: Int = Limits.pieceBytesMax) -> [MapUpdate] {
         var pieces: [MapUpdate] = []
         var divider = MapPieces(isFull: isFull, from: from, to: to, bytesMax: bytesMax)
@@ -76,7 +77,7 @@ public enum MapScope: UInt8, Sendable {
 }
 
 extension MapUpdate {
-    /// Filters the update to `scope`. Even an empty result advances the revision.
+    /// Returns the update without the changes outside `scope`. Even an empty result advances the subscriber's revision.
     public func limited(to scope: MapScope) -> MapUpdate {
         guard scope != .whole else { return self }
         var limited = self
@@ -92,7 +93,7 @@ public struct MapPieces {
     private var bytes = 0
     private let bytesMax: Int
 
-    /// Starts the pieces of an update to revision `to`, by default of the whole map.
+    /// Starts dividing an update to revision `to` into messages. By default the update is a whole map.
     public init(
         isFull: Bool = true, from: Revision = .none, to: Revision,
         bytesMax: Int = Limits.pieceBytesMax
@@ -101,7 +102,8 @@ public struct MapPieces {
         self.bytesMax = bytesMax
     }
 
-    /// Adds a change, and passes each full piece to `emit`.
+    /// Adds a change to the message being built. If the change does not fit, first passes that message to `emit` and
+    /// starts the next.
     public mutating func add(_ change: MapChange, _ emit: (MapUpdate) -> Void) {
         let size = change.encodedBytesMax
         if bytes > 0, bytes + size > bytesMax {
@@ -114,7 +116,7 @@ public struct MapPieces {
         piece.changes.append(change)
     }
 
-    /// Passes the last piece to `emit`.
+    /// Marks the message being built as the update's last, and passes it to `emit`.
     public consuming func end(_ emit: (MapUpdate) -> Void) {
         piece.isLast = true
         emit(piece)

@@ -1,14 +1,14 @@
 import KVBase
 
-/// The progress of a shard copy. The target's leader sends it in every heartbeat until the copy is
-/// finished.
+/// The progress of copying a shard's records into a group. That group's leader sends it in every heartbeat until the
+/// copy is finished.
 public struct CopyReport: Hashable, Sendable, ByteCodable {
     public var shard: ShardID
     /// The epoch at which the group activated the shard.
     public var epoch: Epoch
     /// Whether the copy has reached the end of the shard.
     public var isWhole: Bool
-    /// The size of the keys and values copied since this node began to lead the copy.
+    /// The bytes of keys and values copied since this node, as leader, began or took over the copy.
     public var bytes: UInt64
     public var records: UInt64
     /// Whether the copy is paused because requests on the nodes involved take too long.
@@ -69,8 +69,8 @@ public struct SpaceShortage: Hashable, Sendable {
     }
 }
 
-/// A digest of one replica's records of a shard, at the log position of a `verify` command. It is
-/// in every heartbeat until the shard's epoch changes or the replica forgets it.
+/// A digest of one replica's records of a shard, at the log position of a `verify` command. The node sends it in every
+/// heartbeat until the shard's epoch changes or the replica discards the digest.
 public struct ShardDigest: Hashable, Sendable, ByteCodable {
     public var group: GroupID
     public var replica: ReplicaID

@@ -6,12 +6,13 @@ import QuorumCore
 
 public struct NodeCommand: Hashable, Sendable {
     public enum Action: Hashable, Sendable {
-        /// Host a replica of a new group; all its voters start from the same empty state.
+        /// Create the given replica of a new group. All the group's voters start from the same empty state.
         case createReplica(Group, ReplicaID)
         /// Stand for election in `term` (see `Event.nominate` of the replication core).
         case nominate(GroupID, ReplicaID, Term)
         case transferLeadership(GroupID, to: ReplicaID)
-        /// Create an empty shard in a group, or drop it with its data, through the group's log.
+        /// Create an empty shard in a group, through the group's log. `dropShard` likewise removes a shard with its
+        /// data.
         case createShard(Shard, Partitioning)
         case dropShard(Shard)
         /// Host an empty replica that knows no members yet. The group's leader will add it as a
@@ -30,8 +31,8 @@ public struct NodeCommand: Hashable, Sendable {
         /// To the leader of a group that is copying this shard's records: pause the copy for `holdTime`. This is
         /// neither durable nor replicated, so the controller repeats it.
         case holdCopy(GroupID, ShardID)
-        /// To a replica of a group that permanently lost its majority: continue with only these
-        /// voters, in a term above the given one. Format version 2.
+        /// To a replica of a group that permanently lost its majority: continue with only these voters, in a term above
+        /// the given one (unsafe quorum recovery). Format version 2.
         case reform(GroupID, ReplicaID, Term, voters: [Placement])
         /// To a replica that was left out of a quorum recovery: keep all data, but stay inactive.
         /// Not durable, so the controller repeats it. Format version 2.
@@ -39,18 +40,18 @@ public struct NodeCommand: Hashable, Sendable {
         /// To the group's leader: apply this encoded `ClientOperation` on one record. Format
         /// version 2.
         case write(Bytes)
-        /// To the group's leader: log an empty batch as a backup watermark, and respond when it is
-        /// committed. The backup is complete up to now once that is uploaded. Format version 4.
+        /// To the group's leader: log an empty batch as a backup watermark, and respond when it is committed. Once that
+        /// log entry is uploaded, the group's backup is complete up to the time of this command. Format version 4.
         case mark(GroupID)
-        /// To the group's uploading node: copy these keys again, because the backup can no longer
-        /// restore them up to the present. Not durable. Format version 4.
+        /// To the node that uploads the group's changes: copy the records of this key range to the data backup again,
+        /// because the backup can no longer restore them up to the present. Not durable. Format version 4.
         case renewPages(GroupID, TableID, KeyRange)
         /// To each replica in a quorum shard's current or former placement: store this placement, or delete the shard
-        /// if no longer listed. `isFirst` means that the replica was created with the table, and so lacks nothing.
-        /// Format version 5.
+        /// if the placement no longer lists the replica. `isFirst` means that the replica was created with the table,
+        /// and so lacks no data. Format version 5.
         case hold(Shard, Partitioning, ReplicaID, QuorumPlacement, QuorumPolicy, isFirst: Bool)
-        /// To one owner of a quorum shard being restored: keep sending these backed-up records to
-        /// its owners for `holdTime`. All of `awaited` must get each record. Not durable. Format
+        /// To one owner of a quorum shard being restored: keep reading these records from the backup and sending them
+        /// to the shard's owners for `holdTime`. Every replica in `awaited` must get each record. Not durable. Format
         /// version 5.
         case restoreQuorumShard(ShardID, ReplicaID, from: ArchivedRecords, awaited: [ReplicaID])
         /// To the group's leader: respond with the group's current shards. Format version 5.
@@ -61,18 +62,19 @@ public struct NodeCommand: Hashable, Sendable {
         /// To a new replica: the nodes from which it should pull its group's snapshot. Not durable,
         /// so the controller repeats it. Format version 6.
         case snapshotSources(GroupID, ReplicaID, sources: [NodeID])
-        /// To the node that restores a shard: the backup to read. Not durable, so the controller repeats it. The
-        /// outcome has the current read error, of which `storageFailed` is permanent. Format version 6.
+        /// To the node that restores a shard: read the records from this backup. Not durable, so the controller repeats
+        /// it. The `CommandOutcome` carries the current error in reading the backup, if any; `storageFailed` means that
+        /// the error is permanent. Format version 6.
         case readFrom(ShardID, RestoreSource)
         /// Check that this node can read an object of the backup. Format version 6.
         case probeSource(RestoreSource, object: String)
         /// To the group's leader: respond with `refused` if it would refuse to split this shard. Changes nothing.
         /// Only for nodes that support format version 7.
         case checkSplit(GroupID, ShardID)
-        /// To each node of both groups, before a shard changes groups without a copy: check that its replica of `to`
-        /// can take the records from its replica of `from`, or has taken them. It waits up to `handoverCheckTime` for
-        /// the fence at this epoch to be applied, and then responds with `unavailable`. `refused` is final. Changes
-        /// nothing. Format version 7.
+        /// To each node of both groups, before a shard changes groups without a copy: check that the node's replica of
+        /// `to` can take the records from its replica of `from`, or has taken them. If the fence at this epoch is not
+        /// applied within `handoverCheckTime`, the node responds with `unavailable`. A response of `refused` is final.
+        /// Changes nothing. Format version 7.
         case checkHandover(ShardID, Epoch, from: GroupID, to: GroupID)
     }
 
@@ -96,7 +98,8 @@ public struct NodeCommands: Hashable, Sendable {
     /// The sequence number of the newest heartbeat received from the node.
     public var sequence: UInt64
     public var commands: [NodeCommand]
-    /// The groups whose changes the node must upload to the data backup, in order of group. Nil leaves them unchanged.
+    /// The groups whose changes the node must upload to the data backup, in order of group id. Nil means that the node
+    /// keeps its current assignments.
     public var assignments: [UploadAssignment]?
     /// The time between uploads to the data backup, sent only with `assignments`. Nil means one
     /// second.
@@ -338,13 +341,15 @@ public struct NodeCommands: Hashable, Sendable {
     }
 }
 
-/// The result of a command. After `.notLeader`, ask the group's current leader.
+/// A node's result for the `NodeCommand` with the same `id`. After the error `.notLeader`, the command must be sent to
+/// the group's current leader.
 public struct CommandOutcome: Hashable, Sendable, ByteCodable {
     public var id: UInt64
     public var controllerTerm: Term
     /// Why the command failed, or nil if it succeeded.
     public var error: DatabaseError?
-    /// For a `fence` command, the highest sequencer that the group issued for the shard. The new owner issues above it.
+    /// For a `fence` command, the highest sequencer that the group issued for the shard. The new owner issues only
+    /// higher sequencers.
     public var floor: Sequencer
     /// The group's shards, if the command asked for them. They may fill a frame, so such an outcome
     /// is sent in a frame of its own.

@@ -9,8 +9,8 @@ public enum OwnershipState: Hashable, Sendable {
     /// The shard is frozen for a move to `to`. During a rollback its records may be incomplete, and
     /// `isWhole` is false.
     case fenced(to: GroupID, isWhole: Bool)
-    /// The group serves the shard while copying its records from `from`. With `.none`, they come
-    /// from a backup and the shard does not serve yet.
+    /// The group serves the shard while copying its records from the group `from`. If `from` is `.none`, the records
+    /// come from a backup and the shard is not served yet.
     case importing(from: GroupID)
 }
 
@@ -72,13 +72,13 @@ public struct ShardInventory: Hashable, Sendable, ByteCodable {
     }
 }
 
-/// One replica with its group's state as far as it has applied the log.
+/// A node's description of one of its replicas, with the group's members and shards as of the last applied log entry.
 public struct ReplicaInventory: Hashable, Sendable {
     public var group: GroupID
     public var replica: ReplicaID
     public var engine: EngineKind
     public var disk: UInt8
-    /// Whether the replica is a serving leader, so that its state is that of the group.
+    /// Whether the replica is a leader that serves requests, so that this inventory shows the group's current state.
     public var isServing: Bool
     public var term: Term
     public var applied: LogIndex
@@ -88,8 +88,8 @@ public struct ReplicaInventory: Hashable, Sendable {
     /// Whether a membership change is logged but not finished.
     public var isChanging: Bool
     public var shards: [ShardInventory]
-    /// Whether the replica belongs to a quorum group, which would otherwise look like a Raft group
-    /// of one. It is encoded as an optional last byte, from format version 5.
+    /// Whether the replica belongs to a quorum group. Without this flag, it would look like the only member of a Raft
+    /// group. It is encoded as an optional last byte, from format version 5.
     public var isLeaderless = false
 
     public init(
@@ -149,13 +149,14 @@ public struct NodeInventory: Hashable, Sendable {
     public var node: Node
     /// The highest controller term that the node has accepted since it started.
     public var controllerTerm: Term
-    /// Whether an active controller currently responds to the node.
+    /// Whether the node is currently registered with an active controller.
     public var isControlled: Bool
-    /// The revision of the newest map seen. It is kept across restarts, without shards and leaders.
+    /// The revision of the newest cluster map that the node has seen. The node keeps that map across restarts, without
+    /// its shards and leaders.
     public var mapRevision: Revision
     public var nodes: [Node]
     public var tables: [Table]
-    /// The map's groups, which are known only while the node runs.
+    /// The groups in the node's cluster map. They are known only while the node runs.
     public var groups: [Group]
     public var replicas: [ReplicaInventory] = []
     /// The node's encoded `SecurityState`. Empty if it has none, or if the node or the tool

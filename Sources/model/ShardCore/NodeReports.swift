@@ -17,7 +17,8 @@ public struct NodeRegistration: Hashable, Sendable {
     /// Whether the node is configured as a spare. This is heeded only for a new node.
     public var isSpare: Bool
     public var diskPaths: [String]
-    /// The node's release, followed by the format versions it supports. Both come from the connection's handshake.
+    /// The node's software release. Like `formatVersions`, it comes from the connection's handshake and is not encoded
+    /// here.
     public var version = ""
     public var formatVersions = FormatVersionRange.first
     /// Where the node connected from. It is not sent, but filled in by the receiving controller.
@@ -236,13 +237,14 @@ public struct ReplicaReport: Hashable, Sendable {
     public var isServing: Bool
     /// A leader's newest committed membership. Empty for other roles.
     public var members: [MemberReport]
-    /// Why the replica has stopped, unless its disk failed; otherwise empty.
+    /// The error message with which the replica stopped. Empty if it has not stopped, or if its disk failed.
     public var failure = ""
-    /// Set while the replica needs a snapshot that does not fit on its disk. Sent only from format
-    /// version 6 on, because older controllers would misread the heartbeat as having a backup
-    /// report.
+    /// The needed and available disk space while the replica needs a snapshot that does not fit on its disk; otherwise
+    /// nil. Sent only from format version 6 on, because older controllers would misread the heartbeat as having a
+    /// backup report.
     public var shortage: SpaceShortage?
-    /// For a quorum group, the state of each shard changed since the last heartbeat, or of all on a new connection.
+    /// For a replica of a quorum group, the reports of the shards whose state changed since the last heartbeat. On a
+    /// new connection, all its shards are reported.
     public var ranges: [RangeReport] = []
 
     public init(
@@ -272,7 +274,7 @@ public struct RangeReport: Hashable, Sendable, ByteCodable {
     public var epoch: Epoch
     /// Whether this replica has copied the shard's data to the joining owner, so that the owners may be switched.
     public var isFilled: Bool
-    /// The number of hints that the replica holds for owners.
+    /// The number of hints that the replica holds, which are writes kept for unavailable owners.
     public var hintCount: UInt32
     /// The time of the oldest tombstone that cannot be purged yet, in Unix nanoseconds, or 0.
     public var oldestDelete: UInt64
@@ -318,7 +320,8 @@ public struct ShardReport: Hashable, Sendable {
     /// The size of the keys, values and record headers, without the engine's overhead.
     public var bytes: UInt64
     public var records: UInt64
-    /// A routed key that halves the bytes; inside the shard and not its start. Nil when there is none.
+    /// A routed key that divides the shard's bytes in half. It lies inside the shard, above the shard's start key. Nil
+    /// if there is no such key.
     public var middle: Bytes?
     /// The distribution of the bytes over the keys.
     public var spread: KeySpread
@@ -336,7 +339,7 @@ public struct ShardReport: Hashable, Sendable {
     }
 }
 
-/// A group whose newest sequencers lie in the future, and by how much time.
+/// A group whose newest sequencers have timestamps in the future. `time` is how far ahead they are.
 public struct DatedAhead: Hashable, Sendable {
     public var group: GroupID
     public var time: Nanoseconds
@@ -363,8 +366,8 @@ public struct NodeHeartbeat: Hashable, Sendable {
     public var load: LoadReport?
     public var copies: [CopyReport]
     public var digests: [ShardDigest]
-    /// The number of the upgrade finalization (`ControllerRole.FormatVersions`) for which the node has written the new
-    /// format version's marker to all its disks, or 0.
+    /// Confirms that the node has written the marker of a new format version to all its disks. The value is the number
+    /// of that upgrade finalization (`ControllerRole.FormatVersions`), or 0 if there is nothing to confirm.
     public var marked: UInt64
     /// The unresponsive followers of the groups led here. Nil from nodes of release 0.1.
     public var silentFollowers: [ReplicaID]?
@@ -605,7 +608,7 @@ extension ByteReader {
         min(try readUInt64(), most)
     }
 
-    /// Reads a term or log index, bounded so that incrementing it cannot overflow.
+    /// Reads a term or log index. Throws if it exceeds half of `UInt64.max`, so that incrementing it cannot overflow.
     fileprivate mutating func readCount<Count: IntegerIdentity>() throws(DatabaseError) -> Count
     where Count.RawValue == UInt64 {
         let count: Count = try read()

@@ -1,8 +1,8 @@
 import KVBase
 
-/// The CPU time that requests take on nodes. Most requests are timed. Those to quorum tables, and
-/// plain reads and writes below format version 7, are only counted, and share the remaining CPU
-/// time by weight.
+/// The CPU time that requests take on nodes, as a measured and an estimated part. Most requests are timed. Requests to
+/// quorum tables, and plain reads and writes below format version 7, are only counted, and the remaining CPU time is
+/// attributed to them in proportion to their `weight`.
 public struct NodeTime: Hashable, Sendable {
     /// The replication factor that the weight of a write assumes.
     private static let replicas: UInt64 = 3
@@ -63,8 +63,8 @@ public struct RequestPrice: Hashable, Sendable {
     /// The real CPU time in thousandths of the estimated time, so 1,000 means that the estimate is exact.
     public let permille: UInt64
 
-    /// Computes the price from the nanoseconds that all nodes together used for untimed work during
-    /// `period`, and the weight of that work.
+    /// Computes the ratio of `cpuTime`, the nanoseconds that all nodes together used for untimed work during `period`,
+    /// to `weight`, the estimate for that work. The ratio is clamped to between 0.1 and 10.
     public init(cpuTime: UInt64, weight: UInt64, over period: Nanoseconds) {
         let assumed = UInt128(max(1, period.count / 1_000 * Self.assumedLoad))
         let ratio = 1_000 * (UInt128(cpuTime) + assumed) / (UInt128(weight) + assumed)

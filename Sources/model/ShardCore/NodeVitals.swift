@@ -1,6 +1,6 @@
 import KVBase
 
-/// How much CPU time a node used since its previous load report, and how much time it lost.
+/// How much CPU time a node used since its previous load report, and how long its process was stalled.
 public struct NodeVitals: Hashable, Sendable, ByteCodable {
     private static let windowMax = Nanoseconds.seconds(3_600)
 
@@ -11,8 +11,8 @@ public struct NodeVitals: Hashable, Sendable, ByteCodable {
     /// Thousandths of the window in which the process was due to run but did not: it was stopped, throttled
     /// by a CPU quota, or its machine was paused.
     public var stalled: UInt32
-    /// The CPU time that the node may use for requests, in thousandths of one core: less than a core only under the
-    /// quota of a control group. This field and the next are sent with `LoadTimings`.
+    /// The CPU time that the node may use for requests, in thousandths of one core. It is less than a core only under a
+    /// cgroup CPU quota. This field and `quotaUse` are sent with `LoadTimings`.
     public var cpuLimit: UInt32 = 1_000
     /// CPU time of the whole process, in thousandths of its quota. Zero without a quota.
     public var quotaUse: UInt32 = 0

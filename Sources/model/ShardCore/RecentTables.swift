@@ -22,7 +22,7 @@ public struct RecentTables: Sendable {
         entries[table].map { now - $0.at < retention } ?? false
     }
 
-    /// The most recently inserted tables, up to `limit` of them.
+    /// Returns up to `limit` unexpired tables, preferring the most recently inserted.
     public func latest(_ limit: Int, now: Instant) -> [TableID] {
         var live = entries.elements.filter { now - $0.at < retention }
         if live.count > limit { live.sort { $0.at > $1.at } }

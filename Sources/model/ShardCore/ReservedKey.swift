@@ -34,7 +34,8 @@ public enum ReservedKey {
         page(0, of: scriptOwner, slot: 0).prefix(ownerEnd) + digest
     }
 
-    /// The inverse of `page`; nil for any other key.
+    /// Decodes a key made by `page` into the page's number, its collection's ID and its hash slot. Returns nil for any
+    /// other key.
     public static func parsePage(_ key: UnsafeRawBufferPointer) -> (
         number: UInt32, owner: UInt64, slot: UInt16
     )? {

@@ -36,7 +36,8 @@ public struct RestoreSource: Hashable, Sendable {
 
     /// The cluster that wrote the backup.
     public var cluster: UInt64
-    /// A directory or `s3://` URL, opened only with `secrets`. Empty: the daemon's own backup destination.
+    /// The backup's directory or `s3://` URL, which is opened with no credentials or keys other than `secrets`. If
+    /// empty, the daemon reads its own backup destination.
     public var location: String
     public var secrets: Secrets
     /// Whether changes after a gap in the backup are restored too.

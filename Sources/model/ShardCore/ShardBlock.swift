@@ -21,12 +21,12 @@ public struct ShardLocation: Hashable, Sendable {
 /// whole when a start key changes; a location is changed in place.
 struct ShardBlock: Sendable {
     struct Entry: Sendable {
-        /// Where the start key of this shard ends in `keys`; it begins where the one before ends.
+        /// The offset in `keys` at which this shard's start key ends. The key begins at the previous entry's `keyEnd`.
         var keyEnd: UInt32
         var location: ShardLocation
     }
 
-    /// A block is split when it exceeds either limit, unless it has only one shard.
+    /// The most shards in a block. A block that exceeds this or `keyBytesMax` is split, unless it has only one shard.
     static let entriesMax = 128
     static let keyBytesMax = 16 << 10
     /// A block with fewer entries is merged with a neighbour.
@@ -93,7 +93,8 @@ struct ShardBlock: Sendable {
 
     func start(_ slot: Int) -> Bytes { Bytes(keys[keyRange(slot)]) }
 
-    /// `compareBytes` of the start key at `slot` with `key`.
+    /// Compares the start key of the shard at `slot` with `key`. The result is negative if the start key is lower, 0 if
+    /// equal, and positive if higher.
     @inline(__always)
     func compareStart(_ slot: Int, _ key: UnsafeRawBufferPointer) -> Int {
         keys.withUnsafeBytes {
@@ -101,7 +102,7 @@ struct ShardBlock: Sendable {
         }
     }
 
-    /// The last slot whose start key is at most `key`; 0 when none is.
+    /// Returns the index of the last entry whose start key is at most `key`, or 0 if there is no such entry.
     func slot(of key: UnsafeRawBufferPointer) -> Int {
         keys.withUnsafeBytes { bytes in
             if commonBytes > 0 {
@@ -140,7 +141,8 @@ struct ShardBlock: Sendable {
         }
     }
 
-    /// Divides the shards into sealed blocks of permitted size, allocated exactly.
+    /// Splits this block into equal blocks, as many as `entriesMax` and `keyBytesMax` call for, each ready for lookups.
+    /// Returns no blocks if it is empty.
     func cut() -> [ShardBlock] {
         let pieces = min(
             max(

@@ -5,39 +5,40 @@ import KVBase
 /// Commands name the epoch that they start from, so that a repeated, late or reordered one is either without effect or
 /// refused (docs/internals/migration.md). Only `flush` is not safe to repeat.
 public enum ShardCommand: Hashable, Sendable {
-    /// Cuts the shard of this epoch in two at a routed key: it keeps the keys below, the new shard
-    /// `into` gets the others. Both have the next epoch; no record moves.
+    /// Splits the shard, which has this epoch, at the routed key `at`. The shard keeps the lower keys, and the new
+    /// shard `into` gets the others. Both get the next epoch; no record moves.
     case split(ShardID, Epoch, at: Bytes, into: ShardID)
-    /// From this log entry on, the group refuses writes and plain reads of the shard, which `to`
-    /// takes over with the next epoch.
+    /// From this log entry on, the group refuses writes and plain reads of the shard, so that the group `to` can take
+    /// the shard over at the next epoch.
     case fence(ShardID, Epoch, to: GroupID)
-    /// The group takes the shard over with the shard's epoch. `from`: the group whose records are
-    /// still to be copied; `.none` when there are none. `floor`: the highest sequencer that the
-    /// former owner issued.
+    /// The group takes over a moving shard, at the epoch in the `Shard`. `from` is the group whose records are still to
+    /// be copied, or `.none` if there are none. `floor` is the highest sequencer that the former owner issued.
     case activate(Shard, Partitioning, from: GroupID, floor: Sequencer)
-    /// Advances the copy's cursor from `from` to the routed key `to` (nil for the end): all of the
-    /// former owner's records below it have arrived.
+    /// Advances the cursor of a shard copy from `from` to the routed key `to` (nil for the shard's end), recording that
+    /// all of the former owner's records below `to` have arrived.
     case advance(ShardID, Epoch, from: Bytes, to: Bytes?)
-    /// The copy is complete and verified: the shard is owned like any other, with the next epoch.
+    /// Ends the import of a shard whose copy is complete and verified. The group then owns the shard like any other, at
+    /// the next epoch.
     case finish(ShardID, Epoch)
-    /// The former owner deletes its copy of a moved shard, which ends dual reads. The epoch is the one that the new
-    /// owner has after `finish`, two above that of the fence.
+    /// The former owner deletes its copy of a moved shard, so that reads can no longer fall back to it. The epoch is
+    /// the new owner's epoch after `finish`, which is two above the fence's.
     case release(ShardID, Epoch)
     /// The group, which does not hold the shard, refuses to accept it at this epoch or a lower one.
     /// This abandons a move before its activation.
     case decline(ShardID, Epoch)
     /// Every replica computes a digest of the shard at this log position, and reports it.
     case verify(ShardID, Epoch)
-    /// The shard absorbs its right neighbour `with`, of epoch `at`, in the same group. Its new epoch is above both, and
-    /// the group no longer accepts the neighbour at any epoch up to that one. No record moves.
+    /// The shard absorbs its right neighbour `with`, which has epoch `at` and is in the same group. The merged shard's
+    /// epoch is above both old epochs, and the group refuses the neighbour at any epoch up to the new one. No record
+    /// moves.
     case merge(ShardID, Epoch, with: ShardID, at: Epoch)
     /// The group takes over the shard at the shard's epoch, with records from a backup. It serves
     /// no requests until `finish`. Format version 4.
     case restore(Shard, Partitioning, from: ArchivedRecords)
-    /// After a quorum recovery lost commands, makes the group own the shard as the map has it,
-    /// including any records of these keys from lower epochs. The group's records outside the range
-    /// are frozen; those above it get the shard id `next`, that of the map's next shard. Format
-    /// version 5.
+    /// Makes the group own the shard as the cluster map records it, after a quorum recovery lost shard commands. The
+    /// shard keeps any records of its range that the group holds from lower epochs. Where the group's older shards
+    /// extend beyond the range, those parts are fenced; the part above the range gets the id `next`, which is the next
+    /// shard in the map. Format version 5.
     case adopt(Shard, Partitioning, next: ShardID)
     /// Raises all shards that the group owns of the table to this epoch, so that requests routed by an older
     /// map are rejected. Format version 6.
@@ -48,11 +49,11 @@ public enum ShardCommand: Hashable, Sendable {
     case flush(ShardID, Epoch, term: Term, keeping: [Bytes])
     /// Like `verify`, and every replica also checks the structure of the shard's collections. Format version 7.
     case inspect(ShardID, Epoch)
-    /// A handover: has the effect of `activate` and `finish` together, but copies nothing. Each replica takes the
-    /// records from the fenced replica of `from` on its own disk. Format version 7.
+    /// Moves a shard to this group without a copy (a handover), with the effect of `activate` and `finish` together.
+    /// Each replica takes the records from the fenced replica of the group `from` on its own disk. Format version 7.
     case takeOver(Shard, Partitioning, from: GroupID, floor: Sequencer)
-    /// Deletes the former owner's shard after a move without a copy (`takeOver`). Each replica applies it only once the
-    /// new owner's replica on its disk no longer needs the records. Format version 7.
+    /// Deletes the former owner's shard after a move without a copy (`takeOver`). Each replica applies this command
+    /// only once the new owner's replica on the same disk no longer needs the records. Format version 7.
     case releaseHandedOver(ShardID, Epoch)
 
     public var shard: ShardID {
@@ -232,7 +233,8 @@ extension KeyRange {
         )
     }
 
-    /// Upper bounds on what a shard command and a metadata record hold besides the shard's bounds.
+    /// An upper bound on the bytes of a shard command besides the shard's boundary keys. `recordBytes` is the same for
+    /// a metadata record.
     private static let commandBytes = 256
     private static let recordBytes = 16 << 10
 }

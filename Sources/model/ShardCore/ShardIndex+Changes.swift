@@ -6,8 +6,8 @@
 import KVBase
 
 extension ShardIndex {
-    /// Applies `changes`, of which the last for each id wins. Returns false, changing nothing, if
-    /// the shards would no longer tile the table.
+    /// Applies `changes`, of which the last for each shard id wins. Returns false, changing nothing, if the shards
+    /// would no longer cover the table without gap or overlap.
     mutating func apply(_ changes: [ShardChange]) -> Bool {
         let latest = Self.lastChanges(changes)
         let ids = latest.map(\.id)
@@ -45,8 +45,9 @@ extension ShardIndex {
         return latest
     }
 
-    /// Removes the leading adjacent shards from `rest`. Returns nil unless they exactly cover existing shards whose IDs
-    /// are all in `ids`, the sorted IDs that the batch changes. The covered shards' IDs are added to `replaced`.
+    /// Removes the first run of adjacent new shards from `rest` and returns it, adding the IDs of the existing shards
+    /// that it covers to `replaced`. Returns nil unless the run covers those shards exactly and all their IDs are in
+    /// `ids`, the sorted IDs that the batch changes.
     private func nextRun(
         _ rest: inout ArraySlice<Shard>, _ ids: [ShardID], _ replaced: inout [ShardID]
     ) -> ArraySlice<Shard>? {
@@ -83,7 +84,7 @@ extension ShardIndex {
         return shards
     }
 
-    /// Replaces the shards whose ranges a run of adjacent shards covers.
+    /// Inserts `run`, a sequence of adjacent shards, in place of the existing shards that cover the same keys.
     private mutating func put(_ run: ArraySlice<Shard>) {
         guard let head = run.first, let tail = run.last else { return }
         // Search again, because the previous run may have moved these shards to another block.

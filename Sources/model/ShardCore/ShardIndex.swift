@@ -16,7 +16,8 @@ public struct ShardIndex: Sendable {
     }
 
     private(set) var blocks: [ShardBlock] = []
-    /// The length of the prefix shared by the first keys of all blocks but the first.
+    /// The length in bytes of the common prefix of the blocks' first keys. The first block, whose first key is empty,
+    /// is left out.
     private var commonBytes = 0
     /// For each block, the 8 bytes of its first key after the common prefix as an integer, for the binary search.
     private var fences: [UInt64] = []
@@ -57,14 +58,14 @@ public struct ShardIndex: Sendable {
         return (self[position], start(of: next(position)))
     }
 
-    /// Every shard in order of key.
+    /// Calls `body` with the location of each shard, in key order.
     public func forEachLocation(_ body: (ShardLocation) -> Void) {
         for block in blocks {
             for entry in block.entries { body(entry.location) }
         }
     }
 
-    /// Every shard with its routed keys, in order of key.
+    /// Calls `body` with the location and routed key range of each shard, in key order.
     public func forEachRange(_ body: (ShardLocation, KeyRange) -> Void) {
         var position = Position(block: 0, slot: 0)
         while position.block < blocks.count {
@@ -76,7 +77,7 @@ public struct ShardIndex: Sendable {
         }
     }
 
-    /// Allocated memory in bytes, and how much of it are the start keys.
+    /// The bytes of memory that the index has allocated, and how many of them hold the shards' start keys.
     public var memory: (bytes: Int, keyBytes: Int) {
         var bytes =
             blocks.capacity * MemoryLayout<ShardBlock>.stride
@@ -100,7 +101,8 @@ public struct ShardIndex: Sendable {
         return Position(block: block, slot: blocks[block].slot(of: routedKey))
     }
 
-    /// Returns the position after `position`. The end is slot 0 of the block after the last.
+    /// Returns the position of the next shard. After the last shard, returns the end position, which is slot 0 of block
+    /// `blocks.count`.
     func next(_ position: Position) -> Position {
         position.slot + 1 < blocks[position.block].count
             ? Position(block: position.block, slot: position.slot + 1)
@@ -118,7 +120,8 @@ public struct ShardIndex: Sendable {
         blocks[position.block].relocate(position.slot, to: location)
     }
 
-    /// Replaces the shards from `first` up to `last`, at least one, with those of `new`.
+    /// Replaces the shards from position `first` up to but excluding `last` with the shards in `new`. At least one
+    /// shard must be replaced.
     mutating func splice(_ first: Position, _ last: Position, _ new: ShardBlock) {
         let tail = last.slot == 0 ? 0..<0 : last.slot..<blocks[last.block].count
         // Whole blocks are rebuilt.
@@ -185,7 +188,7 @@ public struct ShardIndex: Sendable {
         }
     }
 
-    /// The last block whose first key is at most `key`. Precondition: not empty.
+    /// Returns the index of the last block whose first key is at most `key`. Precondition: the index is not empty.
     private func blockIndex(of key: UnsafeRawBufferPointer) -> Int {
         var low = 1
         var high = blocks.count

@@ -1,16 +1,16 @@
 import KVBase
 
-/// What a router has seen of an unsharded database since its last report: how much of its traffic a sharded database
-/// would have refused.
+/// A router's count of the requests to an unsharded Redis database since its last report, and of how many would have
+/// been refused if the database were sharded.
 public struct ShardingReport: Hashable, Sendable {
     private static let nameBytesMax = 64
 
     public var database: DatabaseID
-    /// The database's table, which distinguishes it from a dropped one with the same number.
+    /// The id of the database's table, which distinguishes the database from a dropped one with the same number.
     public var table: TableID
-    /// The commands on keys, scripts and transactions.
+    /// The number of requests seen: commands on keys, scripts and transactions.
     public var requests: UInt64
-    /// The requests that would have failed, by the name of their command.
+    /// The number of requests that a sharded database would have refused, by command name.
     public var refusals: [String: UInt64]
 
     public init(database: DatabaseID, table: TableID, requests: UInt64, refusals: [String: UInt64])

@@ -75,7 +75,7 @@ public struct SortedRecords<ID: IntegerIdentity, Record> {
         return record
     }
 
-    /// Changes a record in place; false when there is none.
+    /// Changes the record of `id` in place. Returns false, without calling `body`, if there is no such record.
     @discardableResult
     @inlinable
     public mutating func update(_ id: ID, _ body: (inout Record) -> Void) -> Bool {
@@ -87,7 +87,7 @@ public struct SortedRecords<ID: IntegerIdentity, Record> {
 
     // MARK: Chunks
 
-    /// Where the record of `id` is, or would be inserted.
+    /// Returns the position at which the record of `id` is or would be inserted, and whether the record exists.
     @inlinable
     func find(_ id: ID) -> (chunk: Int, slot: Int, isThere: Bool) {
         // The last chunk whose first id is at most `id`, or the first one. Ids are issued in rising

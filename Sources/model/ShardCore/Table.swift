@@ -118,7 +118,8 @@ public struct Table: Hashable, Sendable, ByteCodable {
     /// is created when a router first asks for it, and clients cannot name it.
     public static let keyspace = "_keys"
 
-    /// The most tables that a cluster can have: the limit, its reserve for users within their share, and the databases.
+    /// The most tables that a cluster can have: `Limits.tablesMax`, plus a reserve of half as many for users who have
+    /// not used up their share of that limit, plus one for each Redis database.
     public static let countMax = Limits.tablesMax + Limits.tablesMax / 2 + DatabaseID.count
 
     public var id: TableID
@@ -130,7 +131,8 @@ public struct Table: Hashable, Sendable, ByteCodable {
     public var state: State
     /// The acknowledgement level of writes that do not specify one.
     public var acks: WriteAcks
-    /// Set for a quorum table, which lives on leaderless groups. Nil for a Raft table.
+    /// The read and write quorums and conflict handling of a quorum table, which lives on leaderless groups. Nil for a
+    /// Raft table.
     public var quorum: QuorumPolicy?
     /// Whether the table was converted from an inline hash, so that DEL needs only the permission
     /// to write. Recorded from format version 6 on.
@@ -141,13 +143,13 @@ public struct Table: Hashable, Sendable, ByteCodable {
     /// The set of tables that must stay in one group with this one; nil if the table may be spread.
     /// Format version 7.
     public var colocation: Colocation?
-    /// Which part of a `MULTI` block is atomic in this table. Format version 7.
+    /// Whether a `MULTI` block on this table is atomic as a whole or only per shard. Format version 7.
     public var transactionScope = TransactionScope.block
-    /// A hash of the name of the user whose share of `Limits.tablesMax` the table takes. It is 0 for operators and the
-    /// default user, and below format version 7.
+    /// A hash of the name of the user who created the table, which counts against that user's share of
+    /// `Limits.tablesMax`. It is 0 for operators and the default user, and below format version 7.
     public var creator: UInt64 = 0
 
-    /// The bit that is set in the encoded state if options follow, which release 0.1 does not have.
+    /// The bit that is set in the encoded state if table options follow it. Release 0.1 does not support options.
     private static let optionsFlag: UInt8 = 128
 
     public init(

@@ -22,8 +22,8 @@ public struct QuorumTableOptions: Hashable, Sendable {
         self.isWeak = isWeak
     }
 
-    /// Returns the policy for `copies` replicas, in which unset quorums are majorities. Throws if
-    /// it is invalid, saying what to request instead.
+    /// Returns the quorum policy for `copies` replicas, with a majority for an unset read or write quorum. If the
+    /// policy is invalid, throws an error that says what to request instead.
     public func policy(copies: Int) throws(DatabaseError) -> QuorumPolicy {
         let policy = QuorumPolicy(
             copies: copies, writes: writes ?? copies / 2 + 1, reads: reads ?? copies / 2 + 1,
@@ -60,13 +60,13 @@ public enum TableRequest: Hashable, Sendable {
         splitPoints: [Bytes], ifMissing: Bool, acks: WriteAcks = .majority,
         quorum: QuorumTableOptions? = nil)
     case drop(name: String)
-    /// Promotes the inline hash of this name to a table, as when it has outgrown its record.
+    /// Converts the inline hash stored under the key `name` into a table, as when the hash has outgrown its record.
     case grow(name: String)
     /// Changes nothing, but once the response arrives, the sender's cluster map is at least as new as the controller's
     /// was at the request. A router sends it before it reports that a table does not exist.
     case confirmMap
-    /// Requests a cluster-unique number for the sequencers of a router's quorum writes
-    /// (`QuorumOperation.Clock`). On success, it follows the response's error field as a `NodeID`.
+    /// Requests a cluster-unique number for the sequencers of a router's quorum writes (`QuorumOperation.Clock`). A
+    /// successful response has the number, encoded as a `NodeID`, after its error field.
     case number
     /// Deletes the keys of a database, but not its tables. After `.refused` nothing was deleted, because a shard is
     /// moving or changing, and the request may be repeated. Format version 6.

@@ -25,12 +25,14 @@ public struct Transaction {
     public var watched: [Watched]
     /// The operations, which run in order and see earlier effects. Lists and nested transactions are not allowed.
     public var operations: [ClientOperation]
-    /// The Redis commands that the leader evaluates (an `execute` operation), if any, on keys that `operations` do not
-    /// use. It is encoded and answered after them. Only in a request, from format version 6.
+    /// The `execute` operation with Redis commands for the leader to evaluate, if any. Its keys differ from the keys of
+    /// `operations`, and it comes after `operations` in the encoding and the response. Present only in a request, not
+    /// in the log. Format version 6.
     public private(set) var program: ClientOperation?
     /// The program's `result` operation, which replaces `program` in the log.
     public private(set) var result: ClientOperation?
-    /// The program's `store` and `delete` operations. They are encoded after `result`, and have no answers.
+    /// The `store` and `delete` operations that the transaction's program produced. They are encoded after `result`,
+    /// and get no responses.
     public private(set) var effects: [ClientOperation] = []
 
     /// The number of operations in the encoding, including the program and its effects.
@@ -124,7 +126,7 @@ public struct TransactionResponse: ByteCodable {
         payload = try reader.readSlice()
     }
 
-    /// Decodes the response to a whole transaction.
+    /// Decodes the response to a whole transaction into the responses to its operations.
     public static func list(
         _ bytes: UnsafeRawBufferPointer
     ) throws(DatabaseError) -> [TransactionResponse] {

@@ -34,7 +34,7 @@ public struct Usage: Hashable, Sendable {
         left.nodeTime += right.nodeTime
     }
 
-    /// Returns the usage that was added since the snapshot `earlier`.
+    /// Returns the usage that was added between the counter values `earlier` and `left`.
     public static func - (left: Usage, earlier: Usage) -> Usage {
         var rest = left
         rest.operations &-= earlier.operations
@@ -57,7 +57,8 @@ public struct Usage: Hashable, Sendable {
     /// The value by which usage reports are sorted: the estimated router time plus the node time, in nanoseconds.
     fileprivate var rank: UInt64 { effort &+ nodeTime.nominal }
 
-    /// A router's estimated work, in nanoseconds. Routers only forward requests, so counts predict it.
+    /// The estimated time that a router spent on these requests, in nanoseconds. It is computed from the counts, which
+    /// predict it because routers only forward requests.
     public var effort: UInt64 {
         operations &* 2_000 &+ records &* 200 &+ (receivedBytes &+ sentBytes) &* 2
     }
@@ -76,8 +77,8 @@ public struct UsageTotals<Key: Hashable & Comparable & Sendable>: Sendable {
         }
     }
 
-    /// One key's running total, with its values at the start of the last two reporting spans. Reports count from the
-    /// earlier one, so they are not empty right after a new span begins.
+    /// One key's running total, with the values that it had at the start of the current and the previous reporting
+    /// period. Reports count from the start of the previous period, so they are not empty right after a new one begins.
     private struct Account: Sendable {
         var sum = Usage()
         var newer = Usage()
@@ -120,7 +121,7 @@ public struct UsageTotals<Key: Hashable & Comparable & Sendable>: Sendable {
             .sorted { ($1.usage.rank, $0.key) < ($0.usage.rank, $1.key) }
     }
 
-    /// Begins a new reporting span, and forgets the keys that were idle during the last two.
+    /// Begins a new reporting period, and forgets the keys that were idle during the last two periods.
     public mutating func rotate() {
         accounts = accounts.compactMapValues { account in
             guard !account.recent.isZero else { return nil }
@@ -131,7 +132,8 @@ public struct UsageTotals<Key: Hashable & Comparable & Sendable>: Sendable {
         others.turn()
     }
 
-    /// Returns the `count` busiest keys of this span and the last, and the sum of the others.
+    /// Returns the usage in the current and previous reporting periods of the `count` busiest keys, busiest first, and
+    /// the summed usage of all other keys.
     public func busiest(_ count: Int) -> (lines: [Line], rest: Usage) {
         let lines = lines(\.recent).filter { !$0.usage.isZero }
         var rest = others.recent
@@ -161,7 +163,7 @@ public struct TableUsage: Sendable {
             nodeTime: nodeTime)
     }
 
-    /// Switches to `table`, and returns the usage accumulated until now.
+    /// Returns the usage accumulated for the previous table, and starts counting from zero for `table`.
     public mutating func switchTable(to table: TableID) -> Usage {
         defer { (self.table, usage) = (table, Usage()) }
         return usage
@@ -180,8 +182,8 @@ public struct UsageSpan: Sendable {
         older = newer
     }
 
-    /// Begins a new span if a minute has passed, and then returns true, so that the caller also
-    /// rotates its `UsageTotals`. `busy` is the loop's total working time, in nanoseconds.
+    /// Begins a new reporting period if the current one has lasted a minute. Returns true if it did, and the caller
+    /// must then rotate its `UsageTotals`. `busy` is the event loop's total working time, in nanoseconds.
     public mutating func rotate(now: Instant, busy: UInt64) -> Bool {
         guard now - newer.at >= Self.shortest else { return false }
         (older, newer) = (newer, (now, busy))

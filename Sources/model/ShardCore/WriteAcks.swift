@@ -4,8 +4,8 @@ import KVBase
 /// raw values are stored, so they must never change.
 public enum WriteAcks: UInt8, Sendable, CaseIterable, CustomStringConvertible {
     case majority = 0
-    /// Only the leader, while its lease excludes any other. The write may be lost until a majority
-    /// has it.
+    /// Only the leader must have the write, provided that its lease excludes any other leader. The write may be lost
+    /// until a majority has it.
     case leader = 1
     /// All replicas that vote.
     case all = 2
@@ -42,8 +42,9 @@ extension OperationFlags {
 }
 
 extension ClientOperation {
-    /// The acknowledgement level that applies to this write. `.leader` holds only for a put that does not depend on the
-    /// previous record, since the outcome of other writes is known only once applied, when a majority has them.
+    /// The acknowledgement level that applies to this write. A request for `.leader` becomes `.majority` unless the
+    /// write is a put that does not depend on the previous record. The outcome of other writes is known only once they
+    /// are applied, when a majority has them.
     public var acks: WriteAcks {
         let asked = flags.acks
         guard asked == .leader else { return asked }

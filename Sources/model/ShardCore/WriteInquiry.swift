@@ -6,10 +6,11 @@ public struct WriteInquiry: Hashable, Sendable {
         /// The router's id of the request, which the response echoes.
         public var token: UInt32
         public var serial: UInt32
-        /// The serial of a write to the group that was already acknowledged when this one was sent,
-        /// or 0. A leader that remembers that write also knows all later ones.
+        /// The serial number of the router's write to the same group that was already acknowledged when this write was
+        /// sent, or 0. A leader that remembers the acknowledged write also knows all later writes.
         public var after: UInt32
-        /// Whether earlier reads of the key are still unanswered, and so need the previous record.
+        /// Whether the response must include the key's record from before the write, because earlier reads of the key
+        /// are still unanswered.
         public var wantsPrevious: Bool
 
         public init(token: UInt32, serial: UInt32, after: UInt32, wantsPrevious: Bool = false) {
@@ -26,7 +27,7 @@ public struct WriteInquiry: Hashable, Sendable {
     public var group: GroupID
     /// The router's id, as in `RequestNumber`.
     public var router: UInt64
-    /// The term of the leader that is asked. The writes were sent in earlier ones.
+    /// The term of the leader that is asked. The writes were sent in earlier terms.
     public var term: Term
     public var writes: [Write]
 

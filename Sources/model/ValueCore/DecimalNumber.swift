@@ -6,7 +6,7 @@ public struct DecimalNumber: Hashable, Sendable {
     private static let digits = 17
     private static let base: Int64 = 100_000_000_000_000_000
     private static let limbsMax = 1 + 290
-    /// The longest text that Redis accepts as a number.
+    /// The length in bytes of the longest text that Redis accepts as a number.
     private static let textBytesMax = 5_119
 
     /// Digits in base 10^17, lowest first, starting with the fraction. All have the number's sign,
@@ -18,8 +18,8 @@ public struct DecimalNumber: Hashable, Sendable {
 
     private init(limbs: [Int64]) { self.limbs = limbs }
 
-    /// Fails if `text` is not a number, or too large. Accepts a sign, a point, an exponent and
-    /// "inf". Digits after the 17th decimal are rounded half to even.
+    /// Parses decimal text, which may have a sign, a point and an exponent, or be "inf". Digits after the 17th decimal
+    /// are rounded half to even. Returns nil if `text` is not a number, or is too long or too large.
     init?(_ text: UnsafeRawBufferPointer) {
         guard text.count <= Self.textBytesMax else { return nil }
         var rest = text[...]
@@ -67,7 +67,8 @@ public struct DecimalNumber: Hashable, Sendable {
         }
     }
 
-    /// Parses a command's increment. `isField` selects the error messages of HINCRBYFLOAT.
+    /// Parses the increment of INCRBYFLOAT, and throws unless it is a finite number. `isField` selects HINCRBYFLOAT's
+    /// error message for an infinite increment.
     public init(increment text: UnsafeRawBufferPointer, isField: Bool) throws(DatabaseError) {
         guard let number = DecimalNumber(text) else { throw .notANumber(isField: false) }
         guard !number.isInfinite else {

@@ -2,7 +2,8 @@ import KVBase
 
 /// The hash fields that a read asks for. It must not outlive the bytes that it was read from.
 public struct FieldNames {
-    /// The remaining names in ascending order, or nil for all fields.
+    /// The requested names that `isRequested` has not moved past yet, in ascending order. Nil if all fields are
+    /// requested.
     private var names: ArraySlice<UnsafeRawBufferPointer>?
 
     public static var all: FieldNames { FieldNames() }
@@ -46,10 +47,10 @@ public struct FieldNames {
 
 /// The part of an inline hash that a read returns: the requested fields that exist.
 public struct HashExcerpt: Hashable, Sendable {
-    /// The record as it would be with only these fields, from its flags byte on. The expiry times
-    /// are those of the whole hash.
+    /// The hash's record, from its flags byte on, encoded with only the selected fields. The record's expiry times
+    /// remain the whole hash's.
     public let body: Bytes
-    /// The earliest expiry time of these fields.
+    /// The earliest expiry time among the selected fields, or `.never` if none of them expires.
     public let end: Timestamp
 }
 

@@ -8,7 +8,8 @@ public struct InlineFields {
     /// Creates the empty fields of a missing hash.
     public init() {}
 
-    /// Decodes the fields of `value` that are unexpired at `time`; nil has none. Throws unless it is an inline hash.
+    /// Decodes the fields of `value` that are unexpired at `time`. A nil `value` has no fields. Throws if `value` is
+    /// not an inline hash.
     public init(of value: StoredValue?, at time: Timestamp) throws(DatabaseError) {
         guard let value else { return }
         var iterator = try InlineHash(value).fields(at: time)

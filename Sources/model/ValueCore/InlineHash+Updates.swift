@@ -14,12 +14,13 @@ public struct FieldUpdate {
 }
 
 extension InlineHash {
-    /// Limits the bytes that one command's updates produce and return. Only a command that names a
-    /// large field many times reaches it.
+    /// The most bytes that one command's field updates may write and return in total. Only a command that names a large
+    /// field many times reaches this limit.
     static let workBytesMax = 4 * Limits.valueBytesMax
 
-    /// Applies all updates or, on an error, none. Updates of one field apply in order. `options`
-    /// (`ifAbsent`, `ifPresent`) must hold for each field before its first update.
+    /// Returns the result of applying all `updates` to the hash, or throws if any fails. Updates of one field apply in
+    /// order. Unless the conditions in `options` (`ifAbsent`, `ifPresent`) hold for each field before its first update,
+    /// nothing changes and `response.isMet` is false.
     func apply(
         _ updates: [FieldUpdate], _ options: UpdateOptions, at time: Timestamp
     ) throws(DatabaseError) -> ValueOutcome {
@@ -84,13 +85,14 @@ extension InlineHash {
         return outcome
     }
 
-    /// Whether the hash is large enough to become a table. One with its own expiry time never is,
-    /// since a table cannot expire as a whole.
+    /// Whether this hash, at a size of `byteCount`, should be converted to a table. False if the hash has its own
+    /// expiry time, since a table cannot expire as a whole.
     private func isLarge(_ byteCount: Int) -> Bool {
         deadline == .never && byteCount > Limits.smallHashBytes
     }
 
-    /// Rewrites the same fields with a new expiry time for the hash.
+    /// Returns the effect that rewrites the hash with `deadline` as its own expiry time. Fields that have expired at
+    /// `time` are dropped, and the hash is removed if none is left.
     func renewed(
         until deadline: Timestamp, at time: Timestamp
     ) throws(DatabaseError) -> ValueOutcome.Effect {

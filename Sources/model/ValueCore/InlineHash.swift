@@ -90,7 +90,7 @@ public struct InlineHash {
         return nil
     }
 
-    /// How many fields there are, and the bytes of their names and values.
+    /// Returns the number of fields that are unexpired at `time`, and the total bytes of their names and values.
     public func size(at time: Timestamp) throws(DatabaseError) -> (fields: Int, bytes: Int) {
         var size = (fields: 0, bytes: 0)
         var fields = fields(at: time)

@@ -7,7 +7,7 @@ struct InlineHashWriter {
     private var writer: ByteWriter
     /// The latest run of adjacent unchanged fields. They are not written yet, so that they are copied at once.
     private var kept = UnsafeRawBufferPointer(start: nil, count: 0)
-    /// The latest deadline of a field; nil without any field.
+    /// The latest expiry time among the fields added so far. Nil until a field is added.
     private var last: Timestamp?
 
     init(reserving capacity: Int) { writer = ByteWriter(reserving: capacity) }
@@ -35,7 +35,8 @@ struct InlineHashWriter {
         try value.withStored { (value) throws(DatabaseError) in value.write(into: &writer) }
     }
 
-    /// Finishes the hash with its own expiry time, `deadline`. A hash without fields is removed.
+    /// Returns the effect that stores the built hash with `deadline` as its own expiry time, or `.removed` if it has no
+    /// fields. Throws if the hash is too large.
     mutating func finish(_ deadline: Timestamp) throws(DatabaseError) -> ValueOutcome.Effect {
         writer.writeRaw(kept)
         guard let last else { return .removed }

@@ -1,14 +1,14 @@
-// When a paged hash ends, in a form that replicas can read and change without its pages.
+// The expiry times of a paged hash, in a form that replicas can read and change without its pages.
 //
-// As for an inline hash, the record's deadline is when nothing is left. If it has one, the content ends with the hash's own
-// deadline 8 | that of its last field 8, little-endian.
+// As for an inline hash, the record expires at the earlier of the hash's own expiry time and the latest of its fields'.
+// If the record expires, its content ends with these two times, 8 bytes each, little-endian.
 
 import KVBase
 
 public struct PagedHashExpiry: Sendable {
     /// The hash's own expiry time, which EXPIRE sets.
     public var own: Timestamp
-    /// The latest deadline of the fields; `.never` unless all have one.
+    /// The latest expiry time among the hash's fields. It is `.never` if any field does not expire.
     public var lastField: Timestamp
 
     public init(own: Timestamp, lastField: Timestamp) {
@@ -29,7 +29,8 @@ public struct PagedHashExpiry: Sendable {
         }
     }
 
-    /// The size of the expiry times at the end of the content.
+    /// The number of bytes that the expiry times take at the end of the record's content; 0 if the record does not
+    /// expire.
     public var byteCount: Int { deadline == .never ? 0 : 16 }
 
     private var deadline: Timestamp { min(own, lastField) }
@@ -45,8 +46,7 @@ public struct PagedHashExpiry: Sendable {
 }
 
 extension StoredValue {
-    /// The key's own expiry time, which TTL reports. A hash can expire earlier, with its last
-    /// field.
+    /// Returns the key's own expiry time, which TTL reports. A hash can disappear earlier, when its last field expires.
     public func ownDeadline() throws(DatabaseError) -> Timestamp {
         switch kind {
         case .hash: try InlineHash(self).deadline
@@ -55,8 +55,8 @@ extension StoredValue {
         }
     }
 
-    /// Returns the write that sets the key's own expiry time to `deadline`. Hash fields keep theirs, and an inline hash
-    /// drops those that have expired at `time`.
+    /// Returns the write that sets the key's own expiry time to `deadline`. Hash fields keep their expiry times, and an
+    /// inline hash drops the fields that have expired at `time`.
     func renewed(until deadline: Timestamp, at time: Timestamp) throws(DatabaseError)
         -> ValueOutcome.Effect
     {

@@ -3,26 +3,27 @@ import KVBase
 /// An update of a Redis key's record. It must not outlive the bytes that it was made from.
 public struct RecordUpdate {
     public enum Action {
-        /// Updates the whole value. Updates that read it need a string; others accept any kind but
-        /// a table.
+        /// Updates the key's whole value. An update that reads the value requires a string; other updates accept any
+        /// kind but a table.
         case value(ValueUpdate)
         /// Updates fields of a hash, which is created with its first field and removed with its
         /// last. `ifAbsent` and `ifPresent` must hold for every field, or none changes.
         case fields([FieldUpdate], UpdateOptions = [])
-        /// Reserves the key as the name of a table, unless it has a value or names a newer table. With `into`, the key
-        /// must be an inline hash, whose fields become records of that shard (`ReplicaStore.grow`). The shard must
-        /// cover the whole table and be in the same group.
+        /// Reserves the key as the name of this table. Fails if the key has a value or names a newer table. With
+        /// `into`, the key must instead hold an inline hash, whose fields become records of the shard `into`
+        /// (`ReplicaStore.grow`). That shard must cover the whole table and be in the same group as the key.
         case claim(TableID, into: ShardID = .none)
         /// Frees the key if it is reserved for this table, and otherwise does nothing.
         case release(TableID)
         /// Stores a value copied from another key, for RENAME or COPY. `ifAbsent` and `ifPresent` test the target key.
         case replace(StoredValue, UpdateOptions = [])
-        /// Removes only what has expired, whether the value or fields of a hash.
+        /// Removes the value if it has expired, or else the expired fields of an inline hash.
         case expire
     }
 
     public var action: Action
-    /// A dropped table, or `.none`. A key that is still reserved for it counts as free.
+    /// The id of a table that is known to be dropped, or `.none`. If the key still names that table, the update treats
+    /// the key as absent.
     public var droppedTable: TableID
 
     public init(_ action: Action, gone: TableID = .none) {
@@ -30,8 +31,9 @@ public struct RecordUpdate {
         self.droppedTable = gone
     }
 
-    /// Applies the update to `record`, or to nil if there is none, identically on every replica. An
-    /// error leaves it unchanged. `.malformed` means local damage; any other error is the response.
+    /// Returns the effect and response of applying the update to `record`, which is nil if the key has none. The result
+    /// is identical on every replica. A thrown error changes nothing: `.malformed` means that the local data is
+    /// damaged, and any other error is the response to the client.
     public func apply(
         to record: StoredValue?, at time: Timestamp
     ) throws(DatabaseError) -> ValueOutcome {
@@ -53,8 +55,8 @@ public struct RecordUpdate {
         case .claim(let table, let shard):
             let holder = try record?.table()
             if holder == table { return ValueOutcome(ValueResponse(existed: true)) }
-            // Table IDs increase, so this is a late command, unless it names the holder. Controllers do that from
-            // format version 6, after a swap.
+            // Table IDs increase, so a claim on the name of a newer table is a late command, unless `droppedTable` is
+            // that newer table. Controllers send such claims from format version 6, after a swap.
             if let holder, holder > table, holder != droppedTable { throw .isTable(holder) }
             if holder == nil, let value = try find(record, at: time) {
                 throw value.kind == .hash || value.kind == .pagedHash ? .isHash : .wrongKind

@@ -22,7 +22,8 @@ public enum ValueKind: UInt8, Sendable {
     /// Not a key: a page of a collection, or a stored script (`ReservedKey`).
     case page = 8
 
-    /// Whether the value's content is the root of a collection.
+    /// Whether the value is a list, set, sorted set, stream or paged hash, whose record is the root of a collection
+    /// that may have pages.
     public var isCollection: Bool { rawValue >= Self.list.rawValue && self != .page }
 
     /// The name that the TYPE command reports.
@@ -46,8 +47,8 @@ public struct StoredValue {
     public static let kindBits: UInt8 = 60
     /// The bytes by which a hash may exceed `Limits.valueBytesMax`, to hold its expiry times.
     public static let overheadMax = 16
-    /// The size limit of a page's content from format version 7, which fits a field with the
-    /// largest value. It must fit into the value of a `store` operation.
+    /// The size limit of a page's content from format version 7, in bytes. It is large enough for a field with the
+    /// largest value, and must be small enough for the value of a `store` operation.
     public static let pageBytesMax = Limits.valueBytesMax + (62 << 10)
 
     public static func contentBytesMax(isLargePage: Bool) -> Int {

@@ -145,7 +145,8 @@ extension RecordUpdate {
         }
     }
 
-    /// Decodes all of `bytes`. Checks all lengths against `Limits`, and every field of a hash.
+    /// Decodes an update from all of `bytes`. Checks all lengths against `Limits`, and validates every field of a hash
+    /// that `replace` stores.
     public init(_ bytes: UnsafeRawBufferPointer) throws(DatabaseError) {
         var reader = ByteReader(bytes)
         let codes = try reader.readUInt8()

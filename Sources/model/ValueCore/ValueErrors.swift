@@ -10,7 +10,8 @@ extension DatabaseError {
     /// The error for creating a table under a name that an existing hash has.
     public static let isHash = DatabaseError(.tableExists, "there is a hash of that name")
 
-    /// The error for an update of a paged hash, whose pages only a program on the leader can read.
+    /// The error for treating a paged hash as an inline hash, as a `RecordUpdate` of fields does. Only Redis commands
+    /// that the leader evaluates can read its pages.
     public static let isPagedHash = DatabaseError(
         .hasPages,
         "the hash has more than \(Limits.smallHashBytes >> 10) KiB and is stored in pages: it cannot"

@@ -12,7 +12,7 @@ public struct ValueOutcome: Hashable, Sendable {
 
     public var effect = Effect.unchanged
     public var response: ValueResponse
-    /// The responses to the updates of hash fields, in their order.
+    /// The responses to the individual updates of hash fields, in the order in which the updates were given.
     public var fields: [ValueResponse] = []
 
     init(_ response: ValueResponse) { self.response = response }
@@ -27,7 +27,7 @@ public struct ValueOutcome: Hashable, Sendable {
 }
 
 public struct ValueResponse: Hashable, Sendable {
-    /// Whether there was a value. It is meaningless if the update did not read the record.
+    /// Whether the key or field had a value before the update. It is meaningless if the update did not read the record.
     public var existed: Bool
     /// Whether the update's conditions held.
     public var isMet = true
@@ -35,17 +35,19 @@ public struct ValueResponse: Hashable, Sendable {
     public var isExpired = false
     /// For field updates, whether the hash has outgrown its record and could become a table.
     public var isLarge = false
-    /// The previous value if it was requested, or as text the sum of an increment or the length
-    /// after an append or overwrite.
+    /// The update's result: the new value after an increment, or the new length after an append or overwrite, as
+    /// decimal text. Otherwise the previous value, if it was requested and existed.
     public var value: Bytes?
 
     public init(existed: Bool) { self.existed = existed }
 
-    /// The reply of HEXPIRE and related commands. For a key instead of a field, callers map 1 and 2
-    /// to 1, and the rest to 0.
+    /// The reply of HEXPIRE and related commands: -2 if there was no value, 0 if a condition failed, 2 if the new time
+    /// has passed and the value was removed, and otherwise 1. For a key instead of a field, callers map 1 and 2 to 1,
+    /// and the rest to 0.
     public var expireReply: Int { !existed ? -2 : !isMet ? 0 : isExpired ? 2 : 1 }
-    /// The reply of HPERSIST, given `ifWithDeadline`. For a key instead of a field, callers map
-    /// anything but 1 to 0.
+    /// The reply of HPERSIST, for an update with the option `ifWithDeadline`: -2 if there was no value, -1 if it had no
+    /// expiry time, and 1 if its expiry time was removed. For a key instead of a field, callers map anything but 1 to
+    /// 0.
     public var persistReply: Int { !existed ? -2 : isMet ? 1 : -1 }
 
     // MARK: Coding

@@ -1,8 +1,9 @@
 import KVBase
 
 extension ValueUpdate {
-    /// Applies the update to `present`, or to nil if there is none, identically on every replica.
-    /// An error is the response, and changes nothing. `isField` selects the errors for hash fields.
+    /// Returns the effect and response of applying the update to `present`, which is nil if there is no value. The
+    /// result is identical on every replica. A thrown error changes nothing, and is the response to the client.
+    /// `isField` selects the error messages for hash fields.
     public func apply(
         to present: StoredValue?, at time: Timestamp, isField: Bool
     ) throws(DatabaseError) -> ValueOutcome {

@@ -38,8 +38,9 @@ public struct UpdateOptions: OptionSet, Hashable, Sendable {
     public static let ifPresent = UpdateOptions(rawValue: 2)
     /// The response contains the previous value.
     public static let returnsValue = UpdateOptions(rawValue: 4)
-    /// NX of EXPIRE: requires that the value has no expiry time. The next three are XX (it has one), GT (the new one is
-    /// later) and LT (it is earlier). No expiry counts as later than any time.
+    /// Requires that the value has no expiry time (NX of EXPIRE). Likewise, `ifWithDeadline` (XX) requires an expiry
+    /// time, and `ifLater` (GT) and `ifEarlier` (LT) compare the new expiry time with the old. No expiry counts as
+    /// later than any time.
     public static let ifWithoutDeadline = UpdateOptions(rawValue: 8)
     public static let ifWithDeadline = UpdateOptions(rawValue: 16)
     public static let ifLater = UpdateOptions(rawValue: 32)

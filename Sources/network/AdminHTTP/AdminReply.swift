@@ -48,7 +48,8 @@ final class SuspendedRequests: Sendable {
 
     private let state = Mutex(State())
 
-    /// Suspends the connection, on the server's thread. Returns nil if the server is stopping.
+    /// Suspends the connection, and returns the handle through which its response is sent later. Returns nil if the
+    /// server is stopping. Must be called on the server's thread.
     func add(_ connection: OpaquePointer) -> AdminReply? {
         let connection = Handle(pointer: connection)
         let reply = AdminReply(connection)
@@ -61,7 +62,7 @@ final class SuspendedRequests: Sendable {
         }
     }
 
-    /// Stops a server once all its suspended requests have a response.
+    /// Responds to the server's suspended requests with status 503, and then stops the server.
     func end(_ server: OpaquePointer) {
         let ending = Handle(pointer: server)
         let replies = state.withLock { state in

@@ -9,7 +9,7 @@ import Synchronization
 
 /// An HTTP request to the admin server, as a handler receives it.
 public struct AdminRequest: Sendable {
-    /// The HTTP method: `GET`, `HEAD` or `POST`, or any for the handler of a subtree.
+    /// The HTTP method: `GET`, `HEAD` or `POST`. A deferred handler whose path ends in `/` gets any method.
     public let method: String
     /// The URL's path, without the query and with `%` escapes resolved.
     public let path: String
@@ -17,7 +17,8 @@ public struct AdminRequest: Sendable {
     public let client: SocketAddress?
     /// Whether the request came over TLS.
     public let isSecure: Bool
-    /// The request body of a POST, or of any request to a subtree's handler. It is empty for pages.
+    /// The request body of a POST, or of any request to a handler whose path ends in `/`. It is empty for a GET or HEAD
+    /// of a page.
     public let body: Bytes
     private let fields: [(name: String, value: String)]
     private let query: [(name: String, value: String)]
@@ -89,9 +90,9 @@ public struct AdminCertificate: Equatable, Sendable {
     }
 }
 
-/// Serves pages (GET and HEAD) and actions (POST) by exact path. Handlers run on
-/// the server's thread, one at a time, and are quick: they read counters and snapshots, nothing that
-/// waits. A `DeferredHandler` responds later; one whose path ends in `/` gets every request below that path.
+/// The admin HTTP server, which serves pages (GET and HEAD) and actions (POST) by exact path. Handlers run on the
+/// server's thread, one at a time, and must not block: they only read counters and snapshots. A `DeferredHandler`
+/// responds later; if its path ends in `/`, it gets every request below that path.
 public final class AdminServer: @unchecked Sendable {
     public typealias Handler = @Sendable (AdminRequest) -> AdminResponse
     /// A handler that responds later, from any thread. It must eventually send a response.
@@ -108,7 +109,7 @@ public final class AdminServer: @unchecked Sendable {
     /// Whether the server speaks plain HTTP or TLS.
     public enum Form: Sendable {
         case plain
-        /// TLS, once a certificate has been set. Earlier connections wait.
+        /// The server uses TLS. Connections that arrive before `setCertificate` is first called wait until then.
         case secure
     }
 
@@ -166,7 +167,7 @@ public final class AdminServer: @unchecked Sendable {
             throw DatabaseError(.unavailable, "listen on \(address): \(reason)")
         }
         guard case .plain = form else {
-            // So that `notified` finds the first bytes of a connection. In seconds.
+            // Delay each accept until data arrives, so that `notified` finds the first bytes of a connection.
             var deferSeconds: Int32 = 1
             setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_DEFER_ACCEPT, &deferSeconds, 4)
             return
@@ -245,8 +246,9 @@ public final class AdminServer: @unchecked Sendable {
         if router.form == .secure { refusePlainHTTP(on: socket) }
     }
 
-    /// Responds to plain HTTP on a TLS port, which the library would close silently. No TLS record
-    /// begins with a letter.
+    /// If a new connection on a TLS port begins with a plain HTTP request, responds with status 400 and shuts it down;
+    /// libmicrohttpd would close it silently. Plain HTTP is recognized by its first byte, since no TLS record begins
+    /// with a letter.
     private static func refusePlainHTTP(on socket: Int32) {
         var first: UInt8 = 0
         guard recv(socket, &first, 1, Int32(MSG_PEEK | MSG_DONTWAIT)) == 1,
@@ -266,14 +268,15 @@ public final class AdminServer: @unchecked Sendable {
 
     /// The part of a request body that has arrived so far.
     private final class Upload {
-        /// The memory limit for all request bodies together, which arrive before their senders are authenticated. A
-        /// body of up to `smallBytesMax` is accepted even beyond it.
+        /// The memory limit, in bytes, for all request bodies together. It is needed because bodies arrive before their
+        /// senders are authenticated. A body of up to `smallBytesMax` is accepted even beyond the limit.
         private static let totalBytesMax = 32 << 20
         private static let smallBytesMax = 16 << 10
         private static let totalBytes = Atomic(0)
 
         private(set) var bytes: Bytes = []
-        /// The error response, which is set once the body is being discarded.
+        /// The error response to send if the body exceeded a size limit, after which the body is discarded. Otherwise
+        /// nil.
         private(set) var refusal: AdminResponse?
         /// Set for a request whose response is deferred.
         var reply: AdminReply?

@@ -5,8 +5,8 @@ import Glibc
 import SecurityCore
 import Synchronization
 
-/// Limits the connections of an admin port by evicting an open one when it is full. There is no limit per address,
-/// since behind a proxy all clients share one.
+/// Limits the connections of an admin port by evicting an open connection when a new one arrives at capacity. There is
+/// no limit per client address, since behind a proxy all clients have the same address.
 final class ConnectionSlots: Sendable {
     static let capacity = 512
 

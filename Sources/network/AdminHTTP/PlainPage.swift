@@ -14,8 +14,8 @@ public struct PlainPage {
 
         public init(stringLiteral text: String) { self = .text(text) }
 
-        /// The piece as an HTML table cell. Words are broken only where one would make the table
-        /// wider than a phone screen.
+        /// The content as an HTML table cell. The browser may break words in it only if a word is so long that the
+        /// table would be wider than a phone screen.
         fileprivate var cell: String {
             switch self {
             case .text(let text), .bad(let text), .code(let text), .link(let text, _):
@@ -35,8 +35,8 @@ public struct PlainPage {
         }
     }
 
-    /// The interval at which the browser reloads the page, and so returns to the console once that
-    /// is available.
+    /// The seconds after which the browser reloads the page, so that it returns to the web console once the console is
+    /// available.
     private static let refreshSeconds = 10
     /// The most rows of a table, which keeps the page small in any cluster.
     private static let rowsMax = 200
@@ -68,7 +68,8 @@ public struct PlainPage {
         body += "<p>\(pieces.map(\.markup).joined())</p>\n"
     }
 
-    /// Adds a table, unless there are no rows. Put important rows first, as the last may be cut.
+    /// Adds a table with the column headings `heads`, unless there are no rows. Rows beyond `rowsMax` are omitted, so
+    /// put important rows first.
     public mutating func table(_ heads: [String], _ rows: [[Piece]]) {
         guard !rows.isEmpty else { return }
         body += "<table>\n<tr>\(heads.map { "<th>\(escaped($0))</th>" }.joined())</tr>\n"
@@ -134,7 +135,8 @@ public struct PlainPage {
     }
 }
 
-/// Escapes HTML's special characters. It goes by scalar, since a combining mark would hide a `<` in a Character.
+/// Escapes HTML's special characters. It examines Unicode scalars, because a `<` followed by a combining mark would not
+/// match as a `Character`.
 private func escaped(_ text: String) -> String {
     var result = ""
     for scalar in text.unicodeScalars {
@@ -147,8 +149,8 @@ private func escaped(_ text: String) -> String {
 }
 
 extension AdminRequest {
-    /// Returns the URL of a page at another daemon's admin address, or nil if it has none. Unless
-    /// `isSecure` is given, that daemon is assumed to use TLS if this one does.
+    /// Returns the URL of `path` at another daemon's admin `address`, or nil if `address` is empty. Unless `isSecure`
+    /// is given, that daemon is assumed to use TLS if this request did.
     public func link(to path: String, at address: String, isSecure: Bool? = nil) -> String? {
         address.isEmpty
             ? nil : (isSecure ?? self.isSecure ? "https" : "http") + "://\(address)\(path)"

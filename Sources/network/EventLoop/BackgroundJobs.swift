@@ -1,10 +1,9 @@
 import KVBase
 import Threads
 
-/// Runs blocking jobs in order, each on a thread of its own, and calls back on the event loop. It
-/// is created and used on the loop's thread. Such work is rare and at most a few jobs wait, so no
-/// thread is kept. A job whose thread does not start fails like any other, and the next one is
-/// tried.
+/// Runs blocking jobs one at a time, in order, each on a new thread, and calls their completions on the event loop. It
+/// is created and used on the loop's thread. Such work is rare and at most a few jobs wait, so no thread is kept. If a
+/// job's thread cannot be started, that job fails and the next one is tried.
 public final class BackgroundJobs {
     public typealias Outcome = Result<any Sendable, DatabaseError>
 
@@ -64,7 +63,7 @@ public final class BackgroundJobs {
         start()
     }
 
-    /// Waits for the running job, and drops the others.
+    /// Blocks until the running job has ended, and drops the queued jobs. No completions are called.
     public func close() {
         queue.removeAll()
         isRunning = false

@@ -5,9 +5,9 @@ import Glibc
 import KVBase
 
 public enum BoundSocket {
-    /// Binds a non-blocking socket, which the caller then owns, and returns it with its address,
-    /// whose port the kernel chooses for 0. Throws `unavailable` if the address is taken or not
-    /// allowed, and `exhausted` if this machine does not have it, as may happen while it boots.
+    /// Binds a non-blocking socket to `address`, and returns its descriptor, which the caller owns, and the bound
+    /// address. For port 0, the kernel chooses a port. Throws `unavailable` if the address is taken or not allowed, and
+    /// `exhausted` if this machine does not have the address, as may happen while it boots.
     public static func open(
         _ address: SocketAddress
     ) throws(DatabaseError) -> (descriptor: Int32, address: SocketAddress) {
@@ -41,7 +41,7 @@ public enum BoundSocket {
         }
         let isIPv6 = Int32(place.ss_family) == AF_INET6
         return set(SOL_SOCKET, SO_REUSEADDR, 1)
-            // Whatever the system's default is.
+            // Accept IPv4 connections too, whatever the system's default is.
             && (!isIPv6 || set(Int32(IPPROTO_IPV6), IPV6_V6ONLY, 0))
             && SocketAddress.withSockaddr(place) { address in
                 let length =

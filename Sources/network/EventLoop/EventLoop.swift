@@ -19,8 +19,8 @@ public final class EventLoop {
     public static let readBytesMax = 256 << 10
     let handshakes = HandshakeScheduler()
     private var turnEndBodies: [() -> Void] = []
-    /// When the current turn's first callback began; nil while the loop waits. libuv could measure
-    /// this, but at two system calls per wait.
+    /// When the first callback of the current loop iteration began; nil while the loop waits. libuv could measure busy
+    /// time itself, but at the cost of two system calls per wait.
     @exclusivity(unchecked) private var workBegan: Instant?
     /// Whether `close` has begun, after which new handles are closed at once.
     private(set) var isClosing = false
@@ -53,7 +53,7 @@ public final class EventLoop {
         close()
     }
 
-    /// Ends `run` after the current turn. On the loop's thread only.
+    /// Makes `run` return after the current loop iteration. Must be called on the loop's thread.
     public func stop() { driver.stop() }
 
     /// Closes every handle of a loop that has not run or has ended, including those that callbacks
@@ -68,8 +68,9 @@ public final class EventLoop {
 
     // MARK: Time
 
-    /// The monotonic clock, read again at each call (a few tens of nanoseconds). It includes time
-    /// spent suspended, because other machines rely on leases, promises and deadlines.
+    /// The current time on the monotonic clock, which is read at each call (a few tens of nanoseconds). It includes
+    /// time during which the machine was suspended, because leases, promises and deadlines keep running on other
+    /// machines.
     public var now: Instant { Self.monotonicNow() }
 
     /// Reads the monotonic clock that includes time spent suspended, as `now` does. Any thread may call it.
@@ -77,8 +78,8 @@ public final class EventLoop {
         Instant(nanoseconds: Host.nanoseconds(on: .boot))
     }
 
-    /// Reads the monotonic clock that stops while the machine is suspended, as timers and devices
-    /// do. Its instants cannot be compared with those of `now`.
+    /// Reads the monotonic clock that stops while the machine is suspended, as timers and devices do. Its instants
+    /// cannot be compared with instants from `now`.
     public static func runningNow() -> Instant { .monotonic }
 
     /// The wall-clock time in nanoseconds since 1970. It may jump, so only sequencers and displays
@@ -98,9 +99,9 @@ public final class EventLoop {
 
     // MARK: Hooks
 
-    /// Runs `body` in each turn after all its callbacks and before the loop waits again: this is
-    /// where a turn's work goes out as one batch. Bodies run in order of registration, so a
-    /// producer must register before its consumer.
+    /// Registers `body` to run at the end of every loop iteration, after all callbacks and before the loop waits again,
+    /// so that it can send the iteration's work as one batch. Bodies run in order of registration, so a producer must
+    /// register before its consumer.
     public func onTurnEnd(_ body: @escaping () -> Void) { turnEndBodies.append(body) }
 
     /// Creates a queue through which other threads send at most `capacity` undelivered messages to
@@ -135,12 +136,14 @@ public final class EventLoop {
         return driver
     }
 
-    /// Starts measuring the turn's busy time. Every callback calls it first.
+    /// Starts measuring the busy time of the current loop iteration, unless that has begun. Every callback calls it
+    /// first.
     func beginWork() {
         if workBegan == nil { workBegan = Self.runningNow() }
     }
 
-    /// Runs the `onTurnEnd` bodies. Only the driver calls it.
+    /// Finishes a loop iteration: resumes waiting TLS handshakes, runs the `onTurnEnd` bodies, and updates `progress`.
+    /// Only the driver calls it.
     public func endTurn() {
         beginWork()
         handshakes.endTurn(of: self)

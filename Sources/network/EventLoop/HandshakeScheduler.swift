@@ -6,26 +6,28 @@ import Glibc
 import KVBase
 import Threads
 
-/// Schedules the TLS handshakes of one loop's accepted connections. Waiting ones are not read.
+/// Limits the CPU time that the TLS handshakes of one loop's accepted connections take, by queueing them. A connection
+/// is not read while its handshake is queued.
 final class HandshakeScheduler {
-    /// The CPU time that handshakes may use in one burst. Beyond it, each step must be followed by an equally long
-    /// pause, so other work on the loop waits at most this long plus one step.
+    /// The CPU time that handshakes may use in one burst. Beyond that, each handshake step must be followed by an
+    /// equally long pause, so other work on the loop waits at most this long plus one step.
     private static let creditMax = Nanoseconds.milliseconds(8)
     /// The most waiting handshakes that may proceed in one turn of the loop.
     private static let grantsMax = 8
-    /// The most unfinished handshakes. Beyond it, the oldest is dropped once it has taken longer
-    /// than `slowHandshakeTime`.
+    /// The most unfinished handshakes. At this limit, a new handshake waits until the oldest has taken longer than
+    /// `slowHandshakeTime`, and then evicts it.
     private static let openMax = 512
     private static let slowHandshakeTime = Nanoseconds.seconds(1)
 
     private var paidUntil = Instant.origin
     /// The unfinished handshakes, oldest first.
     private var open: [(layer: SecureLayer, since: Instant)] = []
-    /// The handshakes that wait to continue, and those that wait to begin. The former go first, so
-    /// that some finish.
+    /// The queue of handshakes that have begun and wait to continue. They go before the handshakes in `new`, which have
+    /// not begun, so that some finish.
     private var begun: [SecureLayer] = []
     private var new: [SecureLayer] = []
-    /// For each queue, how many handshakes resumed in this turn found the CPU budget spent, and rejoined its front.
+    /// For each queue, the number of handshakes that were resumed in this loop iteration but had to return to the
+    /// queue's front, because the CPU budget was spent.
     private var returned = (begun: 0, new: 0)
     private var wakesAt = Instant.distantFuture
 
@@ -36,8 +38,9 @@ final class HandshakeScheduler {
     /// The time until the CPU budget allows the next handshake step, or zero if it does now.
     private var rest: Nanoseconds { paidUntil - (EventLoop.runningNow() + Self.creditMax) }
 
-    /// Whether a handshake may take a step now: the CPU budget allows it, and either it was just resumed from the queue
-    /// (`isGranted`) or no queued one has priority. Those that have already started (`isBegun`) go before new ones.
+    /// Whether a handshake may take a step now. The CPU budget must allow it, and unless the handshake was just resumed
+    /// from the queue (`isGranted`), no queued handshake may have priority. Handshakes that have started (`isBegun`)
+    /// have priority over new ones.
     func isFree(isBegun: Bool, isGranted: Bool) -> Bool {
         (isGranted || begun.isEmpty && (isBegun || new.isEmpty && mayBegin)) && rest == .zero
     }
@@ -45,13 +48,15 @@ final class HandshakeScheduler {
     /// The thread's CPU time, which excludes the time when other processes run.
     static func computingTime() -> Instant { Instant(systemClock: CLOCK_THREAD_CPUTIME_ID) }
 
-    /// Charges a handshake step to the CPU budget. `began` is the thread's CPU time (`computingTime`) at its start.
+    /// Charges the CPU time of a handshake step to the budget. `began` is the thread's CPU time (`computingTime`) at
+    /// the start of the step.
     func didStep(since began: Instant) {
         let spent = Self.computingTime() - began
         paidUntil = max(paidUntil + spent, EventLoop.runningNow()) + spent
     }
 
-    /// Queues a handshake that may not proceed yet. One resumed in this turn (`wasGranted`) keeps its place.
+    /// Queues a handshake that may not proceed yet. A handshake that was resumed in this loop iteration (`wasGranted`)
+    /// returns to the front of its queue.
     func wait(_ layer: SecureLayer, isBegun: Bool, wasGranted: Bool) {
         func enter(_ queue: inout [SecureLayer], _ returned: inout Int) {
             queue.insert(layer, at: wasGranted ? min(returned, queue.count) : queue.count)
@@ -73,7 +78,7 @@ final class HandshakeScheduler {
             for layer in next { layer.resume() }
             guard next.isEmpty else { return }
         }
-        // No other event need start a turn, since the unfinished handshakes may be silent.
+        // Set a timer, because the unfinished handshakes may be silent and nothing else may wake the loop.
         let pause = rest == .zero ? Self.slowHandshakeTime : rest
         let due = EventLoop.runningNow() + pause
         guard due < wakesAt else { return }

@@ -12,8 +12,8 @@ public protocol LoopDriver: AnyObject {
     func schedule(
         after: Nanoseconds, repeating: Nanoseconds?, _ body: @escaping () -> Void
     ) -> LoopTimer
-    /// Returns a function with which any thread has `receive` run on the loop; calls may be coalesced.
-    /// It is valid until the driver calls `detach`.
+    /// Returns a function that any thread may call to make the loop run `receive`; calls may be coalesced. The function
+    /// must not be called after the driver has called `detach`.
     func makeWaker(
         receive: @escaping () -> Void, detach: @escaping () -> Void
     ) -> @Sendable () -> Void
@@ -63,7 +63,7 @@ public protocol TCPSocket: AnyObject {
     func setSilenceMax(_ time: Nanoseconds)
     /// Holds back a partial packet until more bytes or the end of the stream follow (`TCP_CORK`).
     func cork()
-    /// Ends the outgoing stream; false on failure.
+    /// Shuts down the socket's sending side. Returns false on failure.
     func shutDownWrites() -> Bool
     /// Closes the socket. The loop then calls `didClose`.
     func close()

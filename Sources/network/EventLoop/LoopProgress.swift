@@ -16,8 +16,8 @@ public final class LoopProgress: Sendable {
     /// Nanoseconds that the loop spent in callbacks rather than waiting.
     public var busyNanoseconds: UInt64 { busyCount.load(ordering: .relaxed) }
 
-    /// Returns and resets the longest delay of the loop's heartbeat timer, which is the longest
-    /// that a request had to wait for the loop.
+    /// Returns the longest delay of the loop's heartbeat timer since the last call, and resets it. The delay shows how
+    /// long a request may have had to wait for the loop.
     public func takeDelayMax() -> Nanoseconds {
         Nanoseconds(delayMax.exchange(0, ordering: .relaxed))
     }

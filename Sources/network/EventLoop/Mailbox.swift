@@ -20,8 +20,8 @@ public final class Mailbox<Message: Sendable>: @unchecked Sendable {
     /// The most messages that may wait at a time.
     public let capacity: Int
     private let state = Mutex(State())
-    /// Wakes the loop; nil once it has ended. It is not under the queue's lock, because the loop
-    /// wakes at once, often on the poster's processor, and would spin for that lock.
+    /// The function that wakes the loop; nil once the loop has ended. It has a lock separate from the queue's, because
+    /// the loop wakes at once, often on the posting thread's processor, and would spin on the queue's lock.
     private let wake = Mutex<Waker?>(nil)
     /// An empty array that each delivery swaps with the queue, so that both keep their memory. Only
     /// the loop's thread touches it.
@@ -36,7 +36,8 @@ public final class Mailbox<Message: Sendable>: @unchecked Sendable {
     /// messages already wait or the loop has ended.
     public func post(_ message: Message) -> Bool { post(count: 1) { $0.append(message) } }
 
-    /// Queues all of `messages`, or none of them if they do not all fit.
+    /// Queues all of `messages` and wakes the loop. Returns false, and queues none, if they do not all fit or the loop
+    /// has ended.
     public func post(contentsOf messages: [Message]) -> Bool {
         post(count: messages.count) { $0.append(contentsOf: messages) }
     }

@@ -10,7 +10,7 @@ public struct ProxyHeader: Equatable, Sendable {
     public var client: SocketAddress?
 
     public enum Reading: Equatable, Sendable {
-        /// More bytes are needed to tell.
+        /// More bytes are needed to tell whether there is a header, or to read all of it.
         case incomplete
         /// The connection does not begin with a PROXY header.
         case missing

@@ -19,20 +19,22 @@ final class SecureLayer {
     /// Whether the handshake is done and the connection's owner has been notified.
     @exclusivity(unchecked) private(set) var isOpen = false
     @exclusivity(unchecked) private var hasFailed = false
-    /// Whether the owner has finished writing.
+    /// Whether the connection's owner has finished writing, so that the TLS session must end after the pending data.
     private var isEnding = false
     private var timer: LoopTimer?
     private var turn = Turn.free
 
-    /// The place of an accepted connection's handshake in the loop's queue (`HandshakeScheduler`).
+    /// Whether an accepted connection's handshake is outside the `HandshakeScheduler`'s queue, waits in it, or was just
+    /// resumed from it.
     private enum Turn {
-        /// The handshake may proceed if no others are waiting.
+        /// The handshake is not queued, and may proceed if the CPU budget allows it and no queued handshake has
+        /// priority.
         case free
         case awaited
         case granted
     }
 
-    /// The TLS alert for a side that has no certificate: certificate_unobtainable (RFC 6066,
+    /// The encoded TLS alert that is sent when this side has no certificate: certificate_unobtainable (RFC 6066,
     /// section 9).
     private static let noCertificate: Bytes = [21, 3, 3, 0, 2, 2, 111]
     /// How long the connection stays open so that the peer can read an alert.
@@ -93,7 +95,8 @@ final class SecureLayer {
                 .overloaded, "the TLS handshake timed out: too many handshakes are pending"))
     }
 
-    /// Reads the first bytes of an accepted connection.
+    /// Buffers the first bytes of an accepted connection until they show whether it uses TLS. Then starts the
+    /// handshake, switches to plaintext, or fails the connection if that protocol is not available.
     private func open(with bytes: UnsafeRawBufferPointer) {
         opening.append(contentsOf: bytes)
         guard consumePreamble() else { return }
@@ -125,7 +128,8 @@ final class SecureLayer {
         }
     }
 
-    /// Strips a proxy's header, if expected, from the buffered first bytes. Returns whether client data follows.
+    /// Strips a proxy's header, if one is expected, from the buffered first bytes. Returns false if the header is
+    /// incomplete or invalid, or if no client data follows it yet.
     private func consumePreamble() -> Bool {
         guard let preamble = connection.preamble else { return true }
         do throws(DatabaseError) {
@@ -169,14 +173,16 @@ final class SecureLayer {
 
     // MARK: Reading
 
-    /// Whether the next bytes may be read, which they may not while other handshakes go first.
+    /// Whether the connection may read from its socket now. False while its handshake must wait for the
+    /// `HandshakeScheduler`.
     var mayRead: Bool {
         // What comes after a failure is dropped, which costs nothing.
         isOpen || isDialled || hasFailed
             || turns.isFree(isBegun: session != nil, isGranted: turn == .granted)
     }
 
-    /// Queues the handshake, and reads nothing more until `resume`.
+    /// Puts the handshake in the `HandshakeScheduler`'s queue, unless it is there already. The scheduler calls `resume`
+    /// when the connection may read again.
     func enqueue() {
         guard turn != .awaited else { return }
         turns.wait(self, isBegun: session != nil, wasGranted: turn == .granted)
@@ -213,7 +219,8 @@ final class SecureLayer {
         if session.hasPeerEnded { connection.peerDidFinish() }
     }
 
-    /// The error to report at the end of the stream, or nil if the peer announced that end.
+    /// The error to report when the TCP stream ends, or nil if the peer has ended the TLS session with a
+    /// `close_notify`.
     var errorAtEnd: DatabaseError? {
         guard let session else { return DatabaseError(.unavailable, "closed by the peer") }
         guard isOpen else {
@@ -245,8 +252,8 @@ final class SecureLayer {
         } catch { fail(error) }
     }
 
-    /// Tells the peer that nothing follows what was written. A peer that never sent anything sees a
-    /// plain close.
+    /// Ends the outgoing TLS stream after the data written so far, waiting for the handshake if necessary. If the peer
+    /// has not chosen a protocol yet and plaintext is allowed, the connection switches to plaintext instead.
     func end() {
         isEnding = true
         if session == nil, takesPlainText { return becomePlain() }
@@ -257,7 +264,8 @@ final class SecureLayer {
 
     // MARK: Closing
 
-    /// Fails the connection, and sends the peer `alert`, by default that of the session.
+    /// Sends the peer a TLS alert, and closes the connection with `error`. If `alert` is nil, the session's pending
+    /// output is sent instead.
     private func fail(_ error: DatabaseError, alert: Bytes? = nil) {
         guard !hasFailed else { return }
         hasFailed = true

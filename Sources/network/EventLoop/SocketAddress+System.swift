@@ -30,8 +30,8 @@ extension SocketAddress {
         isEveryInterface ? forms("127.0.0.1", "::1") : numeric.map { [$0] }
     }
 
-    /// Returns the addresses to try to listen on, in order. A name is looked up, which may block
-    /// for seconds. Throws `exhausted` if no name server responds.
+    /// Returns the system addresses to try to listen on, in order. A host name is looked up, which may block for
+    /// seconds. Throws `exhausted` if no name server responds, and `unavailable` if the lookup fails otherwise.
     func listeningAddresses() throws(DatabaseError) -> [sockaddr_storage] {
         // A socket of IPv6 takes connections of both families; a machine may lack IPv6.
         if host == "::" { return forms("::", "0.0.0.0") }

@@ -6,17 +6,17 @@ import KVBase
 /// Receives the events of a connection, always on the loop's thread. Each method may close this
 /// connection or any other one.
 public protocol TCPConnectionDelegate: AnyObject {
-    /// An outgoing connection is established. This is not called for accepted ones.
+    /// Called when an outgoing connection is established. It is not called for accepted connections.
     func connectionDidConnect(_ connection: TCPConnection)
-    /// Bytes have arrived. They are valid only during the call, which never follows `close`.
+    /// Called when bytes have arrived. `bytes` is valid only during the call. It is never called after `close`.
     func connection(_ connection: TCPConnection, didReceive bytes: UnsafeRawBufferPointer)
-    /// Unwritten bytes fell below `writeLowWaterBytes` after having been above
-    /// `writeHighWaterBytes`.
+    /// Called when the unwritten bytes have fallen below `writeLowWaterBytes` after exceeding `writeHighWaterBytes`, so
+    /// that the delegate may write again.
     func connectionDidDrain(_ connection: TCPConnection)
-    /// The last call, exactly once per connection, never from within `close`. `reason` is nil when
-    /// this side closed.
+    /// Called once when the connection has closed, as its last callback, and never from within `close`. `reason` is nil
+    /// if this side closed it without an error.
     func connectionDidClose(_ connection: TCPConnection, reason: DatabaseError?)
-    /// Replaces `connectionDidClose` when a simulated process crashes. It only breaks reference cycles.
+    /// Called instead of `connectionDidClose` when a simulated process crashes. It must only break reference cycles.
     func connectionWasAbandoned()
 }
 
@@ -32,12 +32,11 @@ public final class TCPConnection {
     /// Above this many unwritten bytes the owner should stop producing; see `connectionDidDrain`.
     public var writeHighWaterBytes = 1 << 20
     public var writeLowWaterBytes = 256 << 10
-    /// The most unwritten bytes that the connection may hold. Beyond it, it is closed as
-    /// `overloaded`.
+    /// The most unwritten bytes that the connection may hold. If there are more, the connection is closed with the
+    /// error `overloaded`.
     public var writeBytesMax = 256 << 20
-    /// The connection ends if sent data is not acknowledged within this time. Nil leaves it to the
-    /// system, which retransmits with growing pauses for a quarter of an hour, and so recovers
-    /// slowly after a partition.
+    /// How long sent data may stay unacknowledged before the connection fails. Nil leaves it to the system, which
+    /// retransmits with growing pauses for a quarter of an hour, and so recovers slowly after a partition.
     public var silenceMax: Nanoseconds? { didSet { setSilenceMax() } }
     /// A parser for a proxy's header, which `accept` calls with the connection's first bytes. It returns the header's
     /// length, or nil if it needs more bytes. An error ends the connection.
@@ -72,12 +71,13 @@ public final class TCPConnection {
     private var isAboveHighWater = false
     private var isPaused = false
     private var isReading = false
-    /// The turn of the last read, if `readsOncePerTurn` is set.
+    /// The number of the loop iteration in which the connection last read, if `readsOncePerTurn` is set.
     private var readTurn: UInt64?
     private var hasPeerEnded = false
     private var closeReason: DatabaseError?
     private var lingerTime = Nanoseconds.zero
-    /// The timeout for connecting, which runs until the connection is established.
+    /// The timer that fails an outgoing connection if its name lookup or TCP connect takes too long. Nil once the
+    /// socket is connected.
     private var connectTimer: LoopTimer?
     private var connectTimeout = Nanoseconds.zero
 
@@ -90,7 +90,7 @@ public final class TCPConnection {
     }
 
     convenience init(loop: EventLoop, accepted socket: any TCPSocket) {
-        // The system forgets it once the other side has reset the connection.
+        // Keep the peer's address, because the system forgets it once the peer has reset the connection.
         let peer = socket.remoteAddress ?? SocketAddress(host: "unknown", port: 0)
         self.init(loop: loop, socket: socket, phase: .open, peer: peer)
     }
@@ -100,10 +100,10 @@ public final class TCPConnection {
     /// The time limit for resolving a host name. By default, the resolver spends 5 s on each unresponsive name server.
     private static let lookupTimeout = Nanoseconds.seconds(30)
 
-    /// Starts to connect, trying each address of a name; `timeout` begins once they are known.
-    /// `connectionDidConnect` or `connectionDidClose` follows from the loop, and earlier writes are
-    /// sent first. A closing loop does nothing and reports nothing, which ends reconnects. With
-    /// `security`, the TLS handshake completes before the connection counts as established.
+    /// Starts to connect to `address`, trying each address of a host name; `timeout` begins after the name lookup. The
+    /// loop later calls `connectionDidConnect` or `connectionDidClose`, and data written before that is sent first. If
+    /// the loop is closing, the delegate is never called, which ends reconnect attempts. With `security`, the
+    /// connection counts as established only after the TLS handshake.
     public static func connect(
         loop: EventLoop, to address: SocketAddress, timeout: Nanoseconds,
         security: TLSContext? = nil, delegate: (any TCPConnectionDelegate)?
@@ -131,16 +131,15 @@ public final class TCPConnection {
         }
     }
 
-    /// Chooses the protocol of an accepted connection from its next byte: TLS if there is a
-    /// context, or plaintext if that is allowed. Otherwise it closes with an error. Writes wait for
-    /// that byte. It also upgrades an established connection whose peer starts TLS next.
+    /// Makes an accepted connection choose its protocol from the next bytes received. TLS requires `security`, and
+    /// plaintext requires `plain`; otherwise the connection closes with an error. Writes are held back until the
+    /// protocol is known. It can also upgrade an established connection whose peer starts TLS next.
     public func accept(_ security: TLSContext?, plain: Bool) {
         layer = SecureLayer(self, accepting: security, takesPlainText: plain)
     }
 
-    /// Begins TLS on an established plaintext connection, when the other side waits for it.
-    /// `connectionDidConnect` comes once more, after the handshake; what is written meanwhile waits
-    /// for it.
+    /// Starts a TLS handshake as the client on an established plaintext connection, whose peer must expect it.
+    /// `connectionDidConnect` is called again after the handshake, and data written meanwhile is held back until then.
     public func secure(_ context: TLSContext) {
         guard phase == .open, layer == nil else { return }
         let layer = SecureLayer(self, dialling: context)
@@ -199,7 +198,8 @@ public final class TCPConnection {
         socket.startReading()
     }
 
-    /// The buffer for the next read. With TLS, plaintext is decrypted in front of its ciphertext.
+    /// The buffer for the next read, which is empty while the connection must wait to read. With TLS, it leaves room at
+    /// the start of the loop's buffer, so that plaintext can be decrypted in front of its ciphertext.
     private var readBuffer: UnsafeMutableRawBufferPointer {
         let whole = loop.readBuffer
         guard readTurn != loop.turns, layer?.mayRead != false else {
@@ -235,7 +235,8 @@ public final class TCPConnection {
 
     // MARK: Writing
 
-    /// Bytes given to `write` that the kernel has not taken yet; with TLS, as encrypted.
+    /// The number of written bytes that the kernel has not accepted yet. With TLS, this is their encrypted size, except
+    /// for data that waits for the handshake.
     public var pendingWriteBytes: Int { writes.pendingBytes + (layer?.waitingBytes ?? 0) }
 
     /// The bytes that the kernel has accepted since the connection was opened, including TLS
@@ -252,8 +253,9 @@ public final class TCPConnection {
         layer.write(bytes)
     }
 
-    /// Sends `bytes` like `write`, and returns an empty array for the next write. It reuses their storage if all was
-    /// sent and its capacity is at most `bytesMax`, since the limit on queued data counts length, not capacity.
+    /// Sends `bytes` like `write`, and returns an empty array for the next write. The array reuses the storage of
+    /// `bytes` if everything was sent and its capacity is at most `bytesMax`. The bound is needed because the limit on
+    /// queued data counts length, not capacity.
     public func write(_ bytes: consuming [UInt8], reusingUpTo bytesMax: Int) -> [UInt8] {
         var bytes = bytes
         write(bytes)
@@ -275,7 +277,8 @@ public final class TCPConnection {
         queue(bytes, from: written)
     }
 
-    /// Returns how many bytes the kernel accepted, or nil if the connection has failed.
+    /// Writes as much of `bytes` as the kernel accepts without blocking, and returns that count. Returns 0 if the
+    /// socket is not connected or earlier data is queued. On an error, closes the connection and returns nil.
     private func writeAtOnce(_ bytes: UnsafeRawBufferPointer) -> Int? {
         acceptedBytes += bytes.count
         guard isConnected, writes.isEmpty else { return 0 }
@@ -326,24 +329,24 @@ public final class TCPConnection {
 
     // MARK: Closing
 
-    /// A closing connection is dropped if its peer reads nothing for this long, since nothing else
-    /// would end it. It is long enough for a person who reads responses page by page.
+    /// How long a connection that waits to close after its writes may go without the peer reading anything, unless
+    /// `silenceMax` is set. Nothing else would end such a connection. It is long enough for a person who reads
+    /// responses page by page.
     private static let lastSilenceMax = Nanoseconds.seconds(600)
 
     /// Closes at once; unwritten bytes are lost. Idempotent, allowed within every callback.
     public func close() { close(reason: nil) }
 
-    /// Refuses further writes, and closes once the kernel has the queued ones. With `linger`, it
-    /// only half-closes, and discards input until the peer closes or that time is up. Otherwise
-    /// late input would make the kernel reset the connection, and the peer might lose the last
-    /// bytes.
+    /// Refuses further writes, and closes once the kernel has accepted the queued data. With a nonzero `linger`, it
+    /// first only half-closes, and discards input until the peer closes or that time is up. Without it, late input
+    /// makes the kernel reset the connection, and the peer might lose the last bytes.
     ///
-    /// `last` is written first, and its final byte carries the end of the stream, so a peer that
-    /// checks for the end before sending wastes no request.
+    /// `last` is written before closing, and its final packet also carries the end of the stream. A peer that checks
+    /// for a closed connection before sending therefore wastes no request.
     public func closeAfterWrites(_ last: consuming [UInt8] = [], linger: Nanoseconds = .zero) {
         guard phase == .open || phase == .connecting else { return }
         if !last.isEmpty {
-            // Not in a handshake, which would wait for what fills the packet.
+            // Do not cork during a TLS handshake, whose messages would be held back.
             if layer?.isOpen != false { socket.cork() }
             write(last)
             guard phase != .closed else { return }
@@ -379,13 +382,15 @@ public final class TCPConnection {
 
     // MARK: For TLS
 
-    /// Passes bytes to the owner, and returns whether it wants more.
+    /// Passes received plaintext to the delegate, unless the connection is no longer connected. Returns whether it is
+    /// still connected afterwards.
     func deliver(_ bytes: UnsafeRawBufferPointer) -> Bool {
         if isConnected { delegate?.connection(self, didReceive: bytes) }
         return isConnected
     }
 
-    /// Called once the TLS handshake is done and the data that waited for it is written.
+    /// Handles the end of the TLS handshake, after the data that waited for it was written. Notifies the delegate if
+    /// the connection is outgoing (`isDialled`), and continues a pending close.
     func didSecure(isDialled: Bool) {
         guard phase != .closed else { return }
         if isDialled { delegate?.connectionDidConnect(self) }
@@ -394,8 +399,8 @@ public final class TCPConnection {
         finishIfWritten()
     }
 
-    /// Switches an accepted connection that began without TLS to plaintext, and sends what was
-    /// `waiting` for that decision.
+    /// Switches an accepted connection to plaintext, and sends `waiting`, the data that was written before the protocol
+    /// was known.
     func becomePlain(_ waiting: [Bytes]) {
         layer = nil
         for bytes in waiting { transmit(bytes) }
@@ -418,13 +423,14 @@ public final class TCPConnection {
     /// The peer's verified certificate, or nil for plaintext.
     public var peerCertificate: Certificate? { layer?.peerCertificate }
 
-    /// A channel binding: a signature over it is valid only for this connection. Nil for plaintext.
+    /// The TLS channel binding, a value unique to this connection, so that a signature over it is valid for no other
+    /// connection. Nil for plaintext, and before the handshake is done.
     public var binding: Bytes? { layer?.binding }
 
     /// Whether the connection is known to use TLS.
     public var isSecure: Bool { layer?.isSecure ?? false }
 
-    /// Whether the connection should use TLS, but its handshake has failed or not finished.
+    /// Whether the connection has a TLS session whose handshake has failed or not finished.
     public var lacksHandshake: Bool { layer.map { $0.isSecure && !$0.isOpen } ?? false }
 
     /// Whether the other side has ended the connection, or its half of it: what it sent before may still be unread.
@@ -448,7 +454,8 @@ public final class TCPConnection {
 }
 
 extension TCPConnection {
-    /// The callbacks through which a socket notifies its connection, and keeps it alive.
+    /// The callbacks through which a socket notifies its connection. They hold a strong reference, so the socket keeps
+    /// the connection alive.
     public struct SocketEvents {
         fileprivate let connection: TCPConnection
 
@@ -457,11 +464,12 @@ extension TCPConnection {
 
         public func didConnect() { connection.didConnect() }
 
-        /// Where the next read goes. Empty while the connection or its TLS handshake has to wait for its turn.
+        /// The buffer into which the socket must read next. It is empty if the connection has used its one read of this
+        /// loop iteration, or if its TLS handshake must wait.
         var readBuffer: UnsafeMutableRawBufferPointer { connection.readBuffer }
 
-        /// Leaves the read to the loop's next turn, or stops reading until the TLS handshake may continue. Returns
-        /// false if there is nothing to wait for.
+        /// Handles an empty `readBuffer`: leaves the read to the loop's next iteration, or stops reading and queues the
+        /// TLS handshake. Returns false if neither applies, and the socket must then report an error.
         func deferRead() -> Bool {
             if connection.readTurn == connection.loop.turns { return true }
             guard connection.phase != .lingering, let layer = connection.layer else { return false }
@@ -492,7 +500,8 @@ extension TCPConnection {
             delegate?.connectionDidClose(connection, reason: connection.closeReason)
         }
 
-        /// Closes the connection and releases its owner: a simulated process has crashed.
+        /// Closes the connection because its simulated process has crashed. Calls the delegate's
+        /// `connectionWasAbandoned` instead of `connectionDidClose`, and releases the delegate and all callbacks.
         public func abandon() {
             connection.close()
             let delegate = connection.delegate.take()

@@ -8,9 +8,9 @@ public final class TCPListener {
     public private(set) var acceptFailures: UInt64 = 0
     private let socket: any ListeningSocket
 
-    /// Binds and listens. `accept` runs on the loop for each connection, and must set its delegate; reading starts when
-    /// it returns. Throws `unavailable` if the address is taken, unknown or not allowed, and `exhausted` if this
-    /// machine does not have it yet or no name server responds.
+    /// Binds to `address` and listens. `accept` runs on the loop for each new connection, and must set the connection's
+    /// delegate; reading starts when `accept` returns. Throws `unavailable` if the address is taken, unknown or not
+    /// allowed, and `exhausted` if this machine does not have the address yet or no name server responds.
     public convenience init(
         loop: EventLoop, address: SocketAddress, backlog: Int = 1024,
         accept: @escaping (TCPConnection) -> Void
@@ -18,8 +18,8 @@ public final class TCPListener {
         self.init(loop, try loop.driver.listen(at: address, backlog: backlog), accept)
     }
 
-    /// Takes over a socket that was opened elsewhere and owns it from here on. One that listens already
-    /// (socket activation) keeps the queue that it has when `backlog` is nil.
+    /// Listens on a bound socket that was opened elsewhere, and takes ownership of it. If `backlog` is nil, a socket
+    /// that already listens, as with socket activation, keeps its backlog.
     public convenience init(
         loop: EventLoop, adoptingFileDescriptor descriptor: Int32, backlog: Int? = nil,
         accept: @escaping (TCPConnection) -> Void

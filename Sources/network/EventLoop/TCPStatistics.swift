@@ -4,12 +4,12 @@ import KVBase
 /// The kernel's counters for one TCP connection, from `TCP_INFO`. They count segments, and wrap
 /// around.
 public struct TCPStatistics: Sendable {
-    /// Segments with data, including retransmissions.
+    /// The number of data segments sent, including retransmissions.
     public let sent: UInt32
     public let retransmitted: UInt32
     /// Segments that the peer received twice (DSACK).
     public let duplicates: UInt32
-    /// Whether a retransmission or a probe is unanswered.
+    /// Whether a TCP retransmission or probe is still unacknowledged.
     public let isRetrying: Bool
     public let sinceAcknowledgment: Nanoseconds
     /// The peer's receive window in bytes.

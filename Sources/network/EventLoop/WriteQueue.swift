@@ -12,14 +12,15 @@ struct WriteQueue {
 
     var isEmpty: Bool { pendingBytes == 0 }
 
-    /// Queues `bytes` from `offset` on. Precondition: something is left there.
+    /// Queues the part of `bytes` from `offset` on. Precondition: that part is not empty.
     mutating func append(_ bytes: consuming [UInt8], from offset: Int) {
         let rest = bytes[offset...]
         pendingBytes += rest.count
         waiting.append(rest)
     }
 
-    /// Returns the next batch to write, unless one is in progress or nothing waits.
+    /// Removes the next batch of buffers from the queue and returns it for writing. Returns nil if nothing is queued,
+    /// or if the previous batch has not been ended with `finishBatch`.
     mutating func startBatch() -> [ArraySlice<UInt8>]? {
         guard bytesInFlight == 0, !waiting.isEmpty else { return nil }
         let batch = Array(waiting.prefix(Self.batchCountMax))

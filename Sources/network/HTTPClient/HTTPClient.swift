@@ -11,7 +11,8 @@ public final class HTTPClient: Sendable {
     private let idle = Mutex<[TransferHandle]>([])
     private let idleConnectionsMax: Int
 
-    /// Initializes libcurl, which must happen once before any thread uses it.
+    /// Whether libcurl's global initialization succeeded. The first access runs it, which must happen once before any
+    /// thread uses libcurl.
     private static let isReady: Bool = curl_global_init(Int(CURL_GLOBAL_DEFAULT)) == CURLE_OK
 
     public init(_ security: HTTPSecurity = HTTPSecurity(), idleConnectionsMax: Int = 4)
@@ -22,18 +23,19 @@ public final class HTTPClient: Sendable {
         self.idleConnectionsMax = idleConnectionsMax
     }
 
-    /// Returns a response of any status. Throws `.unavailable` if there is none or it is too long,
-    /// in which case the outcome is unknown. `progress` gets the bytes of the body sent or, without
-    /// a body, of the response received.
+    /// Sends the request, blocks until the response is complete, and returns it whatever its status. Throws
+    /// `.unavailable` if there is no response or it is too long; the request may still have taken effect. `progress`
+    /// gets the bytes of the request body sent so far or, if there is no body, the response bytes received.
     public func perform(
         _ request: HTTPRequest, abort: HTTPAbort? = nil, progress: (Int) -> Void = { _ in }
     ) throws(DatabaseError) -> HTTPResponse {
         try run(request, abort: abort, receive: nil, progress)
     }
 
-    /// Passes each piece of a 2xx response to `receive` on this thread, until that returns false,
-    /// the response ends or `abort` is used (`.unavailable`, "aborted"). The returned body is then
-    /// empty; for other statuses it is complete.
+    /// Sends the request, and passes the body of a 2xx response to `receive` as it arrives, on the calling thread.
+    /// Returns a response with an empty body when the body ends or `receive` returns false. For any other status,
+    /// returns the response with its whole body. Throws `.unavailable` if the transfer fails or is cancelled through
+    /// `abort`.
     public func stream(
         _ request: HTTPRequest, abort: HTTPAbort? = nil,
         receive: @escaping (UnsafeRawBufferPointer) -> Bool

@@ -40,9 +40,11 @@ public struct HTTPRequest: Sendable {
     public var headers: [HTTPHeader] = []
     public var body: Bytes?
     public var connectTimeout: Duration = .seconds(5)
-    /// The limit from connecting to the last byte. Nil, as for streams, means no limit.
+    /// The time limit for the whole request, from connecting to the last byte of the response. Nil, as for streams,
+    /// means no limit.
     public var timeout: Duration? = .seconds(60)
-    /// Fails a transfer that moves less than 4 KiB in this time, whatever its size.
+    /// The transfer fails if it sends and receives less than 4 KiB within this time, whatever its total size. Nil
+    /// disables the check.
     public var stallTimeout: Duration?
     /// The size limit of the response body. For streams, it applies only to statuses outside 2xx.
     public var responseBytesMax = 64 << 20
@@ -83,8 +85,8 @@ public struct HTTPFailure: Error {
     }
 }
 
-/// Cancels HTTP requests from another thread: those that are running with it, and those that begin
-/// later.
+/// Cancels HTTP requests from another thread. `abort` ends all running requests that were given this object, and any
+/// that are given it later.
 public final class HTTPAbort: Sendable {
     private struct State {
         var isAborted = false
@@ -105,7 +107,8 @@ public final class HTTPAbort: Sendable {
         }
     }
 
-    /// Registers `wake`, which any thread may call at an abort until `removeWaker`.
+    /// Registers `wake` to be called by `abort`, on the aborting thread. Returns the token with which `removeWaker`
+    /// unregisters it.
     func addWaker(_ wake: @escaping @Sendable () -> Void) -> Int {
         state.withLock { state in
             state.next += 1

@@ -16,7 +16,8 @@ final class TransferHandle: @unchecked Sendable {
     /// A transfer that moves fewer bytes than this within its stall timeout counts as stalled.
     private static let progressBytesMin = 4_096
 
-    /// The multi handle, wrapped so that another thread can wake it. It cannot dangle, as each run removes its waker.
+    /// The libcurl multi handle, wrapped so that another thread can wake it. The pointer cannot dangle, because each
+    /// transfer unregisters its wake function before it returns.
     private struct Wakeable: @unchecked Sendable {
         let multi: OpaquePointer
     }
@@ -38,7 +39,7 @@ final class TransferHandle: @unchecked Sendable {
         detail.deallocate()
     }
 
-    /// What libcurl's callback writes to during one request.
+    /// The state of one request in which libcurl's write callback collects the response body.
     private final class Outcome {
         let easy: UnsafeMutableRawPointer
         let bytesMax: Int
@@ -56,7 +57,8 @@ final class TransferHandle: @unchecked Sendable {
             self.receive = receive
         }
 
-        /// Handles a piece of the response body. Returning false ends the transfer.
+        /// Passes part of a 2xx response's body to `receive`, if that is set, or else adds it to `body`. Returns false
+        /// to end the transfer, if `receive` wants no more or the body would exceed `bytesMax`.
         func append(_ piece: UnsafeRawBufferPointer) -> Bool {
             if let receive, (200..<300).contains(rk_curl_status(easy)) {
                 isEnough = !receive(piece)
@@ -248,13 +250,14 @@ final class TransferHandle: @unchecked Sendable {
         } else if cause != .timeout, code != CURLE_COULDNT_CONNECT, detail.pointee != 0,
             strcmp(detail, reason) != 0
         {
-            // The details of those two contain durations, which would make each failure a new one in logs.
+            // Timeouts and connect failures are excluded, because their details contain durations, which would make
+            // each failure look new in logs.
             reason += ": " + String(cString: detail)
         }
         return HTTPFailure(cause, "\(Self.origin(request.url)): \(reason)")
     }
 
-    /// Returns scheme, host and port, since the path and query do not belong in a message.
+    /// Returns the scheme, host and port of `url`, for error messages, which must not show the path and query.
     private static func origin(_ url: String) -> Substring {
         guard let scheme = url.firstRange(of: "://") else { return url[...] }
         let end = url[scheme.upperBound...].firstIndex(of: "/") ?? url.endIndex

@@ -19,8 +19,8 @@ public struct RoundTrip: Hashable, Sendable {
 
 /// Estimates this daemon's clock offset from the active controller. Any thread may read it.
 public final class ClockOffset: Sendable {
-    /// The most by which the clocks of daemons may differ. A difference of `warningBound` is
-    /// reported. docs/internals/clocks.md says what depends on it.
+    /// The largest supported difference between the wall clocks of daemons. A difference of `warningBound` is already
+    /// reported. docs/internals/clocks.md says what depends on this bound.
     public static let bound = Nanoseconds.milliseconds(500)
     public static let warningBound = Nanoseconds.milliseconds(300)
     /// The name of the gauge that exports the offset.
@@ -29,16 +29,17 @@ public final class ClockOffset: Sendable {
         "Offset of the wall clock from the active controller's; negative when behind."
 
     static let window = 8
-    /// The offset is unknown after this long without a response.
+    /// How long the samples stay valid after the last response from the controller. After that, the offset is unknown.
     static let memory = Nanoseconds.seconds(30)
-    /// If samples differ by more than this plus their round trips, a clock was set between them.
+    /// The tolerance for detecting a clock step: if two samples differ by more than this plus their round-trip times, a
+    /// clock was set between them.
     static let step = Nanoseconds.milliseconds(100)
 
     private struct Sample {
         var offset: Int64
         var duration: Nanoseconds
         var takenAt: Instant
-        /// The peer's wall clock minus this side's monotonic clock.
+        /// The controller's wall clock minus the local monotonic clock, in nanoseconds.
         var origin: UInt64
 
         func agrees(with other: Sample) -> Bool {
@@ -94,9 +95,10 @@ public final class ClockOffset: Sendable {
         state.withLock { $0.isFresh(at: now) ? $0.best?.offset : nil }
     }
 
-    /// Converts `wallClock` to the active controller's time, or returns it if no offset was ever
-    /// known. Fresh samples are extrapolated by the monotonic clock, since the wall clock may have
-    /// been set. Old ones are not, because the monotonic clock misses a virtual machine's pauses.
+    /// Converts the local time `wallClock` to the active controller's time, both in nanoseconds since 1970. Returns
+    /// `wallClock` if no offset was ever measured, or if the difference is within the measurement error. Fresh samples
+    /// are extrapolated by the monotonic clock, since the wall clock may have been set. Old samples are not, because
+    /// the monotonic clock misses a virtual machine's pauses.
     public func reference(_ wallClock: UInt64, at now: Instant) -> UInt64 {
         state.withLock { state in
             guard let best = state.best else { return wallClock }

@@ -12,8 +12,8 @@ public protocol ConnectionSecurity: AnyObject {
     /// The TLS context for accepted connections, or nil while this side has no certificate.
     var accepting: TLSContext? { get }
     var acceptsPlaintext: Bool { get }
-    /// Returns why the peer may not send this hello, or nil if it may. `certificate` is its
-    /// verified one, if any.
+    /// Returns the error with which to refuse a peer that sent `hello`, or nil to accept it. `certificate` is the
+    /// peer's verified certificate, if it has one.
     func refusal(of hello: Hello, _ certificate: Certificate?) -> DatabaseError?
     /// This side's current certificate chain and key, to present on established connections after a renewal, or nil.
     var own: (chain: [Certificate], key: PrivateKey)? { get }

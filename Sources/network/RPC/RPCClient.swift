@@ -5,9 +5,9 @@ import EventLoop
 import KVBase
 import WireProtocol
 
-/// Keeps a connection to one peer, and redials when it breaks, after 20 ms doubling to 1 s. A
-/// connection that ends soon after it opened counts as refused. The delegate is notified of every
-/// opening and every close, including refused attempts.
+/// Keeps a connection to one peer open, and redials when it breaks, with a delay that doubles from 20 ms to 1 s. A
+/// connection that lasts less than a second counts as a failed attempt. The delegate is notified of every opening and
+/// every close, including failed attempts.
 public final class RPCClient {
     /// The peer's possible addresses, which are tried in turn until a connection lasts.
     private let addresses: [SocketAddress]
@@ -28,8 +28,8 @@ public final class RPCClient {
     private var openedAt: Instant?
     private var timer: LoopTimer?
     private var isClosed = false
-    /// The TLS context with which authentication last failed, as with a wrong clock. If plaintext is allowed, the
-    /// client uses that instead, until the context changes or plaintext is refused too.
+    /// The TLS context with which authentication last failed, for example because of a wrong clock. If plaintext is
+    /// allowed, the client dials in plaintext instead, until the context changes or plaintext is refused too.
     private var avoided: TLSContext?
 
     public convenience init(

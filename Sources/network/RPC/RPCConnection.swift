@@ -7,15 +7,15 @@ import WireProtocol
 
 /// Receives the events of an RPC connection, always on the loop's thread.
 public protocol RPCConnectionDelegate: AnyObject {
-    /// Both hellos were exchanged; `peer` is set.
+    /// Called once both sides have exchanged hello frames. The connection's `peer` is then set.
     func connectionDidOpen(_ connection: RPCConnection)
     /// A frame has arrived. `body` is valid only during the call. Throwing sends a `goodbye` frame
     /// and closes the connection.
     func connection(
         _ connection: RPCConnection, didReceive kind: FrameKind, body: UnsafeRawBufferPointer
     ) throws(DatabaseError)
-    /// The last call, once per connection, also for one that never opened. `reason` is nil when
-    /// this side closed without one.
+    /// Called once when the connection has closed, as its last callback, even if it never opened. `reason` is nil if
+    /// this side closed it without an error.
     func connectionDidClose(_ connection: RPCConnection, reason: DatabaseError?)
 }
 
@@ -30,7 +30,8 @@ public final class RPCConnection {
     public var localAddress: SocketAddress? { tcp.localAddress }
     /// The kernel's counters for the connection, at the cost of a system call.
     public var statistics: TCPStatistics? { tcp.statistics }
-    /// How far the peer last reported its clock ahead of the active controller's, in nanoseconds.
+    /// How far the peer's clock is ahead of the active controller's, in nanoseconds, as reported in the peer's last
+    /// ping. Nil if it reported no offset.
     public private(set) var peerClockOffset: Int64?
     /// Called for each of this side's pings that gets a response.
     public var didMeasure: (RoundTrip) -> Void = { _ in }
@@ -39,17 +40,18 @@ public final class RPCConnection {
     private static let sharedBytesMin = 256 << 10
     /// The most bytes of the output buffer that are kept for reuse in the next turn of the loop.
     private static let reusedBytesMax = 16 << 10
-    /// How long sent data may stay unacknowledged. A node that is cut off for this long has lost
-    /// its leaderships, so closing loses nothing.
+    /// How long sent data may stay unacknowledged before the connection fails. A node that is cut off for this long has
+    /// lost its leaderships, so closing loses nothing.
     private static let silenceMax = Nanoseconds.seconds(5)
-    /// Limits on the frames of an unauthenticated peer. The largest is a certificate request with 64 host names.
+    /// The size limit of a frame from an unauthenticated peer, in bytes. The largest legitimate frame is a certificate
+    /// request with 64 host names.
     private static let unauthenticatedFrameBytesMax = 32 << 10
     private static let unauthenticatedFramesMax = 16
     /// How long a refused connection stays open, so that the peer can read the reason.
     private static let linger = Nanoseconds.seconds(1)
 
-    /// The progress of a plaintext connection's upgrade to TLS. Earlier frames still arrive, and
-    /// later ones wait for the handshake.
+    /// The progress of a plaintext connection's upgrade to TLS. Frames sent before the upgrade still arrive, and frames
+    /// sent during it wait for the handshake.
     private enum Exchange {
         case none
         /// This side has requested TLS, and holds back its frames.
@@ -67,7 +69,8 @@ public final class RPCConnection {
     private var isClosed = false
     /// The received bytes of a frame that is not complete yet.
     private var input: Bytes = []
-    /// The roles that `FramePermissions` checks frames against, or nil if they are not checked.
+    /// The roles of the peer (`from`) and of this side (`to`), with which `FramePermissions` checks received frames.
+    /// Nil for an anonymous peer, whose frames are not checked.
     private var roles: (from: Hello.Role, to: Hello.Role)?
     /// The peer's newest verified certificate; see `CertificateUpdate`.
     public private(set) var certificate: Certificate?
@@ -76,18 +79,19 @@ public final class RPCConnection {
     private var exchange = Exchange.none
     /// The TLS context that this side used or tried when it dialled, or nil for plaintext.
     private(set) var context: TLSContext?
-    /// A TLS context with which a recent connection to this peer failed. Plaintext is used instead of it.
+    /// A TLS context with which a recent connection to this peer failed to authenticate. This connection uses plaintext
+    /// rather than that context. Nil if there is none or plaintext is not allowed.
     private let avoided: TLSContext?
     private var closeReason: DatabaseError?
-    /// The timeout for an accepted connection's hello, and then for the lifetime of a peer that
-    /// only asks for a certificate.
+    /// The timer that closes an accepted connection if no hello arrives in time. After the hello, it limits the
+    /// lifetime of a connection whose peer only asks for a certificate.
     private var helloTimer: LoopTimer?
     /// True until the hello is accepted, and always for a peer that only asks for a certificate.
     private var isUnauthenticated = true
     private var unauthenticatedFrames = 0
 
-    /// Adopts an accepted connection. Its hello is sent only after the peer's, so that a refused
-    /// peer gets a goodbye instead, and backs off.
+    /// Wraps an accepted TCP connection. This side sends `hello` only after accepting the peer's hello, so that a
+    /// refused peer gets a goodbye instead, and backs off.
     init(
         accepted tcp: TCPConnection, transport: RPCTransport, hello: Hello
     ) {
@@ -107,8 +111,9 @@ public final class RPCConnection {
         }
     }
 
-    /// Dials. `delegate` gets `connectionDidOpen` or `connectionDidClose`. If the current context
-    /// is `avoided`, plaintext is used where that is allowed.
+    /// Starts to connect to `address`. `delegate` later gets `connectionDidOpen` or `connectionDidClose`. If the
+    /// transport's TLS context is the one given as `avoided`, the connection uses plaintext instead, provided that
+    /// plaintext is allowed.
     init(
         dialling address: SocketAddress, transport: RPCTransport, hello: Hello,
         avoiding avoided: TLSContext?, timeout: Nanoseconds, delegate: any RPCConnectionDelegate
@@ -136,7 +141,8 @@ public final class RPCConnection {
 
     public var isOpen: Bool { isGreeted && !isClosed }
 
-    /// Whether the peer's hello has arrived. It is tested for every frame, and `peer != nil` would copy the hello.
+    /// Whether the peer's hello has arrived. This is tested for every frame, so it avoids `peer != nil`, which would
+    /// copy the hello.
     private var isGreeted: Bool { if case .some = peer { true } else { false } }
 
     /// Appends one frame, which is sent at the end of the loop's turn. It is dropped after `close`.
@@ -146,8 +152,8 @@ public final class RPCConnection {
         markDirty()
     }
 
-    /// Appends frames that the caller has already built with `Frame`. Dropped after `close`. Large ones are
-    /// not copied, so that many connections can be sent the same.
+    /// Queues frames that the caller has already encoded with `Frame`. They are dropped after `close`. A large buffer
+    /// is written at once without a copy, so that many connections can share it.
     public func sendFrames(_ frames: Bytes) {
         guard !isClosed else { return }
         if frames.count >= Self.sharedBytesMin, !isHoldingBack {
@@ -170,15 +176,16 @@ public final class RPCConnection {
         markDirty()
     }
 
-    /// Sends a ping, whose response goes to `didMeasure`. `clockOffset` is this side's known
-    /// offset.
+    /// Sends a ping, whose round trip is later passed to `didMeasure`. `clockOffset` is how far this side's clock is
+    /// ahead of the active controller's, in nanoseconds, if known.
     public func ping(clockOffset: Int64? = nil) {
         let ping = Ping(sentAt: transport.loop.now, clockOffset: clockOffset)
         send(.ping) { ping.encode(into: &$0) }
     }
 
-    /// Sends a goodbye with `reason`, if any, and closes. It is idempotent. With `linger`, input is
-    /// discarded for at most that long, so that the peer can read everything sent.
+    /// Sends the queued frames and, if there is a `reason`, a goodbye frame, and then closes the connection. It is
+    /// idempotent. With `linger`, the socket stays open and discards input for at most that long, so that the peer can
+    /// read everything sent.
     public func close(_ reason: DatabaseError? = nil, linger: Nanoseconds = .zero) {
         guard !isClosed else { return }
         if let reason {
@@ -213,7 +220,8 @@ public final class RPCConnection {
         markDirty()
     }
 
-    /// Returns why this side refuses the peer that sent `greeting`, or nil.
+    /// Returns the error with which to refuse the peer that sent `greeting`, because its cluster id, node id or format
+    /// versions do not match. Returns nil if they all match.
     private func refusal(of greeting: Hello) -> DatabaseError? {
         if hello.cluster != 0, greeting.cluster != 0, hello.cluster != greeting.cluster {
             return DatabaseError(
@@ -245,7 +253,8 @@ public final class RPCConnection {
         )
     }
 
-    /// Disconnects a daemon that lacks format version `formatVersion`, which its handshake may predate.
+    /// Closes the connection if the peer does not support `formatVersion`, to which the cluster may have been upgraded
+    /// since the handshake. Operator tools are exempt.
     public func closeIfOlder(than formatVersion: FormatVersion) {
         guard let peer, peer.role != .operatorTool,
             peer.formatVersions.highest < formatVersion.rawValue
@@ -261,7 +270,9 @@ public final class RPCConnection {
 
     // MARK: Who speaks
 
-    /// Checks the peer's hello again, after the security state or its certificate has changed.
+    /// Rechecks an open connection after the security settings or this side's certificate have changed. Upgrades an
+    /// outgoing plaintext connection to TLS if that is now configured. Otherwise refuses a peer that is no longer
+    /// allowed, or presents a renewed certificate to a daemon.
     func review() {
         guard let peer, !isClosed, case .none = exchange else { return }
         if isDialled, !tcp.isSecure, let context = transport.security?.dialling,
@@ -366,7 +377,8 @@ public final class RPCConnection {
         certificate = newest
     }
 
-    /// Closes the connection because the peer is refused, and counts and logs that.
+    /// Closes the connection with a goodbye that carries `error`. For an accepted connection, it also calls
+    /// `RPCTransport.didRefuse`, and lingers so that the peer can read the reason.
     public func refuse(_ error: DatabaseError) {
         guard !isDialled else { return close(error) }
         transport.didRefuse(remoteAddress, error)
@@ -408,7 +420,7 @@ extension RPCConnection: TCPConnectionDelegate {
         isClosed = true
         helloTimer?.cancel()
         transport.forget(self)
-        // No handshake, for another reason than that the other side went away.
+        // Report an accepted connection that failed before its hello, unless the peer simply went away.
         if let reason, !isDialled, !isGreeted, reason.code != .unavailable {
             transport.didRefuse(remoteAddress, reason)
         }

@@ -2,13 +2,15 @@ import EventLoop
 import KVBase
 import SecurityCore
 
-/// The state shared by the RPC connections of one event loop. It sends each connection's frames in one write at the end
-/// of a turn, so create it after registering the turn-end hooks that still send.
+/// The state shared by the RPC connections of one event loop. At the end of each loop iteration, it sends each
+/// connection's frames in one write. Create it after registering any `onTurnEnd` hooks that send frames, so that they
+/// run first.
 public final class RPCTransport {
     public let loop: EventLoop
     /// The time within which an accepted connection must send its hello, or be closed.
     public var helloTimeout = Nanoseconds.seconds(10)
-    /// The lifetime of a connection that only asks for a certificate. It covers the longest password delay.
+    /// How long a connection may stay open if its peer only asks for a certificate. It is long enough for the longest
+    /// delay imposed on a password login.
     let joinerTimeout = Nanoseconds.seconds(30)
     /// The most accepted connections that have not sent a hello, or only ask for a certificate.
     private let unauthenticatedMax = 4_096
@@ -30,9 +32,9 @@ public final class RPCTransport {
         loop.onTurnEnd { [weak self] in self?.flush() }
     }
 
-    /// Call when `security` has changed. Closes the connections of peers that are no longer
-    /// allowed, upgrades outgoing plaintext ones where needed, and presents a new certificate on
-    /// the others.
+    /// Rechecks all open connections, and must be called when `security` has changed. Closes the connections of peers
+    /// that are no longer allowed, upgrades outgoing plaintext connections to TLS where needed, and presents a renewed
+    /// certificate on the others.
     public func review() {
         for connection in Array(open.values) { connection.review() }
     }
@@ -44,14 +46,15 @@ public final class RPCTransport {
         unauthenticated.remove(connection)
     }
 
-    /// Like `forget`, for a connection that no later turn of the loop will flush.
+    /// Removes a connection from the transport without flushing its queued frames. Used when a simulated process
+    /// crashes.
     func abandon(_ connection: RPCConnection) {
         forget(connection)
         dirty.removeAll { $0 === connection }
     }
 
-    /// Registers an accepted connection. Unauthenticated connections evict each other before they
-    /// use up the descriptors that members need.
+    /// Registers a newly accepted connection as unauthenticated. If too many are unauthenticated already, first closes
+    /// one of them, so that they cannot use up the file descriptors that cluster members need.
     func didAccept(_ connection: RPCConnection, descriptorsMax: Int) {
         if unauthenticated.count >= min(unauthenticatedMax, descriptorsMax / 2) {
             unauthenticated.evict()?.abort(

@@ -4,7 +4,7 @@ import KVBase
 public struct CertificateUpdate: Hashable, Sendable {
     /// DER certificates: the leaf, then any intermediates.
     public var chain: [Bytes]
-    /// The new key's signature over a secret that only the two sides of the connection know.
+    /// The new key's signature over the connection's TLS channel binding, a secret that only its two sides know.
     public var signature: Bytes
 
     public init(chain: [Bytes], signature: Bytes) {

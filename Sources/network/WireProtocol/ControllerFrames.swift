@@ -2,8 +2,8 @@
 
 import KVBase
 
-/// A controller's announcement of whether it is active. If it is, nodes register and routers
-/// request the map.
+/// A controller's announcement of whether it is the active controller. If it is, nodes register with it and routers
+/// request the cluster map.
 public struct ControllerRole: Hashable, Sendable {
     public var isActive: Bool
     /// The name of the active controller as far as the sender knows, or empty.
@@ -12,13 +12,14 @@ public struct ControllerRole: Hashable, Sendable {
     /// The cluster's format version. Only the active controller sends it, and only to peers that
     /// know format versions.
     public var formatVersions: FormatVersions?
-    /// Whether routers should send `clientHeat`. It follows `formatVersions`, and is false if absent.
+    /// Whether routers should send `clientHeat` frames with their load by client. It is encoded after `formatVersions`,
+    /// and is false if absent.
     public var wantsClientHeat = false
-    /// The cluster's `copy.rate` in bytes per second, for nodes, from format version 7. It is sent only with
-    /// `formatVersions`, and while it is set.
+    /// The cluster's setting `copy.rate`, in bytes per second, or nil if it is not set. Sent to nodes from format
+    /// version 7, and only with `formatVersions`.
     public var copyRate: UInt64?
-    /// For nodes, from format version 7, unless they are the defaults. They follow `copyRate`, which has all bits set
-    /// if there is none.
+    /// The CPU time and memory that one command, script or transaction may use, or nil for the defaults. Sent to nodes
+    /// from format version 7. It is encoded after `copyRate`, which is then written as `UInt64.max` if it is nil.
     public var programLimits: ProgramLimits?
 
     public struct FormatVersions: Hashable, Sendable {
@@ -106,7 +107,7 @@ public struct ControllerIntroduction: Hashable, Sendable {
     public var cluster: UInt64
     public var sender: Place
     public var target: Place
-    /// Whether a target with an empty directory may become the replica that it is addressed as.
+    /// Whether a receiving controller whose data directory is empty may take on the replica identity in `target`.
     public var mayAdopt: Bool
     /// All controllers that the sender knows, including itself.
     public var known: [Place]
@@ -154,7 +155,7 @@ extension ControllerIntroduction.Place {
 
 /// A piece of a metadata snapshot for a controller that is too far behind for the log.
 public struct MetadataChunk: Hashable, Sendable {
-    /// The size of a snapshot chunk, and the most chunks in flight.
+    /// The size of a snapshot chunk, in bytes. `window` is the most chunks in flight.
     public static let byteCount = 1 << 20
     public static let window = 4
     /// The largest snapshot that is accepted.

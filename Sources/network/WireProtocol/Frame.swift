@@ -14,7 +14,8 @@ public enum FrameKind: UInt8, Sendable {
     /// Node to node: one piece of a snapshot, and its acknowledgement.
     case snapshotChunk = 5
     case snapshotAck = 6
-    /// Node to controller and back: registration, heartbeats, commands and their outcomes.
+    /// Node to controller: a `NodeRegistration`. The next four kinds are the controller's response, the node's
+    /// heartbeats, the controller's commands and their outcomes.
     case register = 7
     case registered = 8
     case nodeHeartbeat = 9
@@ -24,7 +25,8 @@ public enum FrameKind: UInt8, Sendable {
     /// `MapUpdate`.
     case watchMap = 12
     case mapUpdate = 13
-    /// Any client to controller: a JSON request, and its response, possibly after `adminPiece`s.
+    /// Any client to controller: an admin request in JSON. The reply is an `adminResponse`, which `adminPiece` frames
+    /// precede if it is large.
     case adminRequest = 14
     case adminResponse = 15
     /// Node or router to controller: names a node that refused or reset a connection.
@@ -35,20 +37,22 @@ public enum FrameKind: UInt8, Sendable {
     /// Router to controller: create or drop a table, and the response.
     case tableRequest = 18
     case tableResponse = 19
-    /// Node to router: a group that the node leads and serves from now on (`GroupLeader`). Routers
-    /// learn of a new leader without a controller in between.
+    /// Node to router: announces that the node now leads and serves a group (`GroupLeader`). Routers thereby learn of a
+    /// new leader without waiting for a controller.
     case leaderNotice = 20
     /// Node to node: a read of a moving shard's records, and the response.
     case shardRead = 21
     case shardRecords = 22
-    /// Operator tool to node: requests its inventory (no body). The response is a frame with the
-    /// head of `NodeInventory`, one for each `ReplicaInventory`, and an empty one.
+    /// Operator tool to node, no body: requests the node's inventory. The response is a series of `inventory` frames:
+    /// one with the `NodeInventory` without its replicas, one for each `ReplicaInventory`, and an empty frame at the
+    /// end.
     case inventoryRequest = 23
     case inventory = 24
     /// Node to router, no body: the last frame before a clean shutdown. Requests without a response
     /// by now were not executed, and never will be.
     case finished = 25
-    /// Controller to node or router: whether it is active, or else who is (`ControllerRole`).
+    /// Controller to node or router: whether the sender is the active controller, or else which controller is
+    /// (`ControllerRole`).
     case controllerRole = 40
     /// Controller to controller: names the sender and the replica that it wants to reach
     /// (`ControllerIntroduction`). That replica responds with its id.
@@ -64,10 +68,11 @@ public enum FrameKind: UInt8, Sendable {
     /// Controller to operator tool: one part of a response that exceeds a frame. The last part is
     /// an `adminResponse`.
     case adminPiece = 47
-    /// Router to node: asks for the outcome of writes sent to a former leader (`WriteInquiry`). The
-    /// response is group 4, the leader's term 8, and a sequence of (serial 4, `Response`, count 1),
-    /// with sizes in bytes. A nonzero count adds the previous record: its sequencer 16 and the
-    /// result of `OperationCode.look`, in which that many bytes precede the `get` result.
+    /// Router to node: asks for the outcome of writes sent to a former leader (`WriteInquiry`). The response,
+    /// `writeOutcomes`, is group 4, the leader's term 8, and a sequence of (serial 4, `Response`, count 1), with sizes
+    /// in bytes. After a nonzero count comes the key's previous record: its sequencer 16, and its value as
+    /// `OperationCode.readRecord` returns it. The count is the number of bytes of that value that precede what a `get`
+    /// would return.
     case writeInquiry = 48
     case writeOutcomes = 49
     /// Controller to daemon: the cluster's current `SecurityState`.
@@ -76,8 +81,9 @@ public enum FrameKind: UInt8, Sendable {
     /// response is an error field, followed by an `Admission` on success.
     case admission = 51
     case admitted = 52
-    /// Client to server: asks to switch this plaintext connection to TLS from the next byte on. The
-    /// client sends nothing more until the response says whether it does.
+    /// Client to server: asks to switch this plaintext connection to TLS. The server responds with the same kind of
+    /// frame, which says whether it agrees; if so, TLS begins with the next byte. The client sends nothing more until
+    /// that response.
     case secure = 53
     /// In either direction, over TLS: the sender has a new certificate (`CertificateUpdate`).
     case renewed = 54
@@ -87,26 +93,29 @@ public enum FrameKind: UInt8, Sendable {
     /// their responses (`QuorumReply`) on the same connection. Both are sequences in any order.
     case quorumRequests = 56
     case quorumResponses = 57
-    /// Router to a controller that asked for it: the load by client, a sequence of `ClientHeat`.
+    /// Router to controller, if `ControllerRole.wantsClientHeat` is set: the load by client, a sequence of
+    /// `ClientHeat`.
     case clientHeat = 58
-    /// Node to node: a request for blocks of records, and the parts of its response, on a
-    /// connection of their own.
+    /// Node to node: a request for blocks of records in a bulk transfer. The response comes in `pullResponse` frames.
+    /// Both use a dedicated connection.
     case pullRequest = 59
     case pullResponse = 60
     /// Node to node: replicas of one group coordinate a bulk transfer.
     case transferNotice = 61
-    /// Controller to router: its part of every quota, a sequence of `QuotaShare`.
+    /// Controller to router: the router's share of every quota, a sequence of `QuotaShare`.
     case quotaShares = 62
-    /// Router to controller, while it has quotas: a sequence of `QuotaUsage`, without the idle ones.
+    /// Router to controller, while there are quotas: a sequence of `QuotaUsage`, which omits idle quotas.
     case quotaUsage = 63
     /// Node or router to each controller whose hello supports it: a `TelemetryMessage`.
     case telemetry = 64
-    /// Node to node, from format version 7: client latency at a leader, or background work at a follower (`StrainReport`).
+    /// Node to node, from format version 7: a `StrainReport`, by which a leader tells followers its client latency, or
+    /// a follower tells leaders that it runs background work.
     case strain = 65
-    /// Router to the active controller, from format version 7: the shards that transactions need in
-    /// one group (`LinkReport`).
+    /// Router to the active controller, from format version 7: the pairs of shards that transactions need to be in the
+    /// same group (`LinkReport`).
     case transactionLinks = 66
-    /// Node to router, from format version 7: the CPU time of unanswered requests, a sequence of `RequestCost`.
+    /// Node to router, from format version 7: the CPU time that the node spent on requests, sent before their
+    /// responses. A sequence of `RequestCost`.
     case requestCosts = 67
     /// Router to every controller, from format version 7: a sequence of `ShardingReport`.
     case shardingReports = 80
@@ -114,12 +123,15 @@ public enum FrameKind: UInt8, Sendable {
     case waitCancellations = 68
     /// Node to router, from format version 7: the blocked commands that must stop waiting, a sequence of `WaitNotice`.
     case waitNotices = 69
-    /// Node to router, from format version 7: what unanswered requests cost quotas, a sequence of `Surcharge`.
+    /// Node to router, from format version 7: extra amounts to charge to quotas for requests, sent before their
+    /// responses. A sequence of `Surcharge`.
     case surcharges = 75
-    /// Between router and node, from format version 7: the commands or replies of a large program (`PieceRequest`, `Piece`).
+    /// Between router and node, from format version 7: asks for parts of the commands or replies of a program that is
+    /// too large for one frame (`PieceRequest`). Each part comes in a `piece` frame.
     case pieceRequest = 90
     case piece = 91
-    /// Router to node, from format version 7: a `ScriptKill`, and its outcome.
+    /// Router to node, from format version 7: asks the node to kill long-running scripts (`ScriptKill`). The response
+    /// is a `scriptKillOutcome`.
     case scriptKill = 92
     case scriptKillOutcome = 93
     /// Router to the pub/sub hub (`HubInput`), and back (`HubEvent`).
@@ -157,7 +169,8 @@ public enum Frame {
         return start
     }
 
-    /// Fills in length and checksum. Precondition: the body is within the limit.
+    /// Fills in the length and checksum of the frame that `begin` started at the offset `start`. Precondition: the body
+    /// has at most `Limits.frameBytesMax` bytes.
     public static func end(_ start: Int, in writer: inout ByteWriter) {
         let bodyCount = writer.count - start - headerByteCount
         precondition(bodyCount >= 0 && bodyCount <= Limits.frameBytesMax)
@@ -226,17 +239,18 @@ public struct Hello: Hashable, Sendable {
     }
 
     public var role: Role
-    /// The random cluster id, or 0 while unknown. Peers with different nonzero ids never talk.
+    /// The random cluster id, or 0 while it is unknown. A connection between peers with different nonzero ids is
+    /// refused.
     public var cluster: UInt64
     /// The sender's id, if it is a node.
     public var node: NodeID
-    /// The node that the sender wants to reach, or `.none` for any. Any other node closes the
-    /// connection, since it may have taken over the address.
+    /// The node that the sender wants to reach, or `.none` for any. A different node, which may have taken over the
+    /// address, closes the connection.
     public var expects: NodeID
     /// The sender's name for logs, such as `node-1` or `router-1`.
     public var name: String
-    /// A router's client address and admin address, or a controller's admin address and `http` or
-    /// `https`.
+    /// From a router: its client address and admin address. From a controller: its admin address, and that address's
+    /// scheme, `http` or `https`.
     public var addresses: [String]
     /// The sender's program version, for display. Empty for the first release.
     public var version: String
@@ -247,8 +261,8 @@ public struct Hello: Hashable, Sendable {
     public var supportsTelemetry: Bool
 
     private static let addressesMax = 2
-    /// The name of an optional feature. Such names follow the version in the list of strings, and
-    /// unknown ones are ignored.
+    /// The feature name that stands for `supportsTelemetry`. In the hello's list of strings, feature names follow the
+    /// version, and unknown names are ignored.
     private static let telemetryFeature = "telemetry"
 
     public init(

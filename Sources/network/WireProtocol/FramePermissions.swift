@@ -20,7 +20,7 @@ public enum FramePermissions {
         // Tools that are connected to a node hear what it tells routers.
         case .leaderNotice, .finished:
             sender == .node && (receiver == .router || receiver == .operatorTool)
-        // Each speaks on the connections that it dialled.
+        // Replication messages and snapshots, which each side sends on the connections that it dialled.
         case .peerMessages, .snapshotChunk, .snapshotAck:
             direction == (.node, .node) || direction == (.controller, .controller)
         case .shardRead, .shardRecords, .backupProgress: direction == (.node, .node)
@@ -49,14 +49,15 @@ public enum FramePermissions {
 }
 
 extension Hello {
-    /// Whether the hello is consistent with a certificate of `identity`. Certificates have no node
-    /// number; callers check that against the map.
+    /// Whether the role and name in the hello match `identity`, which comes from the peer's certificate. Certificates
+    /// have no node id, so callers must check it against the cluster map.
     public func isProven(by identity: Identity) -> Bool {
         switch role {
         case .node: identity == Identity(.node, name)
         case .router: identity == Identity(.router, name)
         case .controller: identity == Identity(.controller, name)
-        // Controllers use each other's verbs; root on a controller's machine has its certificate.
+        // Controllers call each other's admin API, and root on a controller's machine uses the controller's
+        // certificate.
         case .operatorTool: identity.kind == .user || identity.kind == .controller
         case .joiner: true
         }

@@ -1,7 +1,7 @@
 import KVBase
 import ShardCore
 
-/// A router's report to the active controller of the shards that transactions need in one group.
+/// A router's report to the active controller of the pairs of shards that transactions need to be in the same group.
 public struct LinkReport: Hashable, Sendable {
     public let links: [TransactionLink]
 

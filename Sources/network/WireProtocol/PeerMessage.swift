@@ -18,9 +18,9 @@ public struct PeerMessage: Hashable, Sendable {
         self.message = message
     }
 
-    /// Encodes the message for a receiver whose highest format version is `formatVersion`. Below 4, heartbeats omit the
-    /// timestamps with which a follower bounds its staleness. Below 5, they omit `isBrief`, so the follower promises
-    /// not to vote for longer than needed.
+    /// Encodes the message for a receiver whose highest format version is `formatVersion`. Below version 4, heartbeats
+    /// omit the timestamps with which a follower bounds its staleness. Below version 5, they omit `isBrief`, so the
+    /// follower's promise not to vote for another leader lasts longer than needed.
     public func encode(into writer: inout ByteWriter, for formatVersion: FormatVersion) {
         writer.writeRaw(
             bytesOf: (

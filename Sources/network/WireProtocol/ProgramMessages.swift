@@ -2,10 +2,12 @@
 
 import KVBase
 
-/// Asks for consecutive pieces of a transfer. An empty range says that none is needed any more. Layout: transfer 8 |
-/// first index 4 | end index 4.
+/// Asks for consecutive pieces of a large program's commands or replies, which are transferred in several frames. An
+/// empty `indexes` range says that no more pieces are needed. Layout, in bytes: transfer 8 | first index 4 | end index
+/// 4.
 public struct PieceRequest: Equatable, Sendable {
-    /// For a program, its group and token; for its replies, the number that the result names.
+    /// Identifies the transfer. For a program's commands, it combines the group and the request's token
+    /// (`transfer(ofProgram:in:)`). For its replies, it is the `ReplyTransfer.id` in the program's result.
     public let transfer: UInt64
     public let indexes: Range<UInt32>
 
@@ -17,7 +19,7 @@ public struct PieceRequest: Equatable, Sendable {
         UInt64(group.rawValue) << 32 | UInt64(token)
     }
 
-    /// The inverse of `transfer(ofProgram:in:)`.
+    /// Returns the request token and group from which `transfer(ofProgram:in:)` made the id `transfer`.
     public static func program(of transfer: UInt64) -> (token: UInt32, group: GroupID) {
         (UInt32(truncatingIfNeeded: transfer), GroupID(UInt32(transfer >> 32)))
     }
@@ -38,7 +40,8 @@ public struct PieceRequest: Equatable, Sendable {
     }
 }
 
-/// A view of one piece of a transfer. Layout: transfer 8 | index 4 | content.
+/// A view of one piece of a large program's commands or replies, sent in response to a `PieceRequest`. Layout, in
+/// bytes: transfer 8 | index 4 | content.
 public struct Piece {
     public let transfer: UInt64
     public let index: UInt32
@@ -61,9 +64,11 @@ public struct Piece {
     }
 }
 
-/// Asks a node to end the long scripts of a user. Layout: number 8 | whether a user follows 1 | user.
+/// Asks a node to kill the long-running scripts of one user or of all users. `number` matches the request to its
+/// `Outcome`. Layout, in bytes: number 8 | whether a user follows 1 | user.
 public struct ScriptKill: Equatable, Sendable {
-    /// The response. Layout: number 8 | whether there was such a script 1.
+    /// A node's response to the `ScriptKill` with the same `number`, which says whether it found a script to kill.
+    /// Layout, in bytes: number 8 | didKill 1.
     public struct Outcome: Equatable, Sendable {
         public let number: UInt64
         public let didKill: Bool
@@ -83,7 +88,7 @@ public struct ScriptKill: Equatable, Sendable {
     }
 
     public let number: UInt64
-    /// Nil for all users.
+    /// The user whose scripts are to be killed, or nil for all users.
     public let user: String?
 
     public init(number: UInt64, user: String?) { (self.number, self.user) = (number, user) }

@@ -16,8 +16,8 @@ public struct RequestCost: Equatable, Sendable {
     /// entry, which may be sampled, and is meaningful only in sums.
     public let isExecution: Bool
 
-    /// Whether this reports no cost, but that the request waits for a long program, or is one. Its router then waits
-    /// for another `request.deadline`.
+    /// Whether this entry is a keep-alive rather than a cost: the request is a long-running program, or waits for one.
+    /// The router then waits for another `request.deadline`.
     public var isKeepAlive: Bool { isExecution && time == .zero }
 
     public init(token: UInt32, time: Nanoseconds, isExecution: Bool) {

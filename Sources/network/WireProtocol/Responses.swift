@@ -12,14 +12,15 @@ public struct ResponseFlags: OptionSet, Hashable, Sendable {
     public init(rawValue: UInt8) { self.rawValue = rawValue }
     /// A get found a record, or a put or delete with `wantsPrevious` found a previous one.
     public static let found = ResponseFlags(rawValue: 1)
-    /// Only the leader has the put so far. Another response follows once a majority has it.
+    /// The put is acknowledged by the leader alone so far. A second response follows once a majority has it.
     public static let byLeader = ResponseFlags(rawValue: 2)
     /// Every voting replica has the write.
     public static let byAll = ResponseFlags(rawValue: 4)
-    /// The response to a get begins with 8 bytes that bound the staleness of the replica's state, in nanoseconds.
+    /// The payload of this response to a get begins with 8 bytes that give the maximum staleness of the replica's data,
+    /// in nanoseconds.
     public static let aged = ResponseFlags(rawValue: 8)
 
-    /// Which replicas have a write that succeeded.
+    /// The replicas that are known to have a successful write: the leader alone, a majority, or all voters.
     public var holders: WriteAcks {
         contains(.byAll) ? .all : contains(.byLeader) ? .leader : .majority
     }

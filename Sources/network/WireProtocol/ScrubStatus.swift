@@ -4,7 +4,8 @@ import KVBase
 
 /// An operator's request to start or query the scrub of a node's disks.
 public struct ScrubRequest: Hashable, Sendable {
-    /// Whether to start a scrub on every disk that has none running. Otherwise it only reports.
+    /// Whether to start a scrub on every disk that has none running. If false, the node only reports the status of its
+    /// scrubs.
     public var starts: Bool
 
     public init(starts: Bool) { self.starts = starts }

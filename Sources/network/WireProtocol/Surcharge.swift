@@ -2,12 +2,13 @@
 
 import KVBase
 
-/// What a request costs quotas beyond the commands and bytes that its router has counted. It precedes the response, and
-/// is not logged. Layout: token 4 | table 4 | requests 4 | bytes 4.
+/// Extra amounts that a node tells a router to charge to quotas for a request, beyond the commands and bytes that the
+/// router has counted. It is sent before the response, and is not logged. Layout, in bytes: token 4 | table 4 |
+/// requests 4 | bytes 4.
 public struct Surcharge: Equatable, Sendable {
     public let token: UInt32
     public let table: TableID
-    /// The number of requests that the CPU time of a program is worth.
+    /// The number of extra requests to charge for the CPU time that a program used.
     public let requests: UInt32
     public let bytes: UInt32
 

@@ -23,7 +23,7 @@ public struct WaitCancellation: Equatable, Sendable {
 /// Tells a router that a blocked command must stop waiting. Layout: number 8 | cause 1.
 public struct WaitNotice: Equatable, Sendable {
     public enum Cause: UInt8, Sendable {
-        /// One of the command's keys was written, so the router attempts the command.
+        /// One of the command's keys was written, so the router should try the command again.
         case written = 1
         /// The node no longer watches the keys, so the router registers the command again.
         case lapsed = 2

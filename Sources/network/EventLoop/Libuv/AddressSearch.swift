@@ -2,8 +2,8 @@ import CUV
 import Glibc
 import KVBase
 
-/// Connects to one of a host name's addresses. It tries the next one at once after a refusal, or in parallel after 250
-/// ms of silence. The first socket that connects is kept, and the others are closed.
+/// Connects to one of a host name's addresses, trying them in order. The next address is tried at once after a failure,
+/// or in parallel after 250 ms without a result. The first socket that connects is kept, and the others are closed.
 final class AddressSearch {
     /// How long to wait for one address before the next is tried in parallel.
     private static let attemptDelay = Nanoseconds.milliseconds(250)
@@ -15,8 +15,8 @@ final class AddressSearch {
     private var failure = UV_EAI_NONAME.rawValue
     private var completion: ((_ status: Int32, _ descriptor: Int32) -> Void)?
 
-    /// Starts connecting. Unless `end` is called first, the loop calls `completion` once: with a
-    /// connected socket, which the caller then owns, or with the status of the last address.
+    /// Starts connecting. Unless `end` is called first, the loop calls `completion` once: with status 0 and a connected
+    /// socket, which the caller then owns, or with the libuv error of the last failed attempt.
     init(
         driver: UVLoop, _ addresses: [sockaddr_storage],
         _ completion: @escaping (_ status: Int32, _ descriptor: Int32) -> Void
@@ -24,7 +24,7 @@ final class AddressSearch {
         self.driver = driver
         rest = addresses[...]
         self.completion = completion
-        // Not from within this call.
+        // Start from a timer, so that `completion` is never called from within this initializer.
         timer = driver.loop.schedule(after: .zero) { [weak self] in self?.tryNext() }
     }
 
@@ -87,8 +87,7 @@ private final class ConnectAttempt: LoopHandle {
         activate()
     }
 
-    /// Starts to connect, and returns libuv's status. `completion` is called later only if that is
-    /// 0.
+    /// Starts to connect, and returns libuv's status. `completion` is called later, and only if the status is 0.
     func start(_ address: sockaddr_storage) -> Int32 {
         let request = UnsafeMutablePointer<uv_connect_t>.allocate(capacity: 1)
         let status = SocketAddress.withSockaddr(address) { address in

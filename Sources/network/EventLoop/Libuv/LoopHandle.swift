@@ -27,7 +27,8 @@ class LoopHandle {
         raw.assumingMemoryBound(to: uv_handle_t.self)
     }
 
-    /// Stores a strong reference to this object in the initialized libuv handle, which keeps it until it is closed.
+    /// Stores a strong reference to this object in the initialized libuv handle, so that the object stays alive until
+    /// the handle is closed.
     final func activate() {
         uvHandle.pointee.data = Unmanaged.passRetained(self).toOpaque()
     }
@@ -39,7 +40,8 @@ class LoopHandle {
         raw.deallocate()
     }
 
-    /// Starts the close; idempotent. `handleDidClose` follows from the loop, never from here.
+    /// Starts closing the handle, unless it is closing already. The loop calls `handleDidClose` later, never from
+    /// within this call.
     final func closeHandle() {
         guard !isClosing else { return }
         isClosing = true
@@ -55,11 +57,11 @@ class LoopHandle {
     /// Called once, when libuv has finished closing the handle.
     func handleDidClose() {}
 
-    /// Called for each handle still open when the loop ends.
+    /// Closes the handle when the loop ends. It is called for each handle that is still open.
     func tearDown() { closeHandle() }
 
-    /// Returns the object behind a handle that libuv passes to a callback, and marks its loop as
-    /// busy.
+    /// Returns the object that owns a libuv handle, given the handle's `data` pointer in a callback. Also starts
+    /// measuring the loop's busy time.
     static func owner<Owner: LoopHandle>(
         _ data: UnsafeMutableRawPointer, as: Owner.Type = Owner.self
     ) -> Owner {

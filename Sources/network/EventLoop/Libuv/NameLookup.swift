@@ -9,8 +9,8 @@ import Synchronization
 public enum AddressOrder {
     private static let isIPv4First = Atomic(false)
 
-    /// Prefers IPv4 addresses. Peers identify a daemon by its source address, so one that listens
-    /// only on IPv4 must connect over it.
+    /// Makes outgoing connections of this process try a host name's IPv4 addresses first. Peers identify a daemon by
+    /// its source address, so a daemon that listens only on IPv4 must also connect over IPv4.
     public static func putIPv4First() { isIPv4First.store(true, ordering: .relaxed) }
 
     /// Returns the `addresses` of a lookup in the order in which to try them.

@@ -8,7 +8,8 @@ final class UVListener: LoopHandle, ListeningSocket {
     let localAddress: SocketAddress
     var accept: (((any TCPSocket)?) -> Void)?
 
-    /// Listens on a bound socket, and takes ownership of it. With a nil `backlog`, the socket keeps its current one.
+    /// Listens on a bound socket, and takes ownership of it. With a nil `backlog`, a socket that already listens keeps
+    /// its backlog.
     init(driver: UVLoop, adopting descriptor: Int32, backlog: Int?) throws(DatabaseError) {
         let address =
             SocketAddress(of: descriptor)
@@ -37,8 +38,8 @@ final class UVListener: LoopHandle, ListeningSocket {
         }
     }
 
-    /// Returns the backlog of a listening socket, which the kernel reports in a `tcp_info` field
-    /// that other sockets use for something else.
+    /// Returns the backlog of a listening socket, or `SOMAXCONN` if it is unknown. For listening sockets, the kernel
+    /// reports the backlog in the `tcpi_sacked` field of `tcp_info`.
     private static func queueLength(of descriptor: Int32) -> Int {
         var info = tcp_info()
         var length = socklen_t(MemoryLayout<tcp_info>.size)

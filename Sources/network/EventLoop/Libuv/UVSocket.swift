@@ -7,9 +7,9 @@ final class UVSocket: LoopHandle, TCPSocket {
     @exclusivity(unchecked) var events: TCPConnection.SocketEvents?
     /// The address that was given to `connect`, for error messages.
     private var target = ""
-    /// The running search for an address of the host name that accepts the connection.
+    /// The running attempts to connect to the target's addresses, if it has several. Nil once they have ended.
     private var search: AddressSearch?
-    /// The batch that is being written, which must stay alive while libuv reads from it.
+    /// The buffers of the write in progress, which must stay alive while libuv reads from them.
     private var writing: [ArraySlice<UInt8>] = []
 
     init(driver: UVLoop) {

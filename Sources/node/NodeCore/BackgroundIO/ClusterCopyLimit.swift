@@ -8,7 +8,8 @@ public struct ClusterCopyLimit: Sendable {
 
     public init() {}
 
-    /// Records the limit in bytes per second, or nil for none, unless a controller of a later term was already heard.
+    /// Records the cluster's copy rate limit in bytes per second, or nil for no limit, from a controller of `term`.
+    /// Does nothing if a limit from a later term was already received.
     public mutating func receive(_ limit: UInt64?, term: Term) {
         guard term >= self.term else { return }
         (self.term, bytesPerSecond) = (term, limit ?? IOBudget.unlimited)

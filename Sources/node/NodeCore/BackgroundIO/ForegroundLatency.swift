@@ -2,9 +2,9 @@
 
 import KVBase
 
-/// A histogram of the durations of about the last second, with four buckets per power of two.
+/// A histogram of the request latencies of about the last second, with four buckets per power of two.
 public struct LatencyWindow: Sendable {
-    /// How often `advance` is to be called.
+    /// The interval at which `advance` must be called. The window consists of `slices` such intervals.
     public static let slice = Nanoseconds.milliseconds(250)
     static let slices = 4
     private static let bucketCount = 128
@@ -19,13 +19,14 @@ public struct LatencyWindow: Sendable {
         counts[newest][Self.bucket(of: microseconds)] &+= UInt32(truncatingIfNeeded: count)
     }
 
-    /// Drops the oldest slice and starts a new one.
+    /// Moves the window forward by one interval, dropping the latencies of the oldest interval.
     public mutating func advance() {
         newest = (newest + 1) % Self.slices
         for bucket in counts[newest].indices { counts[newest][bucket] = 0 }
     }
 
-    /// Returns the 99th percentile of the durations, or nil if the window has fewer than `requestsMin`.
+    /// Returns the 99th percentile of the latencies, rounded up to a bucket's bound. Returns nil if the window has
+    /// fewer than `requestsMin` requests.
     public func percentile99(requestsMin: UInt64) -> Nanoseconds? {
         var sums = [UInt64](repeating: 0, count: Self.bucketCount)
         for slice in counts {
@@ -56,13 +57,15 @@ public struct LatencyWindow: Sendable {
 
 /// Compares the p99 latency of a node's requests with its baseline, which is measured while no copy runs.
 public struct ForegroundLatency: Sendable {
-    /// The p99 latency that a shard copy may always cause, however fast requests are without the copy.
+    /// The lowest value of `bound`: a shard copy may always raise the p99 latency to this, however fast requests are
+    /// without the copy.
     public static let allowance = Nanoseconds.milliseconds(10)
     /// With fewer requests in a second, the p99 is not meaningful.
     static let requestsMin: UInt64 = 20
 
     private var window = LatencyWindow()
-    /// A moving average of the p99 in times without a copy; nil before the first.
+    /// A moving average of the p99 latency at times when no background work disturbs requests. Nil until it is first
+    /// measured.
     public private(set) var baseline: Nanoseconds?
     /// The p99 latency of the last second, or nil if there were too few requests.
     public private(set) var current: Nanoseconds?
@@ -73,7 +76,8 @@ public struct ForegroundLatency: Sendable {
         window.add(microseconds: microseconds, count: count)
     }
 
-    /// Called every `LatencyWindow.slice`. `isDisturbed`: background work may be slowing the requests.
+    /// Updates `current` and moves the window forward. Also updates `baseline`, unless `isDisturbed` says that
+    /// background work may be slowing requests. Call it every `LatencyWindow.slice`.
     public mutating func advance(isDisturbed: Bool) {
         current = window.percentile99(requestsMin: Self.requestsMin)
         window.advance()
@@ -81,7 +85,7 @@ public struct ForegroundLatency: Sendable {
         baseline = baseline.map { Nanoseconds(($0.count * 7 + current.count) / 8) } ?? current
     }
 
-    /// The highest p99 latency that a copy may cause.
+    /// The highest p99 latency that a copy may cause: twice the `baseline`, and at least `allowance`.
     public var bound: Nanoseconds {
         max(Self.allowance, (baseline ?? .zero) * 2)
     }
@@ -89,7 +93,7 @@ public struct ForegroundLatency: Sendable {
     /// The current p99 in percent of `bound`; 0 when there are too few requests.
     public var strain: UInt32 {
         guard let current else { return 0 }
-        // Very fast requests must not look like no clients.
+        // At least 1, because 0 means that there are no clients.
         return max(1, UInt32(clamping: current.count * 100 / bound.count))
     }
 }

@@ -7,29 +7,33 @@ import ShardCore
 public struct IOBudget: Sendable {
     /// The highest `copy.rate`, which stands for no limit.
     public static let unlimited: UInt64 = 16 << 30
-    /// The minimum repair rate, in `CopyCost` per second. It copies 1 GiB of large records in 43 s, so with the 10 s
-    /// until repair starts, such a group is repaired within a minute however busy its nodes are.
+    /// The minimum repair rate, in `CopyCost` per second. At this rate, 1 GiB of large records is copied in 43 s. With
+    /// the 10 s until repair starts, a group of that size is repaired within a minute, however busy its nodes are.
     static let repairFloor: UInt64 = 24 << 20
     /// The minimum repair rate in bytes per second, which applies even with a lower `copy.rate` or small records.
     static let repairLimitMin: UInt64 = 8 << 20
-    /// The minimum backup rate. It is below that of moves, because backups recur and no operator waits for them.
+    /// The minimum backup rate, in `CopyCost` per second. It is below the minimum for moves, because backups recur and
+    /// no operator waits for them.
     static let backupFloor: UInt64 = 1 << 20
-    /// The bytes per second for scans on an idle node, with clients, and with clients during a copy. Even an idle node
-    /// has a limit, because scattered writes keep scans running forever.
+    /// The maximum rates of scans, in bytes per second: on an idle node, with clients, and with clients during a copy.
+    /// Even an idle node has a limit, because scattered writes keep scans running forever.
     static let scanRateMax: (idle: UInt64, busy: UInt64, copying: UInt64) = (
         128 << 20, 16 << 20, 4 << 20
     )
-    /// The maximum rate of the expiry sweep, which is enough for about 20,000 small expired records a second.
+    /// The maximum rate of the expiry sweep, in bytes per second. It is enough for about 20,000 small expired records a
+    /// second.
     private static let expiryRateMax: UInt64 = 64 << 20
-    /// A class that may go this fast is not reported as throttled.
+    /// The rate, in bytes per second, at or above which `isThrottled` reports no class of work as throttled.
     private static let fullSpeed: UInt64 = 64 << 20
-    /// An adaptive rate this high counts as unlimited, which it only becomes some steps after clients have left.
+    /// The adaptive rate from which `yieldsToClients` is false. It is below `unlimited`, because the rate reaches that
+    /// value only several adjustments after clients have left.
     private static let unrestricted: UInt64 = 1 << 30
-    /// The time between rate adjustments: two calls of `advance`, less jitter. A change takes that long to show in the
-    /// p99.
+    /// The minimum time between rate adjustments: two intervals of `advance`, less a margin for jitter. A rate change
+    /// takes that long to show in the p99 latency.
     private static let adjustInterval = Nanoseconds.milliseconds(400)
     private static let grantTime = Nanoseconds(1_000_000_000 / IOGrant.perSecond)
-    /// A peer's load is remembered across gaps between its answers up to this long.
+    /// How long the client latency and rate limit reported by the other end of a copy stay in effect between its
+    /// responses.
     private static let peerMemory = Nanoseconds.seconds(2)
     /// After client requests have stayed slow for this long, background work no longer counts as the cause.
     private static let blameTime = Nanoseconds.seconds(30)
@@ -48,7 +52,8 @@ public struct IOBudget: Sendable {
     private struct Account {
         /// The time until which the class must wait because of the bytes charged so far.
         var paidAt = Instant.origin
-        /// Delays the next grant until the last one is charged. It expires, so an abandoned grant blocks nothing.
+        /// The time until which no further grant is given, unless the last grant is charged first. Since it passes, a
+        /// grant that is never charged does not block the class.
         var reservedUntil = Instant.origin
         var used = Meter()
         /// The throughput of `used`, measured in `CopyCost` instead of bytes.
@@ -69,7 +74,7 @@ public struct IOBudget: Sendable {
     private var expiringWrites = SweepWork()
     private let scrubLimit: UInt64
 
-    /// `scrubLimit` is the setting `scrub.rate`, in bytes per second.
+    /// Creates the budget of one disk. `scrubLimit` is the setting `scrub.rate`, in bytes per second.
     public init(scrubLimit: UInt64) { self.scrubLimit = scrubLimit }
 
     private subscript(kind: IOClass) -> Account {
@@ -79,14 +84,16 @@ public struct IOBudget: Sendable {
 
     // MARK: Events
 
-    /// Sets `copy.rate`. A change cancels the waits, which last minutes at a low rate.
+    /// Sets the `copy.rate` limit, in bytes per second. A change resets the classes that obey it, ending their current
+    /// waits, which can last minutes at a low rate.
     public mutating func setLimit(_ limit: UInt64) {
         guard limit != load.limit else { return }
         load = PeerLoad(strain: load.strain, limit: limit)
         for kind in IOClass.allCases where kind.obeysCopyRate { self[kind] = Account() }
     }
 
-    /// Updates the rates. Call it every `LatencyWindow.slice`. `strain` is the clients' p99 in percent of its bound.
+    /// Updates the throughput measurements and the adaptive rate. Call it every `LatencyWindow.slice`. `strain` is the
+    /// clients' p99 latency as a percentage of its acceptable bound.
     public mutating func advance(strain: UInt32, now: Instant) {
         load = PeerLoad(strain: strain, limit: load.limit)
         rateLimiter.observe(strain: max(strain, now < lastPeer.until ? lastPeer.strain : 0))
@@ -114,7 +121,8 @@ public struct IOBudget: Sendable {
     /// Records the expiring records that this disk's leaders wrote in the last second, so that the sweep can keep up.
     public mutating func observe(expiringWrites: SweepWork) { self.expiringWrites = expiringWrites }
 
-    /// Returns permission for one step of this class, or nil before its `readyAt` time.
+    /// Returns permission for one step of work of the class `kind`, and delays the class's next grant until this step
+    /// is charged or the reservation expires. Returns nil before the class's `readyAt` time.
     public mutating func grant(_ kind: IOClass, now: Instant) -> IOGrant? {
         guard now >= readyAt(kind) else { return nil }
         let rate = rate(of: kind)
@@ -123,7 +131,8 @@ public struct IOBudget: Sendable {
         return grant
     }
 
-    /// Records work that was done, with or without a grant. `peer` is the load of the node at the other end of a copy.
+    /// Records background work that was done, with or without a grant, and delays the class's next grant by the time
+    /// that `bytes` take at its rate. `peer` is the load of the node at the other end of a copy.
     public mutating func charge(
         _ kind: IOClass, bytes: Int, records: Int = 0, peer: PeerLoad?, now: Instant
     ) {
@@ -141,12 +150,13 @@ public struct IOBudget: Sendable {
         self[kind].paidAt = start + Self.duration(bytes, at: rate(of: kind))
     }
 
-    /// Records bytes read for a copy that its receiver paces. They delay no class, since a disk often also receives the
-    /// copy.
+    /// Records bytes that this disk read for a copy whose receiver sets the pace. They count for `disturbsClients`, but
+    /// delay no class of work, since the same disk often also receives the copy.
     public mutating func didServe(bytes: Int) { served.bytes += UInt64(max(0, bytes)) }
 
-    /// Counts log entries read for a lagging follower as repair traffic, which slows lower classes. These reads neither
-    /// delay repairs nor need a grant: the follower has to outrun the clients' writes, and a commit may depend on it.
+    /// Counts log entries read for a lagging follower as repair traffic, which slows the classes of lower priority.
+    /// These reads neither delay repairs nor need a grant: the follower has to outrun the clients' writes, and a commit
+    /// may depend on it.
     public mutating func didCatchUp(bytes: Int) {
         self[.repair].used.bytes += UInt64(bytes)
         self[.repair].cost.bytes += UInt64(bytes)
@@ -158,7 +168,8 @@ public struct IOBudget: Sendable {
         max(self[kind].paidAt, self[kind].reservedUntil)
     }
 
-    /// The class's current rate in bytes per second, assuming records like those of its last step. It is above zero.
+    /// Returns the current rate of the class `kind` in bytes per second, assuming that its records are as large as in
+    /// its last step. The rate is never zero.
     public func rate(of kind: IOClass) -> UInt64 {
         let limit = limit(of: kind, peerLimit: self[kind].peerLimit)
         // A share of the pace would keep the scrub of a large disk from ending within its period.
@@ -181,25 +192,28 @@ public struct IOBudget: Sendable {
     /// Whether background work is slowed to protect client latency, on this node or at the other end of a copy.
     public var yieldsToClients: Bool { rateLimiter.rate < Self.unrestricted }
 
-    /// Whether client latency or a higher class limits this class. A copy that leaves its rate unused is not throttled.
+    /// Whether client latency or higher-priority work holds the class `kind` below its configured limit. False if the
+    /// class uses less than a quarter of its rate, or may run at `fullSpeed`.
     public func isThrottled(_ kind: IOClass) -> Bool {
         let rate = rate(of: kind)
         return self[kind].used.rate >= rate / 4
             && rate < min(Self.fullSpeed, limit(of: kind, peerLimit: self[kind].peerLimit))
     }
 
-    /// The most bytes to send in one response to a copy's receiver, which only learns this node's limit from it.
+    /// Returns the most bytes to send in one response to a copy's receiver. The size follows this node's own rate
+    /// limit, because the receiver learns that limit only from a response.
     public func servedBytesMax(_ kind: IOClass) -> Int {
         IOGrant(rate: limit(of: kind, peerLimit: Self.unlimited)).bytes
     }
 
-    /// Background I/O may be slowing requests, so their latency must not become the baseline.
+    /// Whether background I/O may be slowing client requests, in which case their latency must not become the baseline.
     public var disturbsClients: Bool {
         max(totalCost(\.rate), totalCost(\.bytes), served.rate, served.bytes)
             > IORateController.negligible && adjustedAt - headroomAt < Self.blameTime
     }
 
-    /// The adaptive rate as it applies to a class, before it is shared.
+    /// Returns the rate that client latency currently allows for the class `kind`, in `CopyCost` per second, before the
+    /// use of other classes is subtracted.
     private func adaptiveRate(for kind: IOClass) -> UInt64 {
         let moderate = IORateController.moderate
         if kind == .backup { return max(rateLimiter.rate, moderate) - moderate + Self.backupFloor }
@@ -207,8 +221,8 @@ public struct IOBudget: Sendable {
         return kind.isRoutine ? max(rateLimiter.rate, moderate) : rateLimiter.rate
     }
 
-    /// Converts a `CopyCost` to bytes of the class. Without clients the minimum per record is ignored, so the two are
-    /// equal.
+    /// Converts a `CopyCost` to bytes, using the cost per byte of the last step of the class `kind`. Without clients,
+    /// the minimum cost per record is ignored, and `cost` is returned unchanged.
     private func bytes(costing cost: UInt64, in kind: IOClass) -> UInt64 {
         rateLimiter.rate == Self.unlimited ? cost : cost * 100 / self[kind].costPerByte
     }
@@ -232,7 +246,8 @@ public struct IOBudget: Sendable {
             > IORateController.negligible
     }
 
-    /// The minimum rate at which scans find, and sweeps remove, expiring records twice as fast as they are written.
+    /// Returns the rate, in bytes per second, at which scans find or expiry sweeps remove expiring records twice as
+    /// fast as they are written. Returns 0 for other classes.
     private func rateToKeepUp(_ kind: IOClass) -> UInt64 {
         switch kind {
         case .scan: 2 * UInt64(expiringWrites.bytes)
@@ -241,8 +256,9 @@ public struct IOBudget: Sendable {
         }
     }
 
-    /// The rate left for `kind`: `whole`, minus what higher-priority classes use, minus up to an eighth for each lower
-    /// one. It is never less than an eighth.
+    /// Returns the part of the rate `whole` that is left for `kind`. Among the classes that `competes` selects, it
+    /// subtracts all that higher-priority classes use, and what each lower-priority class uses up to an eighth of
+    /// `whole`. The result is never less than an eighth of `whole`.
     private func share(
         of whole: UInt64, in meter: (Account) -> Meter, for kind: IOClass,
         among competes: (IOClass) -> Bool

@@ -6,7 +6,7 @@ import KVBase
 public enum IOClass: Int, CaseIterable, Sendable {
     /// Copies a group to a replica that lacks it, or reads the log entries that a replica has missed.
     case repair
-    /// Reads a shard to compare its replicas. It precedes moves because it completes one.
+    /// Reads a shard to compare its replicas. It has priority over moves, because it is the last step of a move.
     case verify
     /// Copies a shard: split, move, restore, and the maintenance of quorum tables.
     case move
@@ -33,17 +33,18 @@ public enum IOClass: Int, CaseIterable, Sendable {
     /// Whether the setting `copy.rate` limits this class.
     var obeysCopyRate: Bool { !isRoutine }
 
-    /// Whether the class runs all the time. It then has a fixed cap, and the latency that it causes is part of the
-    /// baseline.
+    /// Whether the class is routine work that runs all the time: scans, expiry and scrubs. Such a class has a fixed
+    /// cap, and the latency that it causes is part of the baseline.
     var isRoutine: Bool { self == .scan || self == .expiry || self == .scrub }
 
     /// How many bytes of this class cost about as much as one copied byte.
     var discount: UInt64 { isRoutine ? 4 : self == .verify ? 2 : 1 }
 }
 
-/// Records that a sweep reads and removes, now or when they expire.
+/// An amount of work for the expiry sweep: the bytes to read and the number of records to remove, now or when they
+/// expire.
 public struct SweepWork: Hashable, Sendable {
-    /// Removing a record is a write on the event loop, and counts as much as reading this many bytes.
+    /// The cost of removing one record, as an equivalent number of bytes read. A removal is a write on the event loop.
     private static let removalBytes = 3 << 10
 
     public var bytes: Int
@@ -67,12 +68,13 @@ public struct SweepWork: Hashable, Sendable {
 public struct IOGrant: Hashable, Sendable {
     static let perSecond: UInt64 = 16
 
-    /// The size of the step: 16 KiB to 8 MiB, unless it was limited.
+    /// The number of bytes that the step may process: 16 KiB to 8 MiB, or less after `limited(to:)`.
     public private(set) var bytes: Int
 
     public init(rate: UInt64) { bytes = Int(min(8 << 20, max(16 << 10, rate / Self.perSecond))) }
 
-    /// The size of a step that runs on the event loop or goes through the log, where clients wait behind it.
+    /// The smaller size, in bytes, for a step that runs on the event loop or goes through the log, where clients wait
+    /// behind it.
     public var chunkBytes: Int { min(256 << 10, max(16 << 10, bytes / 4), bytes) }
 
     public func limited(to bytesMax: Int) -> IOGrant {
@@ -82,7 +84,8 @@ public struct IOGrant: Hashable, Sendable {
     }
 }
 
-/// What one end of a copy tells the other, so that the rate suits both.
+/// The client latency and rate limit that one end of a copy reports to the other, so that the copy's rate suits both
+/// nodes.
 public struct PeerLoad: Hashable, Sendable {
     /// The p99 latency of the node's client requests in percent of the acceptable bound, or 0 without clients.
     public let strain: UInt32

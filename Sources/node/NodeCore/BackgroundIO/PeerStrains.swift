@@ -2,11 +2,13 @@
 
 import KVBase
 
-/// What a node tells a peer every `LatencyWindow.slice`.
+/// A node's report to a peer about its client latency and background work, sent every `LatencyWindow.slice`, so that
+/// followers can throttle their work for the leader's clients.
 public struct StrainReport: Hashable, Sendable {
     /// The sender's client p99 in percent of its bound, if the sender leads a group of the receiver. Otherwise 0.
     public var strain: UInt32
-    /// The sender follows the receiver, and its background work may be slowing the receiver's requests.
+    /// Whether the sender is a follower of a group that the receiver leads, and its background work may be slowing the
+    /// receiver's requests.
     public var disturbsClients: Bool
 
     public init(strain: UInt32 = 0, disturbsClients: Bool = false) {
@@ -25,10 +27,12 @@ public struct StrainReport: Hashable, Sendable {
     }
 }
 
-/// Tracks the strain (client p99 in percent of its bound) that the leaders of this node's groups report. Writes also
-/// wait for followers, so these throttle their background work too. Reported strain is never forwarded.
+/// Tracks the strain (client p99 latency in percent of its bound) that the leaders of this node's groups report. A
+/// leader's writes wait for its followers, so followers throttle their background work too. A node never forwards the
+/// strain that it receives.
 public struct PeerStrains: Sendable {
-    /// How long a report stays valid. It outlasts a stall of the sender, which must not look like a lack of clients.
+    /// How long a received report stays valid. It is longer than a stall of the sender, whose silence must not be
+    /// mistaken for a lack of clients.
     private static let lifetime = Nanoseconds.seconds(2)
 
     private var received: [NodeID: (strain: UInt32, until: Instant)] = [:]
@@ -40,14 +44,16 @@ public struct PeerStrains: Sendable {
         received[peer] = report.strain > 0 ? (report.strain, now + Self.lifetime) : nil
     }
 
-    /// The highest strain of this node's leaders. Forgets the reports that have expired.
+    /// Returns the highest client p99 latency, in percent of its bound, that leaders of this node's groups have
+    /// reported, or 0 if there is no report. Also discards expired reports.
     public mutating func highest(now: Instant) -> UInt32 {
         received = received.filter { now < $0.value.until }
         return received.values.map(\.strain).max() ?? 0
     }
 
-    /// The reports to send now, in the order of their receivers. An idle node sends none.
-    /// `followers` are the nodes with a replica that this node leads, and `leaders` those that lead one of its replicas.
+    /// Returns the parts of this node's report `own` to send to each peer now, in order of node id. An idle node sends
+    /// none. `followers` returns the nodes that follow this node in some group, which get its strain. `leaders` returns
+    /// the nodes that it follows, which are told if it disturbs their clients.
     public mutating func reports(
         of own: StrainReport, followers: () -> [NodeID], leaders: () -> [NodeID]
     ) -> [(peer: NodeID, report: StrainReport)] {

@@ -3,23 +3,25 @@
 import KVBase
 import ShardCore
 
-/// One step of a large commit, decoded in place. It is valid only as long as those bytes.
+/// One logged step of a large commit, which applies a program's effects over many log entries. It points into the bytes
+/// that it was decoded from, and must not outlive them.
 public struct CommitStep {
     public enum Action {
-        /// Locks the shard. Its place in the log is that of the program.
+        /// Begins the commit and locks the shard. The program counts as having run at this step's position in the log.
         case begin(RequestNumber?)
-        /// Stores a part: the log operations of some effects, or a piece of the result.
+        /// Stores one numbered part of the commit without applying it. The part holds the log operations of some of the
+        /// program's effects, or a portion of its result.
         case stage(part: UInt32, content: UnsafeRawBufferPointer)
         case decide(effectPartCount: UInt32)
-        /// Turns a stored part into records.
+        /// Applies the effects in a stored part to the shard's records.
         case apply(part: UInt32)
-        /// Unlocks the shard, and yields the result.
+        /// Ends a commit whose parts are all applied: unlocks the shard, and yields the program's result.
         case finish
-        /// Unlocks the shard and deletes the parts, unless the commit is decided.
+        /// Unlocks the shard and deletes the stored parts. Has no effect once the commit is decided.
         case abort
     }
 
-    /// The raw values are in the log.
+    /// The code of each `Action` in the log. The raw values are stored, so the order must not change.
     private enum Tag: UInt8 {
         case begin, stage, decide, apply, finish, abort
     }
@@ -28,7 +30,7 @@ public struct CommitStep {
 
     public var shard: ShardID
     public var epoch: Epoch
-    /// The `LargeCommit.id`.
+    /// The id of the `LargeCommit` to which this step belongs.
     public var id: UInt64
     public var action: Action
 
@@ -39,7 +41,8 @@ public struct CommitStep {
     /// Whether the step adds to the size of the store.
     var needsSpace: Bool { if case .stage = action { true } else { false } }
 
-    /// Whether the step writes records. The log does not have their keys, so no span of a backup may include it.
+    /// Whether the step writes records. The backup cannot rebuild such a step's changes from the log, which does not
+    /// have their keys, so a span (a run of entries rebuilt after a crash) must not include it.
     var endsSpan: Bool { if case .apply = action { true } else { false } }
 
     public func encoded(for group: GroupID) -> Bytes {

@@ -4,8 +4,9 @@ import KVBase
 import ShardCore
 
 extension GroupState {
-    /// Applies a step that was logged with `sequencer`, and returns its commit as the step leaves it. Returns nil, and
-    /// changes nothing, if the step does not fit the state.
+    /// Applies a step of a large commit that was logged with `sequencer`, and returns the commit's state after the
+    /// step. Returns nil, and changes nothing, if the step is repeated, out of order, or does not match the shard's
+    /// state.
     public mutating func apply(_ step: CommitStep, sequencer: Sequencer) -> LargeCommit? {
         if case .begin(let number) = step.action {
             guard var held = try? owned(step.shard, step.epoch) else { return nil }
@@ -24,7 +25,8 @@ extension GroupState {
         return commit
     }
 
-    /// Throws if the command must wait for a locked shard. The error makes the controller send it again.
+    /// Throws the retryable `locked` error if the command affects a shard that a large commit has locked. The
+    /// controller then sends the command again.
     func checkUnlocked(for command: LogCommand) throws(DatabaseError) {
         for held in shards.elements where held.isLocked && command.needsUnlocked(held.shard) {
             throw .locked(held.shard.id)
@@ -33,8 +35,8 @@ extension GroupState {
 }
 
 extension LogCommand {
-    /// Whether it would change, copy, compare or delete the shard. A copy into a locked shard continues, because it
-    /// yields to newer records.
+    /// Whether this command would change, copy, compare or delete `shard`, and so must wait while a large commit has it
+    /// locked. An import into a locked shard may continue, because imported records never replace newer ones.
     public func needsUnlocked(_ shard: Shard) -> Bool {
         switch self {
         case .shard(.advance), .ingested, .sourceRevived, .resync: false
@@ -48,7 +50,7 @@ extension LogCommand {
 }
 
 extension DatabaseError {
-    /// The retryable error for a request or command that meets a large commit.
+    /// Returns the retryable error for a request or command on a shard that a large commit has locked.
     public static func locked(_ shard: ShardID) -> DatabaseError {
         DatabaseError(
             .unavailable,

@@ -10,9 +10,10 @@ import ShardCore
 public struct LargeCommit: Hashable, Sendable, ByteCodable {
     /// The point of no return, after which any leader completes the commit.
     public struct Decision: Hashable, Sendable, ByteCodable {
-        /// The sequencer of all records of the commit, so that no recovery point divides them.
+        /// The sequencer that all records of the commit get, so that a restore to any recovery point has all of them or
+        /// none.
         public var sequencer: Sequencer
-        /// The number of parts that hold effects. The later ones hold the result.
+        /// The number of parts that hold the program's effects. The parts after them hold its result.
         public var effectPartCount: UInt32
 
         public init(sequencer: Sequencer, effectPartCount: UInt32) {
@@ -29,7 +30,7 @@ public struct LargeCommit: Hashable, Sendable, ByteCodable {
         }
     }
 
-    /// A random number, which keeps the late steps of one commit from affecting the next.
+    /// A random id of the commit, which keeps a late step of an earlier commit from affecting this one.
     public let id: UInt64
     /// The number of the request that sent the program.
     public let number: RequestNumber?
@@ -57,7 +58,8 @@ public struct LargeCommit: Hashable, Sendable, ByteCodable {
         return true
     }
 
-    /// Adopts the part counts of another version of the same commit, where they are further.
+    /// Raises the counts of staged and applied parts to the counts in `other`, where those are higher. Does nothing
+    /// unless `other` is a state of the same commit.
     mutating func mergeProgress(of other: LargeCommit) {
         guard other.id == id else { return }
         stagedPartCount = max(stagedPartCount, other.stagedPartCount)

@@ -6,9 +6,9 @@ import ValueCore
 /// The keys that a run of log entries may have written. A replica uses them after a restart to back up changes that it
 /// had applied but not yet saved, reading the current values from its store.
 public struct ChangedKeys: Sendable {
-    /// The routed keys, by the shard that holds them after the entries.
+    /// The routed keys that may have been written, by the shard that holds them after the last entry.
     public private(set) var keys: [ShardID: Set<Bytes>] = [:]
-    /// The shards that received the fields of a hash stored in a single record. All their records may be new.
+    /// The shards into which an inline hash was converted. All their records may be new.
     public private(set) var grown: Set<ShardID> = []
     /// The highest sequencer that the entries were logged with; `.zero` when none has one.
     public private(set) var mark = Sequencer.zero
@@ -17,8 +17,9 @@ public struct ChangedKeys: Sendable {
     /// Maps each shard that was merged away to the neighbour that absorbed it.
     private var heirs: [ShardID: ShardID] = [:]
 
-    /// `shards` is the group's state after the last entry. Returns nil if whole shards came or went, since their earlier writes
-    /// cannot be found then, and likewise if a large commit has written records or is about to.
+    /// Collects the keys that `entries` may have written. `shards` is the group's state after the last entry. Returns
+    /// nil if the changes cannot be rebuilt from keys: an entry is undecodable or adds, fences, removes or flushes a
+    /// shard, or a large commit has written records or is about to.
     public init?(
         _ entries: some Collection<LogEntry>, shards: SortedRecords<ShardID, OwnedShard>
     ) {
@@ -56,7 +57,7 @@ public struct ChangedKeys: Sendable {
         return isFound
     }
 
-    /// Returns the highest sequencer of the entry.
+    /// Calls `body` with each step in the entry's batch, and returns the entry's highest sequencer.
     @discardableResult
     private static func forEachStep(
         of entry: LogEntry, _ body: (LoggedStep) throws(DatabaseError) -> Void
@@ -79,7 +80,7 @@ public struct ChangedKeys: Sendable {
         }
         guard operation.code != .result, let named = shard(operation.shard) else { return }
         let key = named.partitioning.routedKey(operation.key)
-        // A split may have given it to another one.
+        // A later split may have moved the key to another shard.
         let holder =
             named.shard.range.contains(key)
             ? named
@@ -94,7 +95,8 @@ public struct ChangedKeys: Sendable {
         }
     }
 
-    /// Returns the shard that now holds the keys of `id`, or nil if the group never had that shard during the entries.
+    /// Returns the shard `id` or, if it was merged away during the entries, the shard that absorbed it. Returns nil if
+    /// the group has neither.
     private func shard(_ id: ShardID) -> OwnedShard? {
         var id = id
         // A merge that was refused leaves the neighbour where it is. Each step leads to another shard.

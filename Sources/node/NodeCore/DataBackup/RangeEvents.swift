@@ -5,8 +5,9 @@ import KVBase
 import ShardCore
 
 extension RangeEvent {
-    /// Describes a command that was applied at `index`, or returns nil if backups need not know of it. `before` and `after` are
-    /// the states of the shard that it names.
+    /// Creates the backup's event for a shard command that was applied at `index`. Returns nil if the command changed
+    /// nothing or does not concern backups. `before` and `after` are the states of the command's shard before and after
+    /// it was applied.
     public init?(
         _ command: LogCommand, before: OwnedShard?, after: OwnedShard?, index: LogIndex,
         sequencer: Sequencer
@@ -17,9 +18,10 @@ extension RangeEvent {
         switch command {
         case .createShard: kind = .created(held.partitioning)
         case .dropShard:
-            // A former copy of keys that are elsewhere.
+            // The group drops its old copy of keys that have moved to another group.
             if case .fenced = held.phase { return nil }
-            // The backup has nothing of it here, and behind a revival its table may live on.
+            // The backup has none of this shard's records for this group, and after a quorum recovery its table may
+            // still exist.
             if case .importing(.archive, _, _) = held.phase { return nil }
             kind = .dropped
         case .shard(.fence):
@@ -38,8 +40,10 @@ extension RangeEvent {
 }
 
 extension OwnedShard {
-    /// Returns the change that a span of entries reports for a key that one of them writes, if any. `record` is the engine's
-    /// record at the end of the span, and `mark` is the span's highest sequencer.
+    /// Returns the change to back up for `key`, which was written in a span: a run of log entries whose changes are
+    /// rebuilt from the engine after a crash. `record` is the engine's record at the end of the span, and `mark` is the
+    /// span's highest sequencer. Returns nil if the shard is fenced, or if it is importing and has no record of the
+    /// key.
     public func change(
         inSpan mark: Sequencer, of key: Bytes, _ record: StoredRecord?
     ) -> RecordChange? {
@@ -59,7 +63,9 @@ extension OwnedShard {
 }
 
 extension LogCommand {
-    /// Whether the command's effect cannot be rebuilt from the engine's later state, so that no span may include it.
+    /// Whether the command adds, fences, removes or flushes a shard, so that the backup cannot rebuild the changes
+    /// around it from the engine's later state. A span (a run of log entries rebuilt after a crash) must not include
+    /// such a command.
     public var endsSpan: Bool {
         switch self {
         case .createShard, .dropShard, .shard(.fence), .shard(.activate), .shard(.release),

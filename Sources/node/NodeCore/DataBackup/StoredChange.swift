@@ -6,7 +6,8 @@ import QuorumCore
 import ShardCore
 
 extension ChangeList.Change {
-    /// `value` is the engine's value for `storageKey`. Nil and a tombstone both mean that the key was deleted.
+    /// Creates the backup's change for a write to the engine key `storageKey`. `value` is the engine's new value; nil
+    /// and a tombstone both mean that the key was deleted.
     public init(
         storageKey: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer?, _ sequencer: Sequencer
     ) {
@@ -22,8 +23,9 @@ extension ChangeList.Change {
 }
 
 extension ChangeList {
-    /// Appends a change to the backup stream of a quorum replica. Its log, not the sequencers, orders the changes of a key, so
-    /// sequencers and tombstones are stored as part of the value.
+    /// Appends a write to the engine key `storageKey` to the backup stream of a quorum replica. The replica's log, not
+    /// the records' sequencers, orders the changes of a key, so `value` is stored whole, including its sequencer and
+    /// tombstone flag.
     public mutating func append(
         storageKey: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer?,
         _ sequencer: Sequencer, inStream stream: GroupID
@@ -39,7 +41,8 @@ extension ChangeList {
 extension HeldRange {
     public var ownership: Ownership { Ownership(placement, policy) }
 
-    /// Encodes the shard's agreed floor, the sequencer up to which backed-up pages lack tombstones, as a backup change.
+    /// Returns the change that records the quorum shard's agreed floor in the backup. The floor is the sequencer up to
+    /// which tombstones may have been purged, and so may be missing from the backup.
     public func floorChange(at sequencer: Sequencer) -> RecordChange {
         var writer = ByteWriter()
         writer.write(core.agreed)
@@ -51,8 +54,9 @@ extension HeldRange {
 }
 
 extension RecordChange {
-    /// Merges the backed-up copies of a key for a restored quorum table, or returns nil if no read would have found it. `held`
-    /// has each replica's record and agreed floor.
+    /// Creates the record to restore for a key of a quorum table, by merging its replicas' backed-up copies. `held` has
+    /// each replica's record and tombstone purge floor. Returns nil if the merged record is absent or deleted, so that
+    /// no read would have found it.
     public init?(
         restoring routedKey: Bytes, of table: TableID, _ conflicts: Conflicts,
         from held: [(record: Bytes?, floor: Sequencer)]
@@ -79,8 +83,9 @@ extension RecordChange {
 }
 
 extension QuorumRecord {
-    /// Returns the record with the writer's node removed from each sequencer. Otherwise an owner of both the original
-    /// and the restored table that lacks the record would, with its first put, replace all values it had once issued.
+    /// Returns the record with the writer's node removed from each sequencer, if the table keeps conflicting values.
+    /// Otherwise a node that owns both the original and the restored table, but lacks the record, would replace with
+    /// its first put all values that it had once written.
     fileprivate func withoutIssuers() throws(DatabaseError) -> QuorumRecord {
         guard conflicts == .keep else { return self }
         var last = Sequencer.zero

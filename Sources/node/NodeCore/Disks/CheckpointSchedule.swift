@@ -10,7 +10,8 @@ import KVBase
 public struct CheckpointSchedule: Sendable {
     public static let interval = Nanoseconds.seconds(30)
 
-    /// Checkpoints closer together than this are randomized less, because smaller files would then cost throughput.
+    /// If a checkpoint begins within this time of the previous one, the next is randomized less, because the smaller
+    /// files would then cost throughput.
     private static let busyInterval = Nanoseconds.seconds(4)
 
     /// How urgently the engines need a checkpoint.
@@ -28,7 +29,7 @@ public struct CheckpointSchedule: Sendable {
 
     private var generator: SeededRandom
     private let spreadPermille: UInt64
-    /// The next checkpoint is due at this fraction of each limit.
+    /// The fraction of each limit, in thousandths, at which the next checkpoint is due.
     private var sharePermille: UInt64 = 1_000
     private var lastBegan: Instant?
 
@@ -41,8 +42,9 @@ public struct CheckpointSchedule: Sendable {
 
     public mutating func didLog(bytes: Int) { loggedBytes += bytes }
 
-    /// Returns whether a checkpoint should begin now. `memtablePercent` is relative to the size at which a memtable must be
-    /// flushed.
+    /// Returns whether a checkpoint should begin now, because of the bytes logged, the memtable's size, the time passed
+    /// or the engines' demand. Restarts the interval if it has ended. `memtablePercent` is the memtable's size as a
+    /// percentage of the size at which it must be flushed.
     public mutating func poll(
         at now: Instant, loggedBytesMax: Int, memtablePercent: Int = 0, engines: Demand
     ) -> Bool {

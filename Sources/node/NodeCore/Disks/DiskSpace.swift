@@ -18,14 +18,16 @@ public struct DiskSpace: Sendable {
     public static func dropReserveBytes(of total: UInt64) -> UInt64 {
         min(16 << 20, reserveBytes(of: total))
     }
-    /// With less free space than this, client writes are refused.
+    /// Returns the free bytes below which client writes are refused, for a file system of `total` bytes.
     public static func floor(of total: UInt64) -> UInt64 { min(floorMax, total / 16) }
-    /// With less free space than this, work that can wait is paused: spooling backup changes and restoring tables.
+    /// Returns the free bytes below which work that can wait is paused, for a file system of `total` bytes. Such work
+    /// is spooling backup changes and restoring tables.
     public static func spare(of total: UInt64) -> UInt64 { 2 * floor(of: total) }
 
     public private(set) var isFull = false
     public private(set) var isSpent = false
-    /// Whether space is so short that a follower refuses even the writes that precede a drop command in the log.
+    /// Whether so little space is free that a follower accepts no writes, not even to reach a later log entry that
+    /// drops a table.
     public private(set) var isExhausted = false
     /// Whether the reserve file exists, as of the last `Step`; nil before the first.
     private var hasReserve: Bool?
@@ -37,8 +39,9 @@ public struct DiskSpace: Sendable {
 
     public init() {}
 
-    /// Whether a follower on a full disk should accept writes in order to reach a later drop command in the log. It
-    /// does if all entries up to `commit` are likely to fit, judging by the average size of `entries`.
+    /// Whether a follower on a full disk should accept writes in order to reach a later drop command in the log. True
+    /// if space is not exhausted and all entries up to `commit` are likely to fit, judging by the average size of
+    /// `entries`.
     public func canReachDrop(through entries: [LogEntry], commit: LogIndex) -> Bool {
         guard !isExhausted else { return false }
         guard let last = entries.last, last.index < commit else { return true }
@@ -46,12 +49,14 @@ public struct DiskSpace: Sendable {
         return commit.rawValue - last.index.rawValue <= free / UInt64(entryBytes)
     }
 
-    /// Whether so many more bytes can be written before the disk is full.
+    /// Whether `bytes` more can be written before free space falls below the level at which client writes are refused.
+    /// True while the file system's size is unknown.
     public func hasRoom(for bytes: Int) -> Bool {
         total == 0 || free >= Self.floor(of: total) + UInt64(bytes)
     }
 
-    /// Whether free space must be measured early, because clients can write more in a second than is left.
+    /// Whether so many bytes were logged since the last measurement that free space must be measured early. Clients can
+    /// write more in a second than is left.
     public var isMeasurementDue: Bool { loggedBytes >= loggedBytesMax }
 
     /// The most bytes that may be logged between two checkpoints. It is unlimited unless the file system is small or
@@ -67,8 +72,8 @@ public struct DiskSpace: Sendable {
     /// Records that both reserve files were deleted, so that `update` asks for them again when there is room.
     public mutating func didGiveUpReserves() { hasReserve = false }
 
-    /// Records a measurement of the file system, and returns what to do with the reserve. `unflushed` is what the engines have
-    /// yet to write, which counts as used.
+    /// Records the file system's size and free space in bytes, and returns whether to delete or create the reserve
+    /// file, or nil for neither. `unflushed` is the bytes that the engines have yet to write, which count as used.
     public mutating func update(total: UInt64, free: UInt64, unflushed: UInt64 = 0) -> Step? {
         loggedBytes = 0
         guard total > 0 else { return nil }

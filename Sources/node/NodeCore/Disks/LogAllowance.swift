@@ -1,7 +1,8 @@
 import KVBase
 
-/// Limits the writes that wait for a slow disk's log, which would otherwise write only requests that have timed out. Once
-/// clients are about to give up, it admits no more than the disk was seen to write in a second.
+/// Limits the bytes of writes that wait for a slow disk's log, which would otherwise write only requests that have
+/// already timed out. Once a log write takes almost as long as clients wait, the backlog is limited to what the disk
+/// was seen to write in a second.
 public struct LogAllowance: Sendable {
     /// A log write that takes this long turns the limit on. It is just below the routers' default deadline.
     private static let lateAfter = Nanoseconds.seconds(4)
@@ -12,7 +13,7 @@ public struct LogAllowance: Sendable {
     private static let sampleBytesMin = 256 << 10
     private static let limitMin = 1 << 20
 
-    /// The bytes of all entries so far.
+    /// The total bytes of all entries submitted to the log so far, including entries that are not durable yet.
     public private(set) var stagedBytes = 0
     private var writtenBytes = 0
     private var writtenAt = Instant.origin
@@ -21,15 +22,16 @@ public struct LogAllowance: Sendable {
 
     public init() {}
 
-    /// Whether no further write may be admitted. `unstaged` counts bytes that are admitted but not yet in the log.
+    /// Whether the backlog of log writes has reached the limit, so that no further write may be admitted. Always false
+    /// unless the disk was recently slow. `unstaged` is the bytes that are admitted but not yet submitted to the log.
     public func isUsedUp(unstaged: Int, at now: @autoclosure () -> Instant) -> Bool {
         stagedBytes - writtenBytes + unstaged >= limit && now() < limitedUntil
     }
 
     public mutating func didStage(bytes: Int) { stagedBytes += bytes }
 
-    /// Records that the log is durable up to the `stagedBytes` value `end`. `submitted` is when this write was
-    /// requested.
+    /// Records that a log write has finished, and uses its duration to update the limit and turn it on. `end` is the
+    /// value of `stagedBytes` up to which the log is now durable, and `submitted` is when the write was requested.
     public mutating func didWrite(upTo end: Int, submitted: Instant, at now: Instant) {
         let (bytes, took) = (end - writtenBytes, now - max(submitted, writtenAt))
         (writtenBytes, writtenAt) = (end, now)

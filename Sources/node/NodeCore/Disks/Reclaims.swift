@@ -1,8 +1,9 @@
 import KVBase
 import ShardCore
 
-/// Schedules the reclamation of the disk space of deleted ranges. They are batched in rounds, one at a time, because a round
-/// costs about the same for one shard as for thousands: it rewrites all files that they touch.
+/// Schedules the work that frees the disk space of deleted key ranges. The ranges are batched into rounds, which run
+/// one at a time. A round rewrites all files that its ranges touch, and so costs about the same for one shard as for
+/// thousands.
 public struct Reclaims: Sendable {
     public typealias Work = [EngineKind: [KeyRange]]
 
@@ -28,15 +29,17 @@ public struct Reclaims: Sendable {
         isSaved = false
     }
 
-    /// Asks for a round without a pause, even if no range waits. An engine then deletes the files that it has replaced.
+    /// Requests a round for `engine` even if no range waits, so that the engine deletes the files that it has replaced.
+    /// The pause between rounds is skipped, unless the only waiting ranges are from a failed round.
     public mutating func addSweep(of engine: EngineKind) {
         waiting[engine] = waiting[engine] ?? []
         // A round that found no room keeps its pause.
         if hasUntried || waiting.values.allSatisfy(\.isEmpty) { pauseEnd = .origin }
     }
 
-    /// Begins a round and returns its ranges, or nil if none is due. With `lacksSpace`, the pause between rounds is
-    /// skipped unless all waiting ranges have already been tried.
+    /// Begins a round and returns the key ranges to reclaim, by engine. Returns nil if a round is running, nothing
+    /// waits, or the pause between rounds has not ended. With `lacksSpace`, the pause is skipped unless all waiting
+    /// ranges have already been tried.
     public mutating func begin(at now: Instant, lacksSpace: Bool) -> Work? {
         guard round == nil, !waiting.isEmpty, now >= pauseEnd || (lacksSpace && hasUntried) else {
             return nil
@@ -62,18 +65,20 @@ public struct Reclaims: Sendable {
             now + (wouldRepeat ? Self.pauseMax : min(worked * Self.pauseFactor, Self.pauseMax))
     }
 
-    /// All that a restart would have to reclaim; nil if that has not changed since the last call.
+    /// Returns the ranges to persist so that a restart can resume reclaiming: the waiting ranges and the current
+    /// round's. Returns nil if they have not changed since the last call.
     public mutating func takeUnsaved() -> Work? {
         guard !exchange(&isSaved, with: true) else { return nil }
         return waiting.merging(round?.work ?? [:], uniquingKeysWith: +)
     }
 
-    /// Whether some of the range waits, or is in the current round.
+    /// Whether any part of `range` waits to be reclaimed in `engine`, or is in the current round.
     public func includes(partOf range: KeyRange, of engine: EngineKind) -> Bool {
         (waiting[engine, default: []] + (round?.work[engine] ?? [])).contains(where: range.overlaps)
     }
 
-    /// The ranges that no thread has taken yet.
+    /// The ranges that no background thread is reclaiming yet: the waiting ranges, and the current round's until
+    /// `handOver`.
     public var left: Work {
         guard let round, !round.isHandedOver else { return waiting }
         return waiting.merging(round.work, uniquingKeysWith: +)

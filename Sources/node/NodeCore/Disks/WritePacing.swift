@@ -2,12 +2,14 @@
 
 import KVBase
 
-/// A writer syncs after every `stepBytes`, and then rests for `restPercent` of the time that the sync took.
+/// The pace of an engine's background writer: it syncs after every `stepBytes`, and then rests for `restPercent` of the
+/// time that the sync took.
 public struct WritePace: Hashable, Sendable {
     public let stepBytes: Int
     public let restPercent: Int
 
-    /// `urgency`: 0 is the gentlest pace. Nil from 100 on, which is full speed.
+    /// Creates the pace for `urgency`, where 0 is the slowest. Returns nil, which means full speed, for an urgency of
+    /// 100 or more. If `mayRest` is false, the writer syncs but never rests.
     init?(urgency: Int, mayRest: Bool = true) {
         guard urgency < 100 else { return nil }
         stepBytes = (512 << 10) + (3_584 << 10) * urgency * urgency / 10_000
@@ -15,19 +17,20 @@ public struct WritePace: Hashable, Sendable {
     }
 }
 
-/// Chooses the pace of background writes. Each resource that can run short gives an urgency from 0 to 100, well before
-/// the engine would stall, and a writer follows the highest urgency that it can relieve.
+/// Chooses the pace of the engines' background writes on one disk. Each resource that can run short, such as memtable
+/// or disk space, yields an urgency from 0 to 100, which rises well before the engine would stall. Each writer's pace
+/// follows the highest urgency among the resources that it can relieve.
 public struct WritePacing: Sendable {
     /// The state of the disk and its engines.
     public struct Conditions: Sendable {
         /// Whether clients send requests to this node, or to the other end of one of its copies.
         public var hasRequests = false
-        /// The memtable's size as a percentage of the size at which the engine stops applying writes.
+        /// The LSM engine's memtable size, as a percentage of the size at which the engine stops applying writes.
         public var lsmMemtablePercent = 0
         public var treeMemtablePercent = 0
         /// The number of changes applied to the B+ tree since it was opened.
         public var treeChanges: UInt64 = 0
-        /// Identifies the B+ tree's oldest open view.
+        /// The id of the B+ tree's oldest open read snapshot (view), or nil if none is open.
         public var oldestTreeView: UInt64?
         public var levelZeroFiles = 0
         public var compactionPendingBytes: UInt64 = 0
@@ -40,31 +43,33 @@ public struct WritePacing: Sendable {
 
     /// The write pace of each kind of writer. Nil is full speed.
     public struct Paces: Hashable, Sendable {
-        /// The pace of checkpoints and slices of the LSM engine.
+        /// The pace at which the LSM engine writes table files, for checkpoints and for ingested records.
         public var tableFiles: WritePace?
         /// The pace of compactions and of deleting table files.
         public var compactions: WritePace?
-        /// The pace of checkpoints and slices of the B+ tree.
+        /// The pace at which the B+ tree writes checkpoints and ingested records.
         public var tree: WritePace?
 
         public init() {}
     }
 
     private static let memtablePercents = 60...85
-    /// Compactions speed up over this range of level 0 files. They may be deferred below it, and ingestion waits above
-    /// it.
+    /// The range of level 0 file counts over which compactions speed up to full speed. Below the range, compactions may
+    /// be deferred; above it, ingestion waits.
     private static let levelZeroFiles = 24...32
     private static let compactionPendingBytes = (2 << 30)...(16 << 30)
-    /// Pacing fades out over this range of log throughput, where its extra syncs would cost throughput.
+    /// The range of log throughput over which background writes speed up to full speed, because the extra syncs of
+    /// pacing would cost throughput.
     private static let loggedBytesPerSecond = (8 << 20)...(32 << 20)
-    /// The B+ tree's pacing fades out over this range, because small transactions share fewer pages and cost
-    /// throughput.
+    /// The range of changes per second over which the B+ tree's writes speed up to full speed, because the small
+    /// transactions of pacing share fewer pages and cost throughput.
     private static let treeChangesPerSecond = 5_000...15_000
-    /// The B+ tree's pacing fades out as its oldest view reaches this age, since no page is reused while it is open.
+    /// The range of ages of the B+ tree's oldest open read snapshot over which the tree's writes speed up to full
+    /// speed, since no page is reused while a snapshot is open.
     private static let treeViewMilliseconds = 5_000...30_000
     private static let awaitedMilliseconds = 0...500
-    /// From this many log entries per second on, clients are assumed to wait for this follower. A copy alone logs
-    /// fewer.
+    /// The number of log entries per second from which writes are paced even without client requests on this node,
+    /// because clients are assumed to wait for it as a follower. A shard copy alone logs fewer entries.
     private static let clientEntriesPerSecond = 20
     private static let window = Nanoseconds.milliseconds(500)
 
@@ -78,7 +83,7 @@ public struct WritePacing: Sendable {
     public private(set) var paces = Paces()
     private var windowStart: (time: Instant, treeChanges: UInt64)?
     private var inWindow = Load()
-    /// The load in the last complete window.
+    /// The log entries, logged bytes and B+ tree changes per second in the last complete measurement window.
     private var perSecond = Load()
     /// When each checkpoint with a waiting caller was requested, oldest first.
     private var awaited: [Instant] = []
@@ -93,7 +98,8 @@ public struct WritePacing: Sendable {
 
     public mutating func beginAwaitedCheckpoint(at now: Instant) { awaited.append(now) }
 
-    /// Checkpoints end in the order of their requests.
+    /// Records that the oldest checkpoint with a waiting caller has ended. Checkpoints end in the order of their
+    /// requests.
     public mutating func endAwaitedCheckpoint() { awaited.removeFirst() }
 
     /// Computes the paces for the current conditions. Call it several times a second.
@@ -142,13 +148,14 @@ public struct WritePacing: Sendable {
         inWindow = Load()
     }
 
-    /// The urgency due to low free space. It reaches 100 at `DiskSpace.spare`, where deferrable work is paused.
+    /// Returns the urgency, from 0 to 100, due to low free space. It reaches 100 at `DiskSpace.spare`, where deferrable
+    /// work is paused.
     private static func spaceUrgency(_ conditions: Conditions) -> Int {
         let spare = Int(DiskSpace.spare(of: conditions.totalBytes))
         return spare == 0 ? 0 : 100 - urgency(conditions.freeBytes, in: spare...(2 * spare))
     }
 
-    /// Rises linearly from 0 to 100 over `range`.
+    /// Returns an urgency that rises linearly from 0 to 100 as `value` goes through `range`, and is clamped outside it.
     private static func urgency(_ value: some BinaryInteger, in range: ClosedRange<Int>) -> Int {
         let value = min(max(Int(clamping: value), range.lowerBound), range.upperBound)
         return 100 * (value - range.lowerBound) / (range.upperBound - range.lowerBound)

@@ -7,9 +7,11 @@ import KVBase
 import ReplicationCore
 import ShardCore
 
-/// A handover command whose effect depends on the other group's replica on the same disk. It has its own log entry.
+/// A command of a handover, which moves a shard between two groups on the same disks without copying it. Applying the
+/// command depends on the other group's replica on the same disk. Each such command has its own log entry.
 public enum HandoverStep: Hashable, Sendable {
-    /// The target group takes over the shard, given with the epoch at which `source` was fenced.
+    /// The target group takes over the shard from the group `source`. The `Shard` has the epoch at which it was fenced
+    /// in `source`.
     case takeOver(Shard, source: GroupID)
     case release(ShardID)
 
@@ -25,7 +27,8 @@ public enum HandoverStep: Hashable, Sendable {
 }
 
 extension LogEntry {
-    /// The entry's command, if it is a `HandoverStep`.
+    /// The entry's command if it takes over or releases a shard in a move without a copy (`HandoverStep`); otherwise
+    /// nil.
     public var handoverCommand: LogCommand? {
         guard kind == .command, let command = LogCommand(first: .shard, in: payload) else {
             return nil
@@ -34,17 +37,19 @@ extension LogEntry {
     }
 }
 
-/// Whether the source's replica on a disk can give the records of a fenced shard to the target's replica there.
+/// Whether the source group's replica can hand a fenced shard's records over to the target group's replica on the same
+/// disk.
 public enum HandoverReadiness: Hashable, Sendable {
     case ready
-    /// The source's replica has yet to apply the fence.
+    /// The source group's replica has not applied the shard's fence yet, but still may.
     case pending
     case impossible
 }
 
 extension GroupState {
-    /// Whether this source replica can hand the shard over to `target`. `frozenAt` is the epoch at which its store
-    /// recorded the shard's records as frozen, and `isAdvancing` says whether the replica is following its log.
+    /// Returns whether this replica of the source group can hand the shard, fenced at `epoch`, over to the group
+    /// `target`: now, later or never. `frozenAt` is the epoch at which the replica's store recorded the shard's records
+    /// as frozen, and `isAdvancing` says whether the replica is still applying its log.
     public func readiness(
         toGive id: ShardID, at epoch: Epoch, to target: GroupID, frozenAt: Epoch?, isAdvancing: Bool
     ) -> HandoverReadiness {
@@ -57,9 +62,9 @@ extension GroupState {
         return isAdvancing && !hasPassed ? .pending : .impossible
     }
 
-    /// Returns this group's shards that together have all keys of `shard`, or nil if some are missing, incomplete, locked
-    /// by a large commit or of a later epoch. It is called on the source after an unsafe quorum recovery has lost the
-    /// fence of `shard`.
+    /// Returns this group's shards that together cover the key range of `shard`. Returns nil if part of the range is
+    /// not covered, or if any of those shards is incomplete, locked by a large commit or of a later epoch. It is called
+    /// on a move's source group after an unsafe quorum recovery has lost the fence of `shard`.
     public func completeHolders(of shard: Shard) -> [OwnedShard]? {
         let holders = shards.elements.filter {
             $0.shard.table == shard.table && $0.shard.range.overlaps(shard.range)
@@ -70,7 +75,7 @@ extension GroupState {
         return isComplete ? holders : nil
     }
 
-    /// The fenced shards whose records the command would serve again.
+    /// Returns the fenced shards whose records this group would serve again if `command` were applied. Changes nothing.
     public func shards(unfencedBy command: LogCommand) -> [OwnedShard] {
         guard case .shard(let command) = command else { return [] }
         switch command {
@@ -88,16 +93,19 @@ extension GroupState {
         }
     }
 
-    /// Whether the group has had the shard above this epoch, or has declined it. The target of a move that was fenced
-    /// at `epoch` then needs nothing more from the source's replica on its disk.
+    /// Whether this group has had the shard at an epoch above `epoch`, or has declined it at such an epoch. If this
+    /// group is the target of a move that was fenced at `epoch`, it then needs nothing more from the source group's
+    /// replica on the same disk.
     public func hasPassed(_ epoch: Epoch, of id: ShardID) -> Bool {
         max(shards[id]?.shard.epoch ?? .none, released[id]?.epoch ?? .none) > epoch
     }
 }
 
-/// What a replica does while it cannot apply a `HandoverStep`.
+/// The timing of retries, leadership transfers and giving up, for a replica that cannot apply a `HandoverStep` until
+/// the other group's replica on its disk catches up.
 public struct HandoverWait: Sendable {
-    /// A leader that has waited this long transfers leadership: it serves nothing, and another replica may be ready.
+    /// How long a leader waits to apply a handover command before it transfers leadership. It serves nothing while it
+    /// waits, and another replica may be ready.
     static let leaderPatience = Nanoseconds.seconds(2)
     /// How long to wait for the other group's replica on this disk before assuming that it will not catch up.
     public static let patience = Nanoseconds.seconds(30)
@@ -113,33 +121,37 @@ public struct HandoverWait: Sendable {
 
     public func isOverdue(at now: Instant) -> Bool { now - since >= Self.patience }
 
-    /// The delay until the next attempt. It starts short, since the other replica is usually only milliseconds behind.
+    /// Returns the delay before the next attempt to apply the handover command. It is short during the first second,
+    /// since the other group's replica is usually only milliseconds behind.
     public func retryDelay(at now: Instant) -> Nanoseconds {
         .milliseconds(now - since < .seconds(1) ? 5 : 100)
     }
 
-    /// Whether a waiting leader should pass its leadership on now. It returns true at intervals.
+    /// Whether a leader that is still waiting should transfer its leadership now. Returns true once per
+    /// `leaderPatience`, and then starts the next interval.
     public mutating func shouldTransferLeadership(at now: Instant) -> Bool {
         guard now >= transferDue else { return false }
         transferDue = now + Self.leaderPatience
         return true
     }
 
-    /// The voter with the next higher ID, wrapping around. All are tried in turn, since a leader cannot tell which ones
-    /// wait.
+    /// Returns the voter to which a waiting leader should transfer leadership: the voter with the next higher ID,
+    /// wrapping around. All are tried in turn, since a leader cannot tell which of them are waiting too.
     public static func successor(of leader: ReplicaID, among voters: [ReplicaID]) -> ReplicaID? {
         voters.filter { $0 > leader }.min() ?? voters.min()
     }
 
     public mutating func didSeeRecovery(at now: Instant) { recoverySeen = recoverySeen ?? now }
 
-    /// Whether `patience` has passed since an unsafe quorum recovery was seen, so that every survivor has tried as
+    /// Whether the replica may stop waiting for the regular handover after an unsafe quorum recovery. True once
+    /// `patience` has passed since the recovery was seen, by which time every surviving replica has had a turn as
     /// leader.
     public func maySalvage(at now: Instant) -> Bool {
         recoverySeen.map { now - $0 >= Self.patience } ?? false
     }
 
-    /// Whether `entries` include an unsafe quorum recovery, the only change of voters that skips joint consensus.
+    /// Whether `entries` include an unsafe quorum recovery, which is recognized as the only change of voters that skips
+    /// joint consensus. `applied` is the membership before the first entry.
     public static func includesRecovery(_ entries: [LogEntry], after applied: Membership) -> Bool {
         var previous = applied
         for entry in entries where entry.kind == .membership {

@@ -1,14 +1,17 @@
 import KVBase
 
-/// Says under which store ID an engine keeps the key ranges that stores have exchanged.
+/// Maps key ranges that were handed over from one replica's store to another, without being rewritten, to the store ID
+/// under which the engine still keeps them.
 ///
 /// The node addresses records by *logical* keys, which begin with the ID of their replica's store. The engine keeps
 /// them under *physical* keys, which differ only in that ID. The two are equal outside of `spans`.
 ///
-/// Invariant: no two logical keys share a physical key. It holds because the only change is an exchange.
+/// Invariant: no two logical keys share a physical key. It holds because the map changes only by `exchange`, which
+/// swaps a range between two stores.
 public struct StoreMap: Hashable, Sendable {
     public struct Span: Hashable, Sendable {
-        /// Logical keys of one store. The range has an end.
+        /// The range of logical keys, all of one store, that the engine keeps under the store ID `physical`. The range
+        /// always has an end.
         public var keys: KeyRange
         public var physical: StoreID
 
@@ -20,15 +23,16 @@ public struct StoreMap: Hashable, Sendable {
     /// A part of a logical range that is also contiguous in the engine.
     public struct Piece: Hashable, Sendable {
         public var logical: KeyRange
-        /// Nil if the keys are stored as they are.
+        /// The store ID under which the engine keeps these keys, or nil if they are not remapped.
         public var store: StoreID?
 
         public var physical: KeyRange { store.map { logical.withoutStore.inStore($0) } ?? logical }
     }
 
-    /// The spans are sorted and disjoint.
+    /// The remapped ranges of logical keys, sorted and disjoint.
     public private(set) var spans: [Span]
-    /// Bit n is set if a store whose ID is n modulo 64 has a span. Most lookups end here.
+    /// A filter of the stores that have remapped keys: bit n is set if a store whose ID is n modulo 64 has a span. It
+    /// answers most lookups without a search.
     private var stores: UInt64 = 0
 
     /// Creates a map without validating it. Unless `spans` come from a valid map, the caller must check `isOneToOne`.
@@ -39,7 +43,8 @@ public struct StoreMap: Hashable, Sendable {
 
     public var isEmpty: Bool { stores == 0 }
 
-    /// Checks the invariant: the spans must only permute the keys that they cover.
+    /// Whether no two logical keys share a physical key. This holds if the spans do not overlap, and their physical
+    /// ranges cover exactly the same keys as their logical ranges.
     public var isOneToOne: Bool {
         func union(_ ranges: [KeyRange]) -> [KeyRange]? {
             var joined: [KeyRange] = []
@@ -57,10 +62,11 @@ public struct StoreMap: Hashable, Sendable {
         return logical == union(spans.map { $0.keys.withoutStore.inStore($0.physical) })
     }
 
-    /// False if no key of this key's store is remapped.
+    /// A quick test of whether the engine may keep `key` under another store ID. False means that no key of its store
+    /// is remapped; true may be a false positive.
     public func mayRemap(_ key: UnsafeRawBufferPointer) -> Bool { stores & Self.bit(key) != 0 }
 
-    /// Returns nil if the key is stored as it is.
+    /// Returns the store ID under which the engine keeps the logical key `key`, or nil if the key is not remapped.
     public func physicalStore(of key: UnsafeRawBufferPointer) -> StoreID? {
         guard mayRemap(key) else { return nil }
         let index = firstSpan(endingAfter: key)
@@ -70,7 +76,8 @@ public struct StoreMap: Hashable, Sendable {
         return spans[index].physical
     }
 
-    /// Whether some key in the range is remapped. A nil `to` is the end of all keys.
+    /// Whether the engine keeps any logical key in the range from `from` up to `to` under another store ID. A nil `to`
+    /// means no upper bound.
     public func remaps(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer?) -> Bool {
         let index = firstSpan(endingAfter: from)
         guard index < spans.count else { return false }
@@ -78,7 +85,8 @@ public struct StoreMap: Hashable, Sendable {
         return spans[index].keys.start.withUnsafeBytes { compareBytes($0, to) } < 0
     }
 
-    /// Returns the pieces in logical order. They cover the range exactly.
+    /// Splits a range of logical keys into parts that are each contiguous in the engine. The parts are in logical key
+    /// order, and cover the range exactly.
     public func pieces(of range: KeyRange) -> [Piece] {
         var pieces: [Piece] = []
         var rest = range
@@ -97,7 +105,8 @@ public struct StoreMap: Hashable, Sendable {
         return rest.isEmpty ? pieces : pieces + [Piece(logical: rest)]
     }
 
-    /// Gives each of the two stores what the other has in `range`, whose keys have no store ID.
+    /// Swaps the records in `range` between the stores `one` and `other`, by changing only this map. The keys of
+    /// `range` have no store ID prefix.
     public mutating func exchange(_ range: KeyRange, between one: StoreID, and other: StoreID) {
         precondition(range.end != nil && one != other)
         let exchanged = [range.inStore(one), range.inStore(other)]
@@ -147,7 +156,7 @@ public struct StoreMap: Hashable, Sendable {
 }
 
 extension StoreMap.Span {
-    /// Decodes an engine record in `StorageLayout.spanRange`.
+    /// Decodes a remapped range from the key and value of its engine record, which lies in `StorageLayout.spanRange`.
     public init(_ key: Bytes, _ value: Bytes) throws(DatabaseError) {
         let start = Bytes(key.dropFirst(StorageLayout.spanRange.start.count))
         self = try ByteReader.decode(value) { (reader) throws(DatabaseError) in

@@ -1,19 +1,20 @@
 import KVBase
 import ReplicationCore
 
-/// Holds back a follower's appends until it has ingested the slices that their entries refer to. It only splits, delays and
-/// drops appends, which the replication protocol tolerates.
+/// Holds back the Raft appends that a follower receives during a shard import, until it has ingested the slices
+/// (bulk-copied records) that their entries refer to. It only splits, delays and drops appends, which the replication
+/// protocol tolerates.
 public struct AppendGate: Sendable {
     private static let bytesMax = 16 << 20
-    /// The least time between empty appends (probes) let through while blocked. Each makes the leader resend all
-    /// entries.
+    /// The minimum time between the empty appends (probes) that are let through while appends are held back. Each probe
+    /// makes the leader resend all entries.
     private static let probeInterval = Nanoseconds.seconds(2)
 
     public struct Blocked: Sendable {
         public let range: IngestedRange
         public let term: Term
         public let leader: ReplicaID
-        /// Consecutive appends. The first begins with `range`.
+        /// The held-back appends, in log order. The first begins with the entry that has the `range` command.
         public fileprivate(set) var messages: [Message]
         fileprivate let previous: LogIndex
         fileprivate var last: LogIndex
@@ -25,8 +26,9 @@ public struct AppendGate: Sendable {
 
     public init() {}
 
-    /// Returns the part of `message` that Raft may process now. `ownTerm` and `last` are the follower's term and log
-    /// end.
+    /// Returns the part of `message` that Raft may process now, or nil if it is all held back or dropped. An append is
+    /// cut before the first new entry whose `IngestedRange` fails `isIngested`, and the rest is kept in `blocked`.
+    /// `ownTerm` and `last` are the follower's term and last log position.
     public mutating func admit(
         _ message: Message, from leader: ReplicaID, term ownTerm: Term, last: LogPosition,
         now: @autoclosure () -> Instant, isIngested: (IngestedRange) -> Bool
@@ -69,6 +71,7 @@ public struct AppendGate: Sendable {
         return message
     }
 
-    /// Forgets the delayed appends. To deliver them, pass them through `admit` again.
+    /// Stops blocking, and discards the held-back appends. To deliver them, first read them from `blocked`, and
+    /// afterwards pass them through `admit` again.
     public mutating func open() { blocked = nil }
 }

@@ -2,12 +2,13 @@
 
 import KVBase
 
-/// The failures of one shard's reader since its last success.
+/// Tracks the failed reads from the backup for one restoring shard since the last success, to decide when to retry and
+/// when the failure is permanent.
 public struct BackupReadRetries: Sendable {
     private static let pauseMin = Nanoseconds.seconds(1)
     private static let pauseMax = Nanoseconds.seconds(60)
-    /// How long refusals are retried: enough for a network mount to show new objects, or for kvctl to renew
-    /// credentials.
+    /// How long errors such as denied access are retried before they count as permanent. It is enough for a network
+    /// mount to show new objects, or for kvctl to renew credentials.
     private static let patience = Nanoseconds.seconds(120)
 
     public private(set) var notBefore = Instant.origin
@@ -20,7 +21,9 @@ public struct BackupReadRetries: Sendable {
 
     public init() {}
 
-    /// Records a failed read and delays the next. A second `malformed` error (missing or damaged objects) is permanent.
+    /// Records a failed read, and delays the next with exponential backoff. Sets `isPermanent` on the second
+    /// `malformed` error (missing or damaged objects), or once other errors have lasted for `patience`. Outages and
+    /// timeouts never become permanent.
     public mutating func fail(_ error: DatabaseError, now: Instant) {
         notBefore = now + min(Self.pauseMin * (1 << UInt64(min(failures, 6))), Self.pauseMax)
         // The next plan avoids a damaged object, so backing off would not help.

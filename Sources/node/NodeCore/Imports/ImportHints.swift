@@ -1,15 +1,18 @@
 import KVBase
 import ShardCore
 
-/// Tracks what lets an import skip work, such as the floor of a reversed move. It is gathered while applying the log, and
-/// stored from format version 6 on. A snapshot does not carry it.
+/// Tracks facts about a group's shards that let an import skip work, such as which records the group still has when a
+/// move is reversed. They are gathered while applying the log, and stored from format version 6 on. A snapshot does not
+/// carry them.
 public struct ImportHints: Sendable {
     private enum Hint: Hashable {
-        /// The range was cleared at the activation, and no tombstone has been written since.
+        /// The shard's key range was cleared when the import began, and no tombstone has been written since.
         case noTombstones
-        /// A reversed move: the group had the whole shard when it was fenced with this floor.
+        /// The group imports the shard back in a reversed move, and already has all its records up to this sequencer,
+        /// the floor at which it was fenced.
         case wholeThrough(Sequencer)
-        /// The other side of a reversed move: the import that was fenced had this floor.
+        /// The group was fenced while it was importing the shard, because the move is being reversed. The sequencer is
+        /// the floor of that import: the highest that the former owner had issued.
         case importedThrough(Sequencer)
     }
 
@@ -19,9 +22,10 @@ public struct ImportHints: Sendable {
         case sourceRevived = 2
     }
 
-    /// Sort this dictionary before iterating over it, to stay deterministic.
+    /// The hint for each shard that has one. Sort the keys before iterating, to stay deterministic.
     private var hints: [ShardID: Hint] = [:]
-    /// Incomplete copies for which `sourceRevived` was applied.
+    /// The shards with an incomplete import whose source group had an unsafe quorum recovery
+    /// (`LogCommand.sourceRevived`).
     private var revived: [ShardID] = []
     private var isStored = false
 
@@ -29,10 +33,11 @@ public struct ImportHints: Sendable {
 
     // MARK: Storage
 
-    /// Call once format version 6 is active.
+    /// Makes `stored` return the hints, so that they are persisted. Call it once format version 6 is active.
     public mutating func startStoring() { isStored = true }
 
-    /// The encoded hints to persist. They are only written with the group's state, so `noTombstones` is left out.
+    /// The encoded hints to persist; empty until storing has started. `noTombstones` is left out, because hints are
+    /// written only with the group's state, and a later tombstone would make it stale.
     public var stored: Bytes {
         guard isStored else { return [] }
         var writer = ByteWriter()
@@ -69,7 +74,8 @@ public struct ImportHints: Sendable {
 
     public func hasRevivedSource(_ id: ShardID) -> Bool { revived.contains(id) }
 
-    /// Call for each applied command. Returns whether it completes a copy whose source had an unsafe quorum recovery.
+    /// Updates the list of imports whose source group had an unsafe quorum recovery. Call it for each applied command.
+    /// Returns true if `command` completes the copy of such an import.
     public mutating func trackQuorumRecovery(_ command: LogCommand, effect: CommandEffect) -> Bool {
         let id = command.shardID
         var isComplete = false
@@ -118,14 +124,16 @@ public struct ImportHints: Sendable {
 
     public func mayHaveTombstones(_ id: ShardID) -> Bool { hints[id] != .noTombstones }
 
-    /// The sequencer up to which this group already has the shard's records (`SliceQuery.since`).
+    /// Returns the sequencer up to which this group already has the shard's records (`SliceQuery.since`). It is `.zero`
+    /// unless the import reverses a move.
     public func since(_ id: ShardID) -> Sequencer {
         if case .wholeThrough(let floor) = hints[id] { floor } else { .zero }
     }
 
-    /// Throws `.refused` unless this fenced source can rely on `query.since`. After a reversed move its replicas differ
-    /// in what they imported, so they send equal slices only if the requester has all of that, which a recovered one
-    /// may not.
+    /// Throws `.refused` if this replica of a move's source cannot serve `query`, because it cannot tell which records
+    /// the requester lacks. After a reversed move, the source's replicas differ in what they had imported. They send
+    /// equal slices only if `query.since` shows that the requester has all those records, which may not hold after a
+    /// quorum recovery.
     public func checkSince(of query: SliceQuery, in state: GroupState) throws(DatabaseError) {
         guard case .fenced(_, _, let isWhole) = state.shards[query.shard]?.phase,
             hints[query.shard] != Hint.importedThrough(query.since)

@@ -11,12 +11,15 @@ public struct SliceQuery: Hashable, Sendable {
     public var to: CopyPosition
     /// The requester already has every record up to this sequencer, so those are left out.
     public var since: Sequencer
-    /// The leader of this term has sent the asker an `IngestedRange` that covers the query; else `.none`.
+    /// The term of the leader that has sent the requester an `IngestedRange` log command that covers this query, or
+    /// `.none` if there is no such command.
     public var loggedIn: Term
-    /// Unless zero, only a former owner that was fenced with this floor may answer. One that was revived and fenced
-    /// again may have other records, and all slices of a range must be equal.
+    /// If nonzero, only a former owner whose fence has this floor (its highest sequencer) may respond. A group that had
+    /// a quorum recovery and was fenced again may have other records, and all replicas must get the same records for a
+    /// range.
     public var floor: Sequencer
-    /// Whether the leader will replicate the records through its log, so that other sources need not return the same.
+    /// Whether the requesting leader will replicate the records through its log. The response then need not equal what
+    /// the source's other replicas would return.
     public var isForLog: Bool
 
     public init(
@@ -57,14 +60,16 @@ public struct SliceQuery: Hashable, Sendable {
     }
 }
 
-/// Describes the records of one pull, or of consecutive ones.
+/// Summarizes the records of a shard that one pull request, or several consecutive ones, returned: where they end, and
+/// their count and size.
 public struct SliceSummary: Hashable, Sendable, PullSummary {
-    /// No record before this position is missing.
+    /// The position in the shard up to which the records are complete.
     public var end: CopyPosition
     /// The bytes of keys and stored values.
     public var bytes = 0
     public var records = 0
-    /// `bytes`, plus a share of the bytes that the source read and left out.
+    /// The work of reading these records, in bytes: `bytes`, plus a share of the bytes that the source read but left
+    /// out.
     public var cost = 0
     public var witness: Bytes?
 
@@ -112,19 +117,21 @@ public struct SliceSummary: Hashable, Sendable, PullSummary {
 
 /// The leader's short-lived permission for a follower to pull slices of an importing shard.
 public struct ImportLease: Hashable, Sendable {
-    /// The import's cursor, as the leader has applied it.
+    /// The position up to which the shard has been imported, according to the log that the leader has applied.
     var cursor: CopyPosition
-    /// In a move, the end of the next slice that the leader will log. In a restore, the end of what it can serve.
+    /// In a move, the end of the next slice that the leader will log. In a restore, the end of the records that the
+    /// leader can serve to the follower.
     var goal: CopyPosition
     /// The sequencer up to which the group already has the shard's records (`SliceQuery.since`).
     var since: Sequencer
 }
 
-/// A message between the leader and a follower of the importing group. Safety does not depend on any of them.
+/// A message between the leader and a follower of a group that imports a shard: permission to pull records, or the
+/// follower's progress. Safety does not depend on these messages.
 public struct ImportNotice: Hashable, Sendable {
     public enum Content: Hashable, Sendable {
         case lease(ImportLease)
-        /// How far the follower has ingested.
+        /// The position in the shard up to which the follower has ingested records.
         case progress(CopyPosition)
     }
 
