@@ -5,9 +5,10 @@ import ShardCore
 /// operation, and the middle part of a split or merge that changes a shard's group.
 ///
 /// The stored shard says which group serves it: the source at epoch e until the activation, the target at e+1 while it
-/// copies, and the target at e+2 once it is the sole owner. A cancellation before the activation *aborts* the move: the
-/// source serves the shard again, at e+2. A later one *reverses* it: `work.source` and `work.target` are exchanged, and
-/// the same steps run again at higher epochs. So in a reversal, `work.source` is the original target.
+/// copies, and the target at e+2 once it is the sole owner. A refused activation, or a cancellation before it, *aborts*
+/// the move: the source serves the shard again, at e+2. A later cancellation *reverses* the move: `work.source` and
+/// `work.target` are exchanged, and the same steps run again at higher epochs. So in a reversal, `work.source` is the
+/// original target.
 ///
 /// A *handover* copies nothing: both groups have their replicas on the same disks, so the target takes over the records
 /// that the fence has frozen there. It goes from e to e+2 within the stored step `switching`. If it cannot be completed
@@ -247,6 +248,8 @@ struct ShardMove: OperationMachine {
 
     // MARK: Cancellation
 
+    /// Ends the move at once if it has sent nothing, aborts it before the activation, and reverses it afterwards. A
+    /// handover that is already being aborted is marked as cancelled, so that it does not start again as a copy.
     func cancel(_ operation: OperationSnapshot, in cluster: some ShardLookup, now: Instant)
         -> [OperationAction]
     {
@@ -285,6 +288,7 @@ struct ShardMove: OperationMachine {
         return [.discardCommands, .backOff]
     }
 
+    /// Sends a command on which clients wait, so that it is repeated sooner than others.
     private func urgent(_ command: ShardCommand, to group: GroupID) -> OperationAction {
         .send(command, to: group, isUrgent: true)
     }
