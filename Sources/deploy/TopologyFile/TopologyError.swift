@@ -17,7 +17,7 @@ public struct TopologyError: Error, Equatable, Sendable, CustomStringConvertible
     /// The problems, in the order of their lines.
     public let problems: [Problem]
 
-    /// One line per problem, as `PATH:LINE: MESSAGE`.
+    /// One line per problem, as `PATH:LINE: MESSAGE`, or `PATH: MESSAGE` if it concerns the whole file.
     public var description: String {
         problems.map { problem in
             let location = problem.line.map { "\(path):\($0)" } ?? path

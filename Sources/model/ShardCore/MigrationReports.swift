@@ -8,7 +8,8 @@ public struct CopyReport: Hashable, Sendable, ByteCodable {
     public var epoch: Epoch
     /// Whether the copy has reached the end of the shard.
     public var isWhole: Bool
-    /// The bytes of keys and values copied since this node, as leader, began or took over the copy.
+    /// The bytes of keys and values copied so far. In a Raft group, the count restarts with each new leader. The restore
+    /// of a quorum shard continues from its stored progress.
     public var bytes: UInt64
     public var records: UInt64
     /// Whether the copy is paused because requests on the nodes involved take too long.

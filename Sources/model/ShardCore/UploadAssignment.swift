@@ -6,8 +6,8 @@ import KVBase
 /// Assigns a node's replica to upload the changes that its group applies.
 public struct UploadAssignment: Hashable, Sendable, ByteCodable {
     public var group: GroupID
-    /// The number of this assignment, which increases with each reassignment. A replica obeys the
-    /// highest number that it has seen.
+    /// The number of this assignment, which increases with each reassignment. The node repeats it in its upload reports,
+    /// and the controller ignores reports with a lower number.
     public var number: UInt64
     /// The log index of the group's last entry that the controller knows to be uploaded, or `.none`. The node continues
     /// after it, or after a later upload that it knows of.

@@ -12,8 +12,9 @@ public enum SizeSampling {
 struct PageSizer {
     /// The fixed cost of looking up a page, in bytes of the work budget, in addition to the page's size.
     private static let lookupBytes = 1_024
-    /// The work budgets, in bytes, for reading all pages, and for sampling one of two trees.
+    /// The work budget, in bytes, for reading all pages of a collection to measure its exact size.
     private static let walkBudget = 12 << 20
+    /// The work budget, in bytes, for sampling. It applies separately to the primary and the secondary tree.
     private static let sampleBudget = 6 << 20
     /// The work budget in bytes that replaces `walkBudget` and `sampleBudget` at the default sample count. That much
     /// work takes about a millisecond.

@@ -7,7 +7,8 @@ import KVBase
 struct FormerLeader: Sendable {
     /// The former leader's node, or `.none` if this controller does not know it.
     var node: NodeID
-    /// When the former leader was last heard from.
+    /// The start of `LeaderChange.gap`: when the former leader was last heard from or, failing that, when this controller
+    /// noticed the change.
     var since: Instant
     /// Why the former leader lost the leadership, or empty for a normal transfer.
     var reason: String

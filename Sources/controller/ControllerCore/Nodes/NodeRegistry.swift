@@ -388,7 +388,8 @@ extension NodeStatus {
         wasWiped ? String(record.name.prefix { $0 != "~" }) : record.name
     }
 
-    /// What an operator must start to bring the node back: its name and, if that is ambiguous, its data directories.
+    /// A phrase that tells an operator what to start to bring the node back. It is the node's name, and also mentions
+    /// the data directories if another node took that name after a wipe.
     public var startTarget: String {
         wasWiped ? "\(configuredName) on the data directories of node \(record.id)" : record.name
     }

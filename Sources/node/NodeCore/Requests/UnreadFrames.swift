@@ -5,7 +5,8 @@ public struct UnreadFrames {
     /// Whether a frame is for Raft groups, not quorum tables, and when it arrived (`Waiter.received`).
     public typealias Label = (isRaftGroup: Bool, received: UInt32)
 
-    /// The limit for unread bytes: more than the 96 MiB that a router leaves unanswered at one node.
+    /// The limit for unread bytes. A router leaves at most 96 MiB unanswered at one node for Raft groups, and as much
+    /// for quorum tables, so it can exceed the limit only with both.
     static let bytesMax = 128 << 20
     /// The limit for unread frames, each of which needs about 100 bytes beside its content.
     static let framesMax = 500_000

@@ -18,7 +18,7 @@ public struct FormerShardRelease: Sendable {
     enum Action {
         /// Sends the command to the group's leader. The caller reports the command's ID to `didSend`.
         case send(ShardCommand, to: GroupID, leader: NodeID)
-        /// Logs that the replicas of the shard that now has these keys differ, so the former copy is kept.
+        /// Logs the text, which says that the former copy is kept because the replicas of `shard`, its successor, differ.
         case logMismatch(String, shard: ShardID)
         /// Logs the text and deletes the record, because the copy is gone.
         case forget(String)

@@ -11,7 +11,7 @@ import RecordFiles
 /// Reads the records of an input file in order.
 private struct RecordSource {
     let file: InputFile
-    /// The position after the records read so far.
+    /// The count and a digest of the records read so far, with which an import resumes and detects a changed file.
     private(set) var mark = ReadCheckpoint()
     private var keys = RepeatedKeys()
 
