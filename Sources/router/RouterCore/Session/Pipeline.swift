@@ -199,6 +199,7 @@ final class Pipeline {
     ) {
         let result = error.map { CommandResult($0) } ?? .ok
         lifecycle.didServe()
+        if error == nil { deadline.commandDidSucceed() }
         router.statistics.count(operation, result)
         if router.observe(operation, since: replies[slot].opened) {
             recorder.recordSlow(

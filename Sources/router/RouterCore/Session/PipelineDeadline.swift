@@ -20,13 +20,16 @@ struct PipelineDeadline {
     /// Records a socket read. `isFull` means that the read filled its buffer, so the bytes of the next read have
     /// arrived already.
     mutating func didRead(isFull: Bool, now: Instant) {
-        if !wasReadFull { arrivedAt = now }
-        if !wasReadFull || !haveRetriesExpired { retriesBeganAt = now }
-        (readAt, wasReadFull) = (now, isFull)
-        (hasControllerTimedOut, haveRetriesExpired) = (false, false)
+        if !wasReadFull { (arrivedAt, haveRetriesExpired) = (now, false) }
+        if !haveRetriesExpired { retriesBeganAt = now }
+        (readAt, wasReadFull, hasControllerTimedOut) = (now, isFull, false)
     }
 
-    /// Whether a command may still be restarted. After a refusal, the commands that have already arrived get none either.
+    /// Records that a command has succeeded, so that the commands of the next read may be restarted again.
+    mutating func commandDidSucceed() { haveRetriesExpired = false }
+
+    /// Whether a command may still be restarted. A refusal extends to later reads of commands that have already
+    /// arrived, until a command succeeds.
     mutating func admitsRetry(within timeout: Nanoseconds, now: Instant) -> Bool {
         haveRetriesExpired = now - retriesBeganAt >= timeout
         return !haveRetriesExpired

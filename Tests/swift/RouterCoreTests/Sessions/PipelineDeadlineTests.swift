@@ -21,6 +21,16 @@ import Testing
         #expect(deadline.arrivedAt == .origin && deadline.readAt == .origin + .seconds(30))
     }
 
+    @Test(arguments: [false, true])
+    mutating func onlyASuccessRenewsExpiredRetries(succeeds: Bool) {
+        read(at: 0)
+        var admitted = [admitsRetry(at: 10)]
+        if succeeds { deadline.commandDidSucceed() }
+        for _ in 0..<3 { read(at: 10) }
+        admitted.append(admitsRetry(at: 10))
+        #expect(admitted == [false, succeeds])
+    }
+
     @Test mutating func commandsThatHaveArrivedShareAnExpiredDeadline() {
         var admitted: [Bool] = []
         read(at: 0)

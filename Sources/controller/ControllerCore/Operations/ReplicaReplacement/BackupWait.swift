@@ -24,7 +24,8 @@ struct BackupWait: Sendable {
     /// Records the leader's report on the new replica.
     mutating func observe(_ learner: MemberReport) {
         let hasLog = learner.snapshotBytes == nil && learner.match != .none
-        firstMatch = hasLog ? firstMatch ?? learner.match : nil
+        // A new leader may have discarded the entries that the replica matched first.
+        firstMatch = hasLog ? min(firstMatch ?? learner.match, learner.match) : nil
     }
 
     /// Decides whether the new replica may replace the old one now, or must wait for the data backup. Call this once
