@@ -103,33 +103,6 @@ struct SnapshotPolicyTests {
         #expect(admission.allowsPull(room: room, bufferedBytes: 0))
     }
 
-    @Test(arguments: [25, 20] as [UInt64])
-    func freePagesThatAreNotReusedDoNotFillTheDisk(freeMiB: UInt64) {
-        var (admission, room) = (SnapshotAdmission(), SnapshotCapacity())
-        (room.freeBytes, room.reservedBytes, room.reusableBytes) = (
-            freeMiB << 20, 25 << 20, 8 << 20
-        )
-        admission.review(SnapshotLease(), room: room, copiedBytes: 0, otherClaims: 0, now: at(1))
-        while room.freeBytes > 0, admission.allowsPull(room: room, bufferedBytes: 0) {
-            room.freeBytes -= 1 << 20
-            room.fileBytes += 1 << 20
-        }
-        #expect(room.freeBytes == (freeMiB - 8) << 20)
-        admission.review(SnapshotLease(), room: room, copiedBytes: 0, otherClaims: 0, now: at(2))
-        #expect(admission.shortage != nil)
-    }
-
-    @Test func freePagesStayAvailableWhileOtherFilesFillTheDisk() {
-        var (admission, room) = (SnapshotAdmission(), SnapshotCapacity())
-        (room.freeBytes, room.reservedBytes, room.reusableBytes) = (25 << 20, 25 << 20, 8 << 20)
-        for second: UInt64 in 1...2 {
-            admission.review(
-                SnapshotLease(), room: room, copiedBytes: 0, otherClaims: 0, now: at(second))
-            #expect(admission.allowsPull(room: room, bufferedBytes: 7 << 20))
-            room.freeBytes = 0
-        }
-    }
-
     @Test func onlyResponsiveVotersThatAreUpToDateMakeAMajority() {
         let all = (UInt32(1)...5).map { Member(replica: ReplicaID($0), node: NodeID($0)) }
         func renewed(

@@ -14,8 +14,6 @@ public struct SnapshotCapacity: Sendable {
     public var reservedBytes: UInt64 = 0
     /// Free space within the engine's files.
     public var reusableBytes: UInt64 = 0
-    /// The size of the files that contain `reusableBytes`.
-    public var fileBytes: UInt64 = 0
     /// The disk space of the records that the copy replaces.
     public var oldBytes: UInt64 = 0
     /// Whether the engine keeps the space of deleted records for reuse, instead of returning it to the file system.
@@ -56,8 +54,6 @@ public struct SnapshotAdmission: Sendable {
     private var releaseInterval = releaseIntervals.lowerBound
     private var groupBytes: UInt64 = 0
     private var droppableSince: Instant?
-    /// The size of the engine's files, and the result of `unusableBytes(in:)`, at the last review.
-    private var reviewed: (fileBytes: UInt64, unusableBytes: UInt64) = (.max, 0)
 
     public init() {}
 
@@ -65,17 +61,7 @@ public struct SnapshotAdmission: Sendable {
     /// otherwise fill the disk between reviews, and leave no room to drop the old records. The last few reusable bytes
     /// do not count, because a B+ tree always has some free pages that it cannot use yet.
     public func allowsPull(room: SnapshotCapacity, bufferedBytes: Int) -> Bool {
-        claimedBytes > 0
-            && room.availableBytes - unusableBytes(in: room)
-                >= Self.neededBytesMin + UInt64(bufferedBytes)
-    }
-
-    /// Returns the reusable bytes that the engine has passed over by growing into the reserved space. Pinned or scattered
-    /// pages stay free while the file grows, and would otherwise let the copy continue until the disk is full.
-    private func unusableBytes(in room: SnapshotCapacity) -> UInt64 {
-        let growth = room.fileBytes - min(room.fileBytes, reviewed.fileBytes)
-        let deficit = room.reservedBytes - min(room.reservedBytes, room.freeBytes)
-        return min(room.reusableBytes, deficit, reviewed.unusableBytes + growth)
+        claimedBytes > 0 && room.availableBytes >= Self.neededBytesMin + UInt64(bufferedBytes)
     }
 
     /// Decides whether the rest of the snapshot fits on the disk, and updates `claimedBytes`, `shortage`,
@@ -86,9 +72,7 @@ public struct SnapshotAdmission: Sendable {
         now: Instant
     ) {
         groupBytes = lease.isSizeComplete ? lease.groupBytes : max(groupBytes, lease.groupBytes)
-        reviewed = (room.fileBytes, unusableBytes(in: room))
         var room = room
-        room.reusableBytes -= reviewed.unusableBytes
         room.neededBytes = max(Self.neededBytesMin, groupBytes - min(groupBytes, copiedBytes))
         let available = room.availableBytes - min(room.availableBytes, otherClaims)
         let fits = room.neededBytes <= available

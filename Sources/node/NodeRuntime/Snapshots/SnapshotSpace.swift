@@ -73,7 +73,7 @@ final class SnapshotSpace {
             DiskSpace.floor(of: disk.size.totalBytes) + disk.engineFigures.unflushedBytes
         if replica.store.engineKind == .btree {
             let statistics = replica.store.engine.statistics
-            (room.engineKeepsSpace, room.fileBytes) = (true, statistics.diskBytes)
+            room.engineKeepsSpace = true
             room.reusableBytes = statistics.diskBytes - statistics.liveBytesOnDisk
         }
         return room
