@@ -132,14 +132,16 @@ def can_be_wrong(session, words):
     fields = [word for field in WORDS + NUMBERS for word in (field, b"text")]
     names = [name for name in NAMES if name in words]
     kinds = [[b"DEL"], [b"SET", b"text"], [b"HSET", *fields], [b"RPUSH", b"text"], [b"SADD", b"text"], [b"ZADD", b"1", b"text"],
-             [b"XADD", b"%d" % ((1 << 64) - 1), b"k", b"v"]]
+             [b"XADD", b"%d" % ((1 << 64) - 1), b"k", b"v"], [b"XGROUP"]]
     for states in itertools.product(kinds, repeat=len(names)):
         for name, (command, *rest) in zip(names, states):
             surely(session, b"DEL", name)
-            surely(session, command, name, *rest)
-            # As in Redis, these commands read their other arguments only if their group exists.
-            if command == b"XADD" and words[0].upper() in (b"XACK", b"XCLAIM", b"XAUTOCLAIM", b"XPENDING") and len(words) > 2:
-                surely(session, b"XGROUP", b"CREATE", name, words[2], b"0")
+            if command == b"XGROUP":
+                # As in Redis, commands on a consumer group read their other arguments only if the group exists.
+                for group in set(words[1:]):
+                    surely(session, b"XGROUP", b"CREATE", name, group, b"0", b"MKSTREAM")
+            else:
+                surely(session, command, name, *rest)
         if str(surely(session, *words)).startswith("ERR "):
             return True
     return False
