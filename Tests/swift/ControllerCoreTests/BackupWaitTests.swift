@@ -69,9 +69,9 @@ import Testing
 
     @Test mutating func aMemberThatTrailsUnderSteadyWritesCounts() {
         report(BackupReport(), on: 2)
-        cluster.report(members: [(12, .voter, match: 989), (14, .learner, match: 990)])
-        #expect(advance() == (false, false))
         cluster.report(members: [(12, .voter, match: 999), (14, .learner, match: 1_000)])
+        #expect(advance() == (false, false))
+        cluster.report(members: [(12, .voter, match: 1_000), (14, .learner, match: 1_001)])
         #expect(advance() == (true, false) && !isDelayed)
     }
 
