@@ -73,7 +73,7 @@ enum MetadataRestoreCommands {
             ], run: recover),
     ]
 
-    /// Adds the flag `--data` to `kvctl restore`, the former name of `metadata restore`. With that flag, the command
+    /// Adds the flag `--data` under the former name of `metadata restore`. With that flag, the command
     /// restores a whole cluster, as `backup restore` does.
     static func addClusterRestore(to command: inout Command) {
         let data = Flag.toggle("data", "restore a lost cluster, like kvctl backup restore")

@@ -90,7 +90,7 @@ enum CertificateCommands {
             run: rotate),
     ]
 
-    /// Adds the flag `--revoke NUMBER` to `kvctl join-token`, the former name of `join-token create`.
+    /// Adds the flag `--revoke NUMBER` to the command under the former name of `join-token create`.
     static func addTokenRevocation(to command: inout Command) {
         command.flags.append(.option("revoke", "NUMBER", "revoke an unused token"))
         command.run = { (invocation) throws(Failure) in
