@@ -38,6 +38,8 @@ public final class Log: Sendable {
     private let burstMax: Atomic<Int>
     private let counts: [LevelCount]
     private let limiter = LogLimiter()
+    /// Whether the output ends in the middle of a line, because it blocked after the line was begun.
+    private let endsMidLine = Atomic(false)
     private let sink: (@Sendable (LogRecord) -> Void)?
 
     private final class LevelCount: Sendable {
@@ -172,8 +174,16 @@ public final class Log: Sendable {
 
     /// Writes a line to `descriptor`. Returns false if the output is blocked or fails; a lost log line is no reason to
     /// stop serving.
-    private func writeLine(_ line: Bytes) -> Bool {
+    private func writeLine(_ text: Bytes) -> Bool {
+        // A truncated line must be terminated, or it would make this one unreadable too.
+        let followsTruncated = endsMidLine.exchange(false, ordering: .relaxed)
+        let line = followsTruncated ? [UInt8(ascii: "\n")] + text : text
         var offset = 0
+        defer {
+            if offset < line.count, offset > 0 || followsTruncated {
+                endsMidLine.store(true, ordering: .relaxed)
+            }
+        }
         while offset < line.count {
             // Once a line is begun, wait briefly to write the rest.
             guard LogSpace.isThere(at: descriptor, within: offset == 0 ? 0 : 100) else {

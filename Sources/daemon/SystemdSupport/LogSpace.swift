@@ -15,7 +15,7 @@ enum LogSpace {
 
     static func isThere(at descriptor: Int32, within milliseconds: Int32 = 0) -> Bool {
         var state = pollfd(fd: descriptor, events: Int16(POLLOUT), revents: 0)
-        return poll(&state, 1, milliseconds) != 0
+        return poll(&state, 1, milliseconds) > 0
     }
 
     /// Returns a socket connected to the Unix datagram socket `path`, or nil on failure. Nothing is sent on it: polling

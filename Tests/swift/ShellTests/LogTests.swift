@@ -73,6 +73,32 @@ private func written(
         close(ends[1])
     }
 
+    @Test func aTruncatedLineDoesNotRunIntoTheNext() {
+        var ends: [Int32] = [0, 0]
+        precondition(pipe(&ends) == 0)
+        defer { for end in ends { close(end) } }
+        let capacity = 8_192
+        let setPipeSize: Int32 = 1_031  // F_SETPIPE_SZ, which Glibc does not export.
+        precondition(fcntl(ends[1], setPipeSize, Int32(capacity)) == Int32(capacity))
+        var buffer = [UInt8](repeating: 0, count: capacity)
+        func drained() -> String {
+            let count = read(ends[0], &buffer, capacity)
+            return String(decoding: buffer[..<count], as: UTF8.self)
+        }
+        let log = Log(program: "kvtest", format: .json, burst: 0, descriptor: ends[1])
+        log.component("x").info("first")
+        log.component("x").info(String(repeating: "m", count: 5_000))
+        log.component("x").info("dropped")
+        #expect(log.countLeftOut(.info) == 2)
+        var text = drained()
+        log.component("x").info("last")
+        text += drained()
+        let lines = text.split(separator: "\n")
+        #expect(lines.count == 3)
+        #expect(lines.last?.hasPrefix("{\"time\"") == true)
+        #expect(lines.last?.hasSuffix("\"message\":\"last\"}") == true)
+    }
+
     @Test func aJournalWithoutRoomIsNotWaitedFor() throws {
         let directory = TemporaryDirectory()
         let path = directory.path + "/socket"
