@@ -15,11 +15,12 @@ public enum KeyText {
                 key.append(byte)
                 continue
             }
-            guard rest.count >= 3, rest.popFirst() == UInt8(ascii: "x"),
-                let value = UInt8(String(decoding: rest.prefix(2), as: UTF8.self), radix: 16)
+            guard rest.popFirst() == UInt8(ascii: "x"),
+                let value = UInt64(
+                    hex: String(decoding: rest.prefix(2), as: UTF8.self).lowercased(), count: 2)
             else { return nil }
             rest = rest.dropFirst(2)
-            key.append(value)
+            key.append(UInt8(value))
         }
         return key
     }
