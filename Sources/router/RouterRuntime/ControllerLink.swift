@@ -18,8 +18,7 @@ final class ControllerLink {
     private let router: Router
     private var ends: [ControllerEnd] = []
     private var choice: ControllerChoice
-    private var requests: [UInt32: PendingTableRequest] = [:]
-    private var lastRequestID: UInt32 = 0
+    private var requests = PendingTableRequests<PendingTableRequest>(limit: 10_000)
     private var lastRefresh = Instant.origin
     /// The unique ID in this router's sequencers for quorum tables; nil until a controller has assigned it.
     private(set) var number: NodeID?
@@ -27,7 +26,6 @@ final class ControllerLink {
     /// responded.
     private(set) var silentSince: Instant?
 
-    private static let requestsMax = 10_000
     private static let refreshInterval = Nanoseconds.milliseconds(20)
 
     private struct PendingTableRequest {
@@ -192,10 +190,11 @@ final class ControllerLink {
 
     fileprivate func endDidClose(_ index: Int) {
         choice.didDisconnect(index)
-        for (id, request) in requests.sorted(by: { $0.key < $1.key }) where request.end == index {
-            requests[id]!.end = nil
+        for id in requests.ids {
+            guard let request = requests[id], request.end == index else { continue }
+            requests.update(id) { $0.end = nil }
             if request.request.isRepeatable { continue }
-            requests[id] = nil
+            requests.remove(id)
             request.completion(
                 DatabaseError(
                     .unknownOutcome,
@@ -215,27 +214,25 @@ final class ControllerLink {
         unless objection: (() -> DatabaseError?)? = nil,
         _ completion: @escaping (DatabaseError?) -> Void
     ) {
-        guard requests.count < Self.requestsMax else {
+        let pending = PendingTableRequest(
+            request: request, origin: origin, asked: router.now,
+            deadline: router.now + router.core.tuning.requestDeadline, objection: objection,
+            completion: completion, end: nil)
+        guard let id = requests.add(pending, for: origin?.user) else {
             host.loop.schedule(after: .zero) {
                 completion(DatabaseError(.overloaded, "too many table requests are in progress"))
             }
             return
         }
-        lastRequestID &+= 1
-        requests[lastRequestID] = PendingTableRequest(
-            request: request, origin: origin, asked: router.now,
-            deadline: router.now + router.core.tuning.requestDeadline, objection: objection,
-            completion: completion, end: nil)
-        send(lastRequestID)
+        send(id)
         host.wakeForControllers()
     }
 
     /// Resends waiting requests, and fails those past their deadline. Returns whether any remain.
     func advance(now: Instant) -> Bool {
-        // In order of age, for fairness and so that a run is repeatable.
-        for id in requests.keys.sorted() {
+        for id in requests.ids {
             guard let request = requests[id], request.deadline <= now else { continue }
-            requests[id] = nil
+            requests.remove(id)
             silentSince = silentSince ?? request.asked
             request.completion(
                 request.end == nil
@@ -253,25 +250,25 @@ final class ControllerLink {
         guard let request = requests[id], request.end == index else { return }
         if request.request == .confirmMap, error == nil, ends[index].isBehind {
             // The router's map is still behind, so `advance` asks again, after the request for the whole map.
-            requests[id]!.end = nil
+            requests.update(id) { $0.end = nil }
             return
         }
         if let error, error.code == .notLeader || error.code == .unavailable {
             // The controller is not the active one, or has only just become active. `advance` asks again.
-            requests[id]!.end = nil
+            requests.update(id) { $0.end = nil }
             choice.preferNext()
             return
         }
-        requests[id] = nil
+        requests.remove(id)
         silentSince = nil
         request.completion(error)
     }
 
     private func sendWaiting() {
-        for id in requests.keys.sorted() {
+        for id in requests.ids {
             guard let request = requests[id], request.end == nil else { continue }
             if let error = request.objection?() {
-                requests[id] = nil
+                requests.remove(id)
                 request.completion(error)
             } else {
                 send(id)
@@ -284,7 +281,7 @@ final class ControllerLink {
             choice.preferNext()
             return
         }
-        requests[id]!.end = target
+        requests.update(id) { $0.end = target }
         let takesOrigin =
             connection.peer.map {
                 $0.formatVersions.highest >= FormatVersion.hashConversion.rawValue
