@@ -157,9 +157,10 @@ def suspended(cluster, victims, generator):
 
 
 #: Whom a trouble can meet: a kind of daemon, all daemons of a machine, or the nodes of all machines.
+#: A suspension is repeated, because it matters only if it interrupts a lease, which lasts 100 ms.
 TROUBLES = {
     crowded: (*KINDS, "nodes"), out_of_files: KINDS, full: ("controller", "node", "nodes"),
-    cut_off: (*KINDS, "machine"), frozen: ("machine",), suspended: ("machine",)}
+    cut_off: (*KINDS, "machine"), frozen: ("machine",), suspended: ("machine",) * 5}
 
 
 def draw_victims(cluster, whom, generator):
