@@ -407,7 +407,7 @@ final class ControllerServer: LoopService {
         siteRestores.expire()
         backups.maintainData(sessions)
         backups.metadata?.updateFormat()
-        guard let controller = core.controller else { return }
+        guard let controller = core.controller else { return metrics.standBy() }
         core.sendWallClock()
         metrics.update(
             controller, progress: source.views(of: controller).percents(), now: core.loop.now,

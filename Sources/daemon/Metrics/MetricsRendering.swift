@@ -79,7 +79,8 @@ extension MetricsRegistry {
         var text = MetricsText(format)
         for family in currentFamilies {
             guard text.bytes.count + Self.reserve < Self.pageBytesMax else {
-                leftOut += family.series.count
+                leftOut += family.series.count { $0.condition?.isOn != false }
+                leftOut += family.collect?().count ?? 0
                 continue
             }
             text.header(family.name, family.type.rawValue, family.help)

@@ -117,6 +117,14 @@ import Testing
         #expect(text.mentions(words) == isThere)
     }
 
+    @Test func aSwapNamesBothTablesAndNoNode() {
+        let arguments = #"{"table":"orders","with":"restored"}"#
+        #expect(EventSubject.table("orders").isNamed(by: "table.swap", arguments))
+        #expect(EventSubject.table("restored").isNamed(by: "table.swap", arguments))
+        #expect(!EventSubject.node(NodeID(1), "restored").isNamed(by: "table.swap", arguments))
+        #expect(!EventSubject.table("spare").isNamed(by: "replace", #"{"with":"spare"}"#))
+    }
+
     @Test func commandsAreFoundByWhatTheyName() {
         let table = EventSubject.table("orders")
         #expect(table.isNamed(by: "table.create", #"{"name":"orders"}"#))

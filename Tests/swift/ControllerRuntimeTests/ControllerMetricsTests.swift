@@ -30,6 +30,24 @@ import Testing
         #expect(metrics.heartbeatsIgnored.value == 7)
     }
 
+    /// Dashboards add up the counters of all controllers.
+    @Test func operationsThatEndedUnderAnotherControllerAreNotCounted() {
+        let registry = MetricsRegistry()
+        let metrics = OperationMetrics(registry, shownBy: MetricsSwitch())
+        let splits = [1, 2, 3, 4].map { id in
+            OperationRecord(
+                restored: OperationID(id), kind: .split, step: .done, origin: "operator",
+                reason: "", at: 1)
+        }
+        metrics.count(finished: [])
+        metrics.count(finished: Array(splits[..<1]))
+        metrics.standBy()
+        metrics.count(finished: Array(splits[..<3]))
+        metrics.count(finished: splits)
+        let lines = String(decoding: registry.render(), as: UTF8.self).split(separator: "\n")
+        #expect(lines.contains(#"kvcontroller_operations_total{kind="split",result="done"} 2"#))
+    }
+
     /// One that stands by with a full disk could not take over.
     @Test func whoCouldNotTakeOverIsNotReadyAndSaysWhy() {
         let registry = MetricsRegistry()

@@ -197,6 +197,10 @@ private func text(_ registry: MetricsRegistry) -> String {
         }
         let late = registry.histogram("kv_late_seconds", "Behind the limit.")
         late.observe(.seconds(1))
+        registry.collector("kv_late", .gauge, "Behind the limit too.") {
+            (0..<5).map { MetricSample(labels: [MetricLabel("key", "\($0)")], value: 1) }
+        }
+        registry.gauge("kv_hidden", "Not part of any page.", shownBy: MetricsSwitch()).set(1)
         let large = registry.render(.openMetrics)
         #expect(large.count <= MetricsRegistry.pageBytesMax)
         #expect(large.count > MetricsRegistry.pageBytesMax - 10_000)
@@ -204,6 +208,7 @@ private func text(_ registry: MetricsRegistry) -> String {
         let lines = String(decoding: large, as: UTF8.self).split(separator: "\n")
         let shown = lines.count { $0.hasPrefix("kv_wide{") }
         #expect(lines.count { $0.hasPrefix("kv_many{") } == MetricsRegistry.collectedMax)
-        #expect(registry.seriesLeftOut.load(ordering: .relaxed) == UInt64(7 + 1_000 - shown + 1))
+        let leftOut = 7 + (1_000 - shown) + 1 + 5
+        #expect(registry.seriesLeftOut.load(ordering: .relaxed) == UInt64(leftOut))
     }
 }

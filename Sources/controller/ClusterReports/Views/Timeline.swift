@@ -31,9 +31,12 @@ public enum EventSubject {
         switch self {
         case .table(let name):
             let text = JSONText.quoted(name)
-            fields = ["\"table\":\(text)"] + (verb.hasPrefix("table.") ? ["\"name\":\(text)"] : [])
+            // Other commands use `name` and `with` for objects that are not tables.
+            let keys = verb.hasPrefix("table.") ? ["table", "name", "with"] : ["table"]
+            fields = keys.map { "\"\($0)\":\(text)" }
         case .node(_, let name):
-            fields = ["node", "with"].map { "\"\($0)\":\(JSONText.quoted(name))" }
+            let keys = verb.hasPrefix("table.") ? ["node"] : ["node", "with"]
+            fields = keys.map { "\"\($0)\":\(JSONText.quoted(name))" }
         case .group(let id): fields = ["\"group\":\(id)", "\"to\":\"\(id)\""]
         case .shard(let id): fields = ["\"shard\":\(id)"]
         case .operation(let id): fields = ["\"operation\":\(id)"]

@@ -145,6 +145,9 @@ struct ControllerMetrics: Sendable {
         }
     }
 
+    /// Takes the place of `update` while this controller is a standby.
+    func standBy() { operations.standBy() }
+
     /// Copies the state of the cluster into the metrics. `wallClock` is in nanoseconds since 1970.
     func update(
         _ controller: Controller, progress: [OperationRecord.Kind: Int], now: Instant,

@@ -18,8 +18,8 @@ struct OperationMetrics: Sendable {
 
     /// What has been counted already, so that each event increments a counter once.
     private struct Counted {
-        var isFirst = true
-        var ended: Set<OperationID> = []
+        /// The finished operations at the last update; nil before the first update after a takeover.
+        var ended: Set<OperationID>?
         var copiedBytes = TermTotal()
         var copiedRecords = TermTotal()
     }
@@ -112,8 +112,8 @@ struct OperationMetrics: Sendable {
         let reports = Array(controller.shards.copies.elements)
         copies.set(Int64(reports.count { !$0.isWhole }))
         copiesThrottled.set(Int64(reports.count { $0.isThrottled && !$0.isWhole }))
+        count(finished: operations.filter(\.isFinished))
         counted.value.withLock { counted in
-            count(operations.filter(\.isFinished), &counted)
             let copied = controller.shards.copied
             copiedBytes.increment(by: counted.copiedBytes.advance(to: copied.bytes, in: controller))
             copiedRecords.increment(
@@ -123,9 +123,14 @@ struct OperationMetrics: Sendable {
         rank(controller.loads.shards.elements.map(\.operations), shardLoads)
     }
 
-    /// Adds newly finished operations to the metrics, except those that had already ended at the first call.
-    private func count(_ finished: [OperationRecord], _ counted: inout Counted) {
-        for record in finished where !counted.isFirst && !counted.ended.contains(record.id) {
+    /// Records that this controller is a standby. Operations that end meanwhile are counted by the active one.
+    func standBy() { counted.value.withLock { $0.ended = nil } }
+
+    /// Adds newly finished operations to the metrics, except those that had already ended at the takeover.
+    func count(finished: [OperationRecord]) {
+        let known = counted.value.withLock { exchange(&$0.ended, with: Set(finished.map(\.id))) }
+        guard let known else { return }
+        for record in finished where !known.contains(record.id) {
             guard let kind = Self.kinds.firstIndex(of: record.kind),
                 let result = Self.results.firstIndex(of: record.step)
             else { continue }
@@ -135,8 +140,6 @@ struct OperationMetrics: Sendable {
                     .milliseconds(record.endedAt - record.startedAt))
             }
         }
-        counted.ended = Set(finished.map(\.id))
-        counted.isFirst = false
     }
 
     private func rank(_ loads: [UInt64], _ gauges: [Gauge]) {
