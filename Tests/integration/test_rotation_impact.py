@@ -1,4 +1,4 @@
-"""What `kvctl certs rotate` says and asks before it rotates the CA."""
+"""What `kvctl certs rotate` says before it rotates the CA."""
 
 import os
 import pty
@@ -15,10 +15,11 @@ def closed(tmp_path):
     yield from running(cluster, cluster.up)
 
 
-def rotate_on_terminal(cluster, answer):
+def rotate_on_terminal(cluster):
+    """Runs it as a script does that was started from a shell. A prompt would read "no"."""
     own, other = pty.openpty()
     try:
-        os.write(own, f"{answer}\n".encode())
+        os.write(own, b"no\n")
         return subprocess.run([BINARIES / "kvctl", "certs", "rotate", "--dir", cluster.directory],
                               stdin=other, capture_output=True, text=True, timeout=60, check=False)
     finally:
@@ -26,7 +27,7 @@ def rotate_on_terminal(cluster, answer):
         os.close(other)
 
 
-def test_a_rotation_lists_the_clients_and_asks_only_on_a_terminal(closed):
+def test_a_rotation_lists_the_clients_and_never_prompts(closed):
     def impact():
         return closed.json("certs", "rotate", "--dry-run")
 
@@ -46,13 +47,11 @@ def test_a_rotation_lists_the_clients_and_asks_only_on_a_terminal(closed):
     assert [(one["connections"], "shop" in one["names"]) for one in found["clients"]] == [(1, True)]
     assert (found["silentRouters"], found["absentDaemons"], found["allowsPlainText"]) == ([], [], False)
 
-    declined = rotate_on_terminal(closed, "no")
-    assert declined.returncode == EXIT_REFUSED and "shop" in declined.stderr, declined
     assert authorities() == [1]
 
     closed.kill("node-3")
     wait_for(lambda: impact()["absentDaemons"] == ["node-3"], 60, "the missing node")
-    script = closed.kvctl("certs", "rotate", input="")
+    script = rotate_on_terminal(closed)
     assert script.returncode == 0 and "shop" in script.stderr and "shop" not in script.stdout, script
     assert authorities() == [1, 2]
     assert closed.kvctl("certs", "rotate", "--dry-run").returncode == EXIT_REFUSED

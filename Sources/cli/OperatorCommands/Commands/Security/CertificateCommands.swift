@@ -71,7 +71,7 @@ enum CertificateCommands {
         Command(
             path: ["certs", "rotate"], summary: "rotate the CA without downtime",
             details: """
-                Lists the clients that depend on the current CA, and asks for confirmation on a terminal.
+                Lists the clients that depend on the current CA; use --dry-run to check them beforehand.
                 Daemons first trust both CAs, then renew their certificates; then the old CA is
                 removed. kvctl certs list shows which are pending. If a controller or the CA root secret
                 was compromised, use --new-root-secret, then --finish once the daemons have renewed.
@@ -229,7 +229,7 @@ enum CertificateCommands {
                 $0.lines($1, hasNewSecret: invocation.has("new-root-secret"))
             }
         } else {
-            try confirmRotation(invocation, cluster)
+            try reportImpact(invocation, cluster)
             try cluster.call(
                 API.RotateCA(to: invocation.has("new-root-secret") ? "new-seal" : nil))
         }
@@ -237,11 +237,9 @@ enum CertificateCommands {
             try cluster.call(API.ListCertificates()), CertificateReport.lines)
     }
 
-    /// Prints the clients and daemons that depend on the current CA, and asks the operator to confirm the rotation. It
-    /// asks only on a terminal, because existing scripts do not pass `--yes`.
-    private static func confirmRotation(_ invocation: Invocation, _ cluster: Cluster)
-        throws(Failure)
-    {
+    /// Prints the clients and daemons that depend on the current CA. It does not ask for confirmation, because existing
+    /// scripts pass no `--yes`, and inherit the terminal of whoever runs them.
+    private static func reportImpact(_ invocation: Invocation, _ cluster: Cluster) throws(Failure) {
         do throws(Failure) {
             // Without a CA to rotate, the controller explains its refusal.
             guard let impact = try RotationImpact.survey(cluster) else { return }
@@ -253,9 +251,6 @@ enum CertificateCommands {
             if [.unreachable, .unauthenticated].contains(error.code) { throw error }
             Terminal.say("warning: cannot list the clients: \(error.message)")
         }
-        guard Terminal.inputIsTTY else { return }
-        try invocation.confirmation.require(
-            "clients that lack the new CA will be unable to connect", word: "rotate")
     }
 }
 
