@@ -1,7 +1,16 @@
-import RouterCore
+import ShardCore
 import Testing
 
+@testable import RouterCore
+
 @Suite struct PendingTableRequestsTests {
+    @Test func aLookupOfAnUnknownTableCountsForItsUser() {
+        let host = TestHost(hasKeys: false)
+        #expect(host.exchange(host.connect(), "HGET missing field") == ["nil"])
+        #expect(host.tableRequests == [.confirmMap])
+        #expect(host.tableRequestUsers == ["default"])
+    }
+
     @Test func aUserAtTheLimitLeavesRoomForOthersAndTheRouter() {
         var requests = PendingTableRequests<Int>(limit: 100)
         let accepted = (0..<200).compactMap { requests.add($0, for: "greedy") }

@@ -32,7 +32,8 @@ final class ControllerRequests {
         let objection: () -> DatabaseError? = { [weak self] in
             self?.pipeline.hasInputEnded == false ? nil : .inputEnded
         }
-        router.host.request(.confirmMap, for: nil, unless: objection) { [weak self] error in
+        router.host.request(.confirmMap, for: connection.origin, unless: objection) {
+            [weak self] error in
             self?.isConfirmingFlush = false
             completion(error)
         }

@@ -212,7 +212,7 @@ final class TableWaiter {
         }
         guard claimant == .none else { return router.ask(about: claimant, confirmed) }
         guard !deletesData else { return controllerRequests.confirmMapForFlush(confirmed) }
-        router.host.request(.confirmMap, for: nil, unless: nil, confirmed)
+        router.host.request(.confirmMap, for: connection.origin, unless: nil, confirmed)
     }
 
     /// Runs the deferred command again once `table` is no longer being created, or fails the command on a timeout. If

@@ -38,6 +38,8 @@ final class TestHost: RouterHost {
     let hubs: TestHubs
     private(set) var sentFrames: [Bytes] = []
     private(set) var tableRequests: [TableRequest] = []
+    /// The user of each of `tableRequests`; nil for the router's own.
+    private(set) var tableRequestUsers: [String?] = []
     private(set) var commandLatencies: [Nanoseconds] = []
     private(set) var linkReports: [[TransactionLink]] = []
     /// Applied to each table of the next map.
@@ -254,6 +256,7 @@ final class TestHost: RouterHost {
         _ completion: @escaping (DatabaseError?) -> Void
     ) {
         tableRequests.append(request)
+        tableRequestUsers.append(origin?.user)
         let respond = { [unowned self] in completion(controllerError ?? execute(request)) }
         if case .grow = request, lostConversions > 0 {
             lostConversions -= 1
