@@ -11,8 +11,9 @@ from playwright.sync_api import expect, sync_playwright
 
 pytestmark = pytest.mark.rules
 
-# Other tests keep the processors busy.
-expect.set_options(timeout=30_000)
+#: Long, because other tests keep the processors busy. It applies to the whole process, so restore it after a change.
+EXPECT_TIMEOUT_MS = 30_000
+expect.set_options(timeout=EXPECT_TIMEOUT_MS)
 
 #: In the order of the menu.
 PAGES = ["overview", "metrics", "nodes", "tables", "operations", "events", "heat", "clients", "backups", "whatif", "settings"]

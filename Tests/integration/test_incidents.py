@@ -6,7 +6,7 @@ import subprocess
 import pytest
 from conftest import BINARIES, Cluster, preloadable, wait_for
 from playwright.sync_api import expect
-from test_console import chromium  # noqa: F401
+from test_console import EXPECT_TIMEOUT_MS, chromium  # noqa: F401
 
 pytestmark = [pytest.mark.rules, pytest.mark.real_timers]
 
@@ -69,7 +69,7 @@ def operator(cluster, chromium):  # noqa: F811
         return Operator(cluster, page)
 
     yield look
-    expect.set_options(timeout=5_000)
+    expect.set_options(timeout=EXPECT_TIMEOUT_MS)
     page.close()
 
 
