@@ -223,6 +223,7 @@ final class ControllerServer: LoopService {
         backend.onMove = { [unowned migrations] in migrations.follow($0) }
         election.hasMetadataMoved = { [unowned migrations] in migrations.followMarker() }
         election.onChangeWhileFrozen = { [unowned migrations] in migrations.leadershipChanged() }
+        election.onTakeOver = metrics.didTakeOver
         election.onStandDown = { [unowned self] in didStandDown($0) }
         election.onFailure = errors.fail
     }
@@ -407,7 +408,7 @@ final class ControllerServer: LoopService {
         siteRestores.expire()
         backups.maintainData(sessions)
         backups.metadata?.updateFormat()
-        guard let controller = core.controller else { return metrics.standBy() }
+        guard let controller = core.controller else { return }
         core.sendWallClock()
         metrics.update(
             controller, progress: source.views(of: controller).percents(), now: core.loop.now,

@@ -39,10 +39,10 @@ import Testing
                 restored: OperationID(id), kind: .split, step: .done, origin: "operator",
                 reason: "", at: 1)
         }
-        metrics.count(finished: [])
+        metrics.didTakeOver(finished: [])
         metrics.count(finished: Array(splits[..<1]))
-        metrics.standBy()
-        metrics.count(finished: Array(splits[..<3]))
+        metrics.didTakeOver(finished: Array(splits[..<3]))
+        metrics.count(finished: splits)
         metrics.count(finished: splits)
         let lines = String(decoding: registry.render(), as: UTF8.self).split(separator: "\n")
         #expect(lines.contains(#"kvcontroller_operations_total{kind="split",result="done"} 2"#))

@@ -17,6 +17,8 @@ final class Election {
     var hasMetadataMoved: () -> Bool = { false }
     /// Called by `leadershipChanged` while `isFrozen`, instead of taking over or standing down.
     var onChangeWhileFrozen: () -> Void = {}
+    /// Called with the new core, before its first step.
+    var onTakeOver: (Controller) -> Void = { _ in }
     var onStandDown: (_ reason: DatabaseError) -> Void = { _ in }
     /// Called if the metadata cannot be read.
     var onFailure: (DatabaseError) -> Void = { _ in }
@@ -140,6 +142,7 @@ final class Election {
                 guard core.backend.state?.revision == state.revision else {
                     return self.read(number)
                 }
+                onTakeOver(read)
                 core.install(read)
                 core.sendWallClock()
                 core.step(.start)

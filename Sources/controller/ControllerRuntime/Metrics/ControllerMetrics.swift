@@ -145,8 +145,11 @@ struct ControllerMetrics: Sendable {
         }
     }
 
-    /// Takes the place of `update` while this controller is a standby.
-    func standBy() { operations.standBy() }
+    /// Must be called with each new core, before its first step.
+    func didTakeOver(_ controller: Controller) {
+        operations.didTakeOver(
+            finished: controller.storedOperations.map(\.record).filter(\.isFinished))
+    }
 
     /// Copies the state of the cluster into the metrics. `wallClock` is in nanoseconds since 1970.
     func update(

@@ -18,8 +18,8 @@ struct OperationMetrics: Sendable {
 
     /// What has been counted already, so that each event increments a counter once.
     private struct Counted {
-        /// The finished operations at the last update; nil before the first update after a takeover.
-        var ended: Set<OperationID>?
+        /// The operations that had finished at the last update or takeover.
+        var ended: Set<OperationID> = []
         var copiedBytes = TermTotal()
         var copiedRecords = TermTotal()
     }
@@ -123,13 +123,14 @@ struct OperationMetrics: Sendable {
         rank(controller.loads.shards.elements.map(\.operations), shardLoads)
     }
 
-    /// Records that this controller is a standby. Operations that end meanwhile are counted by the active one.
-    func standBy() { counted.value.withLock { $0.ended = nil } }
+    /// Treats `finished` as counted, because these operations ended under earlier controllers.
+    func didTakeOver(finished: [OperationRecord]) {
+        counted.value.withLock { $0.ended = Set(finished.map(\.id)) }
+    }
 
-    /// Adds newly finished operations to the metrics, except those that had already ended at the takeover.
+    /// Adds the operations that have finished since the last call or takeover to the metrics.
     func count(finished: [OperationRecord]) {
         let known = counted.value.withLock { exchange(&$0.ended, with: Set(finished.map(\.id))) }
-        guard let known else { return }
         for record in finished where !known.contains(record.id) {
             guard let kind = Self.kinds.firstIndex(of: record.kind),
                 let result = Self.results.firstIndex(of: record.step)
