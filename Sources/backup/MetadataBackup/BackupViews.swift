@@ -75,7 +75,7 @@ public enum BackupPoint: Hashable, Sendable {
     public init?(_ text: String) {
         let parts = text.split(separator: ":", maxSplits: 1)
         switch (parts.first, parts.count > 1 ? UInt64(parts[1]) : nil) {
-        case ("newest", nil) where parts.count == 1: self = .newest
+        case ("newest", nil) where text == "newest": self = .newest
         case ("revision", let number?): self = .revision(Revision(number))
         case ("time", let number?): self = .time(number)
         default: return nil

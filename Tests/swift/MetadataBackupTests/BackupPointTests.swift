@@ -8,7 +8,7 @@ import Testing
         #expect(BackupPoint(text)?.text == text)
     }
 
-    @Test(arguments: ["", "newest:abc", "newest:7", "revision", "revision:abc", "time:"])
+    @Test(arguments: ["", "newest:", "newest:abc", "newest:7", "revision", "revision:abc", "time:"])
     func otherTextIsRefused(text: String) {
         #expect(BackupPoint(text) == nil)
     }

@@ -73,7 +73,9 @@ private func written(
         close(ends[1])
     }
 
-    @Test func aTruncatedLineDoesNotRunIntoTheNext() {
+    @Test(
+        .enabled(if: getpagesize() == 4_096, "A pipe of two pages must be full after two writes."))
+    func aTruncatedLineDoesNotRunIntoTheNext() {
         var ends: [Int32] = [0, 0]
         precondition(pipe(&ends) == 0)
         defer { for end in ends { close(end) } }
