@@ -63,10 +63,10 @@ struct Leadership: Sendable {
 
     // MARK: Majorities
 
-    /// Returns the send time of the latest heartbeats that a majority accepted, or the start of the leadership if that
-    /// is later, which gives a new leader time. Nil if there are no voters.
+    /// Returns the send time of the latest heartbeats that a majority accepted, or the start of their tracking if that
+    /// is later, which gives a new leader and a new member time. Nil if there are no voters.
     func heard(_ membership: Membership, now: Instant) -> Instant? {
-        reached(membership, own: now, unknown: since) { max(since, $0.acknowledgedAt ?? .origin) }
+        reached(membership, own: now, unknown: since) { $0.heardAt }
     }
 
     /// Returns the highest index that a majority holds durably, where `own` is the leader's durable index. Nil if there

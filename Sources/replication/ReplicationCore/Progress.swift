@@ -29,6 +29,8 @@ public struct FollowerProgress: Sendable {
     var activeAt: Instant
     /// The send time, by the leader's clock, of the latest heartbeat that the follower accepted.
     public internal(set) var acknowledgedAt: Instant?
+    /// When this leader began to track the follower: at its election, or when the follower was added to the group.
+    private let trackedSince: Instant
     /// The time since which the follower has been behind and has answered heartbeats without its `match` advancing; nil
     /// if it is not stalled.
     private(set) var stalledSince: Instant?
@@ -52,7 +54,12 @@ public struct FollowerProgress: Sendable {
         self.member = member
         self.next = next
         self.activeAt = now
+        self.trackedSince = now
     }
+
+    /// The time from which the follower's silence is measured. A new follower may become a voter before it has been
+    /// sent a heartbeat, so the time before `trackedSince` does not count. Leases must use `acknowledgedAt` instead.
+    var heardAt: Instant { max(trackedSince, acknowledgedAt ?? .origin) }
 
     /// Returns the index above which the follower may need entries, or nil if that is below
     /// `oldest`, where the leader's log starts.

@@ -29,8 +29,7 @@ extension Replica {
         return otherVoters.first { replica in
             guard let index = leadership.position(of: replica) else { return true }
             let follower = leadership.followers[index]
-            let heard =
-                follower.stalledSince ?? max(leadership.since, follower.acknowledgedAt ?? .origin)
+            let heard = follower.stalledSince ?? follower.heardAt
             // A new leader knows nothing about a follower until its first response.
             let isBehind =
                 follower.match > .none

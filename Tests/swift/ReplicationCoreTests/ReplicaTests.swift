@@ -535,6 +535,28 @@ struct ReplicaTests {
         #expect(leader.replica.straggler(at: leader.now) == nil)
     }
 
+    /// A small group's new replica can catch up and become a voter between two heartbeats.
+    @Test func aNewVoterIsNotSilentBeforeItsFirstHeartbeat() {
+        var leader = Driven(voters: [1])
+        leader.lead()
+        leader.now = leader.now + .seconds(10)
+        leader.step(.changeMembership(.addLearner(member(2)), token: 1))
+        leader.receive(
+            .appendResponse(
+                term: leader.replica.term, accepted: true,
+                match: leader.replica.lastPosition.index, hint: LogPosition()))
+        leader.step(.changeMembership(.replaceVoters([member(1), member(2)]), token: 2))
+        #expect(leader.replica.membership.voters.count == 2)
+        #expect(leader.replica.straggler(at: leader.now) == nil)
+        leader.step(.tick)
+        #expect(leader.replica.role == .leader)
+
+        leader.now = leader.now + .seconds(2)
+        #expect(leader.replica.straggler(at: leader.now) == ReplicaID(2))
+        leader.step(.tick)
+        #expect(leader.replica.role != .leader)
+    }
+
     @Test func aLeaderKnowsWhatEveryVoterHas() {
         var leader = Driven()
         leader.lead()
