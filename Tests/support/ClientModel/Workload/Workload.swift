@@ -4,6 +4,9 @@ public struct WorkloadOptions: Sendable {
     public var clients: Int
     /// What the cluster has when the workload starts. Commands and tables that need more are not used.
     public var formatVersion: Int
+    /// Whether other clients run long programs in the same shards. A leader keeps the commands that wait behind those
+    /// alive beyond `request.deadline`.
+    public var waitsForLongPrograms = false
 
     public init(clients: Int = 4, formatVersion: Int = Int(FormatVersion.highest.rawValue)) {
         precondition((1...Client.countMax).contains(clients))
@@ -30,9 +33,6 @@ public final class Workload {
         case paused
     }
 
-    /// Longer than `request.deadline`.
-    private static let timeout = Nanoseconds.seconds(8)
-
     public var pace = Pace.busy { didSet { if pace != oldValue { wakeClients() } } }
     /// The largest offset of a wall clock during the whole run. Nil if there is no bound.
     public var clockError: Nanoseconds?
@@ -45,6 +45,9 @@ public final class Workload {
     public private(set) var contents: [String: [String: String]] = [:]
 
     private unowned let host: any ClientHost
+    /// How long a client waits for a reply. It is longer than `request.deadline`, but shorter than the minute after
+    /// which a leader refuses a delayed program.
+    private let timeout: Nanoseconds
     private let mix: Mix
     private let history = History()
     private let generator: Generator
@@ -62,6 +65,7 @@ public final class Workload {
     public init(host: any ClientHost, seed: UInt64, options: WorkloadOptions) {
         let mix = Mix(seed: seed)
         (self.host, self.mix) = (host, mix)
+        timeout = .seconds(options.waitsForLongPrograms ? 30 : 8)
         let features = Features(seed: seed, formatVersion: options.formatVersion)
         generator = Generator(formatVersion: options.formatVersion, features, mix, history)
         clients = (0..<options.clients).map { Client($0, host, mix) }
@@ -238,7 +242,7 @@ public final class Workload {
     }
 
     private func enforceTimeouts() {
-        for client in clients where client.isBusy && host.now - client.lastActivity > Self.timeout {
+        for client in clients where client.isBusy && host.now - client.lastActivity > timeout {
             host.disconnect(client.number)
             didDisconnect(client.number)
         }

@@ -46,9 +46,12 @@ public final class SeededRun {
         self.cluster = cluster
         random = cluster.world.random.fork()
         let format = Int(plan.cluster.controllerOptions.initialFormat.rawValue)
+        var workload = WorkloadOptions(clients: plan.clients, formatVersion: format)
+        // Under small limits, the scripts of the backup's journals hold their shards for seconds.
+        workload.waitsForLongPrograms = options.restores
         clients = SimulatedClients(
             world: cluster.world, routers: cluster.routers.map(\.address), seed: random.next(),
-            options: WorkloadOptions(clients: plan.clients, formatVersion: format),
+            options: workload,
             recorder: cluster.recorder)
         operators = Operators(cluster, splitPoint: clients.workload.splitPoint)
     }
