@@ -6,7 +6,8 @@ import RESP
 final class Runner {
     /// Its digest is twenty times the input's length.
     let interpreter = LuaInterpreter { Bytes(repeating: UInt8($0.count & 255), count: 20) }
-    var limits = ProgramLimits(cpuTime: .milliseconds(90), memoryBytes: 64 << 20)
+    /// The CPU time is generous, so that an outcome depends on the machine's speed only in tests that lower it.
+    var limits = ProgramLimits(cpuTime: .seconds(30), memoryBytes: 64 << 20)
     /// How often a run may ask for its allowance before it is aborted.
     var renewalsMax = 6_000
     var response: String? = "+OK\r\n"

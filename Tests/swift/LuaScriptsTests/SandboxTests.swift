@@ -55,6 +55,7 @@ import Testing
         "local s = ('a'):rep(1e6) return {s, s, s, s, s, s, s, s, s}",
     ])
     func aLimitEndsTheScript(source: String) {
+        runner.limits.cpuTime = .milliseconds(90)
         // The second run shows that the timer still works after a jump out of its handler.
         for _ in 0..<2 {
             switch runner.outcome("do end \(source)") {
@@ -74,7 +75,7 @@ import Testing
     @Test func memoryFollowsTheAllowance() {
         let source = "return #('a'):rep(4e7)"
         #expect(runner.outcome(source) == .outOfMemory)
-        runner.limits = ProgramLimits(cpuTime: .seconds(10), memoryBytes: 128 << 20)
+        runner.limits.memoryBytes = 128 << 20
         #expect(runner.reply(source) == ":40000000")
     }
 
