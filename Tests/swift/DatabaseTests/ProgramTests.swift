@@ -144,6 +144,20 @@ import Testing
         #expect(cluster.shards(of: 3).isEmpty)
     }
 
+    @Test func aCommandOnAMissingHashCreatesNoDatabase() throws {
+        let cluster = try SimulatedCluster.start()
+        defer { cluster.shutDown() }
+        for database in [0, 3] {
+            try cluster.expect(
+                """
+                SELECT \(database), HDEL h f, HPERSIST h FIELDS 2 f g, HMGET h f g, HLEN h, HSCAN h 0, \
+                HTTL h FIELDS 1 f, HRANDFIELD h, HRANDFIELD h -2, HEXISTS h f
+                """,
+                "OK 0 [-2 -2] [nil nil] 0 [0 []] [-2] nil [] 0")
+        }
+        #expect(cluster.shards(of: 0).isEmpty && cluster.shards(of: 3).isEmpty)
+    }
+
     @Test func reservedKeysAreRefused() throws {
         let cluster = try SimulatedCluster.start()
         defer { cluster.shutDown() }

@@ -183,6 +183,31 @@ import Testing
             "OK QUEUED QUEUED [1 3800] [h:1 t]")
     }
 
+    /// As a program, it would log 4.5 MB of hashes, which is more than a transaction with a table may.
+    @Test func smallChangesToManyInlineHashesFitATransaction() throws {
+        let cluster = try SimulatedCluster.start(
+            ClusterConfiguration(controllerSettings: ["groups.initial": "1"]))
+        defer { cluster.shutDown() }
+        let (keys, value) = ((0..<150).map { "h:\($0)" }, String(repeating: "v", count: 30_000))
+        try cluster.say("HSET t n 0")
+        for key in keys { try cluster.say("HSET \(key) v \(value)") }
+        let increments = (["t"] + keys).map { "HINCRBY \($0) n 1" }
+        let reply = try cluster.say("MULTI, \(increments.joined(separator: ", ")), EXEC")
+        #expect(reply.hasSuffix("[\(increments.map { _ in "1" }.joined(separator: " "))]"))
+        try cluster.expect("KV.TABLES, HGET h:149 n", "[t] 1")
+    }
+
+    @Test func aTransactionUsesHashesInAllShardsOfAGroup() throws {
+        let cluster = try start(isPaged: false)
+        defer { cluster.shutDown() }
+        try cluster.admin(API.Split(table: "_keys", at: "m", to: "none"))
+        try cluster.waitUntilSettled()
+        #expect(cluster.shards(of: 0).count == 2)
+        try cluster.expect(
+            "MULTI, HINCRBY h:1 n 1, HSET z:1 f v, HGET z:1 f, EXEC, KV.TABLES",
+            "OK QUEUED QUEUED QUEUED [1 1 v] [t]")
+    }
+
     /// It takes too long with pages, and has too many records for a table.
     @Test func aTransactionThatCannotSucceedConvertsNothing() throws {
         let cluster = try start(isPaged: false)

@@ -32,11 +32,19 @@ final class HashExecutor {
     /// being planned, since `CommandDispatcher` has already taken the commands that run in the transaction's program.
     private var runsAsProgram: Bool { !transaction.isPlanning && evaluation.evaluatesHashes }
 
+    /// Like `runsAsProgram`, but also true in a database that has no table yet, where `ProgramExecutor` evaluates a read
+    /// on an empty store.
+    private var readsAsProgram: Bool {
+        runsAsProgram
+            || !transaction.isPlanning && router.formatVersion >= .conversionRequests
+                && router.core.map.table(of: keyspace.database) == nil
+    }
+
     func get(_ request: GetRequest, _ command: ParsedCommand, _ id: CommandID) throws(DatabaseError)
     {
         let positions = request.positions
         guard let first = keyspace.tableRoute(command, key: command[positions.lowerBound]) else {
-            if runsAsProgram { return try executors.programs.execute(command, id) }
+            if readsAsProgram { return try executors.programs.execute(command, id) }
             return try executors.inlineHashes.get(request, command, id)
         }
         let code: OperationCode = id.traits.payload == .storedValue ? .readRecord : .get
@@ -52,7 +60,7 @@ final class HashExecutor {
         throws(DatabaseError)
     {
         guard keyspace.isTable(command[1]) else {
-            if id.traits.target == .fields, runsAsProgram {
+            if id.traits.target == .fields, readsAsProgram {
                 return try executors.programs.execute(command, id)
             }
             return try executors.inlineHashes.scan(request, command, id)
@@ -145,7 +153,13 @@ final class HashExecutor {
             return try createTable(for: command)
         }
         if runsAsProgram { return try executors.programs.execute(command, id) }
-        try executors.inlineHashes.update(fields(), if: condition, command, id)
+        guard let route = keyspace.keyRoute(command[1]) else {
+            // Only a command that creates a hash creates its database, which can then no longer be declared sharded.
+            if id.traits.createsHash { return tableWaiter.awaitKeyspace(command) }
+            guard pipeline.isMapConfirmed else { return tableWaiter.confirmMap(command) }
+            return try collector.replyMissing(command, id, count: fields().count)
+        }
+        try executors.inlineHashes.update(fields(), if: condition, at: route, command, id)
     }
 
     /// Has the table that argument 1 names created, and runs the command again once it exists. An inline hash of that

@@ -8,11 +8,13 @@ import ValueCore
 /// If the hash has become a table, `CommandReplay` runs the command again.
 ///
 /// Below format version 6 this is the only path for hashes that are not tables. At version 6 it also serves routers with
-/// `hashes.convert`. At every version it serves what a program cannot:
+/// `hashes.convert`. At every version it serves the cases in which a program would change released behaviour:
 ///
-/// - A split `_keys`, since a program covers one shard.
-/// - Transactions that are planned, because they create tables or exceed the limits of a program.
-/// - `KV.` reads. They return the sequencer of the hash, which a logged program does not know while a write is unapplied.
+/// - A split `_keys`. A program covers one shard, whereas a transaction may use all shards of a group, and a pipeline is
+///   sent to all shards at once.
+/// - Transactions that exceed the limits of a program. As updates of fields, they need not log whole hashes.
+/// - `KV.` commands, and transactions with them, unless they use a paged hash. A program would give the hash pages where
+///   these commands create a table, and if it is logged, it does not know the sequencer of a write that is not applied.
 final class InlineHashExecutor {
     private static let commandTooLong = DatabaseError(
         .tooLarge,
@@ -26,18 +28,17 @@ final class InlineHashExecutor {
     private let evaluation: EvaluationPolicy
     private let tableWaiter: TableWaiter
     private let sender: OperationSender
-    private let collector: ReplyCollector
     private let replay: CommandReplay
 
     init(
         _ keyspace: Keyspace, _ transaction: ClientTransaction, _ pipeline: Pipeline,
         _ evaluation: EvaluationPolicy, _ tableWaiter: TableWaiter, _ sender: OperationSender,
-        _ collector: ReplyCollector, _ replay: CommandReplay
+        _ replay: CommandReplay
     ) {
         router = pipeline.router
         (self.keyspace, self.transaction, self.pipeline) = (keyspace, transaction, pipeline)
         (self.evaluation, self.tableWaiter, self.sender) = (evaluation, tableWaiter, sender)
-        (self.collector, self.replay) = (collector, replay)
+        self.replay = replay
     }
 
     // MARK: Reads
@@ -92,15 +93,10 @@ final class InlineHashExecutor {
     // MARK: Writes
 
     func update(
-        _ fields: [FieldUpdate], if condition: UpdateOptions = [], _ command: ParsedCommand,
-        _ id: CommandID
+        _ fields: [FieldUpdate], if condition: UpdateOptions, at route: ClusterMap.Route,
+        _ command: ParsedCommand, _ id: CommandID
     ) throws(DatabaseError) {
         let (name, createsHash) = (command[1], id.traits.createsHash)
-        guard let route = keyspace.keyRoute(name) else {
-            if createsHash { return tableWaiter.awaitKeyspace(command) }
-            guard pipeline.isMapConfirmed else { return tableWaiter.confirmMap(command) }
-            return try collector.replyMissing(command, id, count: fields.count)
-        }
         let canBeTable = createsHash && evaluation.convertsToFit && Limits.isValidTableName(name)
         // An estimate of the encoded size. All updates of a transaction must fit together.
         let byteCount = command.byteCount - name.count + 8 * fields.count

@@ -75,7 +75,7 @@ final class LazyExecutors {
         in: &existing.exchange)
     private(set) lazy var inlineHashes: InlineHashExecutor = store(
         InlineHashExecutor(
-            keyspace, transaction, pipeline, evaluation, tableWaiter, sender, collector, replay),
+            keyspace, transaction, pipeline, evaluation, tableWaiter, sender, replay),
         in: &existing.inlineHashes)
     private lazy var scripts: ScriptResolver = store(
         ScriptResolver(connection, keyspace, transaction, pipeline), in: &existing.scripts)

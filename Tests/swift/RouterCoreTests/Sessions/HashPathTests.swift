@@ -59,6 +59,14 @@ import Testing
         #expect(client.session?.executors.existing.inlineHashes == nil)
     }
 
+    @Test func aDatabaseWithoutATableNeedsNoHashExecutor() {
+        let host = TestHost(formatVersion: .seventh)
+        let client = host.connect()
+        let replies = host.exchange(client, "SELECT 3", "HEXISTS h f", "HLEN h", "HDEL h f")
+        #expect(replies == ["OK", "0", "0", "0"])
+        #expect(client.session?.executors.existing.inlineHashes == nil)
+    }
+
     @Test func plainCommandsCreateNoExecutor() throws {
         let host = TestHost(formatVersion: .seventh)
         let client = host.connect()
