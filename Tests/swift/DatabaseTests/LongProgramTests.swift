@@ -63,6 +63,35 @@ import Testing
         #expect(script.reply == "2" && plain.replies == "OK 2 2 20" && evaluated.replies == "OK 1")
     }
 
+    /// The later scripts fit a slice of the loop, but their 2.4 MB need a large commit.
+    @Test func largeCommitsDoNotKeepOvertakingALongProgram() throws {
+        let cluster = try start()
+        defer { cluster.shutDown() }
+        stallWorkers(of: cluster, seconds: 2)
+        let holder = try Script(Self.increment, cluster)
+        let script = try Script(Self.increment, cluster)
+        let source =
+            "for i = 1, 3 do redis.call('setrange', ARGV[1] .. i, '800000', 'x') end"
+            + " return redis.call('incr', 'n')"
+        var (sent, answered) = (0, 0)
+        func send(on client: RedisConnection) {
+            guard sent < 12 else { return }
+            sent += 1
+            client.send([["SELECT", "1"], ["EVAL", source, "0", "k\(sent)-"]]) { _ in
+                answered += 1
+                send(on: client)
+            }
+        }
+        let clients = (0..<3).map { _ in cluster.connect() }
+        for client in clients { send(on: client) }
+        try cluster.run(for: .milliseconds(100))
+        try #require(holder.reply == nil)
+        try cluster.wait("the replies") { script.reply != nil && answered == 12 }
+        // One commit passes in the round in which the script turns out to be long.
+        #expect(holder.reply == "2" && script.reply == "4")
+        try cluster.expect("SELECT 1, GET n", "OK 15")
+    }
+
     /// The second script waits for the first, and is not long itself.
     @Test func scriptKillEndsOnlyLongScripts() throws {
         let cluster = try start()
