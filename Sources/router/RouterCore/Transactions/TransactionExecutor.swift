@@ -193,7 +193,7 @@ final class TransactionExecutor {
             return pipeline.reject(.transactionTooLarge)
         }
         guard !isEvaluated || router.formatVersion >= .programs else {
-            return pipeline.reject(ProgramExecutor.needsFormatVersion6)
+            return pipeline.reject(refusalBelowVersion6())
         }
         guard !isEvaluated || router.core.map.table(of: keyspace.database) != nil else {
             return tableWaiter.awaitKeyspace(command)
@@ -219,6 +219,19 @@ final class TransactionExecutor {
             return run(command)
         }
         send(plan, need, slot: slot)
+    }
+
+    /// Returns the error for a transaction that needs a program below format version 6. A command such as RENAME, which
+    /// was queued only because the version was not known yet, gets the error that `queue` would have replied with.
+    private func refusalBelowVersion6() -> DatabaseError {
+        var refusal: DatabaseError?
+        CommandReader.read(transaction.commands) { command in
+            guard refusal == nil, let id = CommandTable.find(command),
+                id.traits.handler == .exchange
+            else { return }
+            refusal = DatabaseError.refusedInTransaction(id.spec)
+        }
+        return refusal ?? ProgramExecutor.needsFormatVersion6
     }
 
     /// Plans the first `byteCount` bytes of `commands`. Returns false if planning has ended, because EXEC has failed or a
