@@ -65,7 +65,8 @@ final class WhatIfVerbs {
             ForecastOrder(asked, census), core.loop.now + ForecastProcess.timeout
         )
         let (cancellation, page) = (ForecastCancellation(), call.request.page)
-        // A new request from the same page cancels its previous one.
+        // A new request from the same page cancels its previous one, even if the queue is full and refuses the new one.
+        // The page has already discarded the previous request, and cancelling it makes room for a retry.
         page.flatMap { pending[$0] }?.isWithdrawn.store(true, ordering: .relaxed)
         try forecasts.run("forecast") { () throws(DatabaseError) -> Bytes in
             try ForecastProcess.run(order, for: cancellation, until: deadline, about: copy)
