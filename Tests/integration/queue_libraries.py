@@ -16,7 +16,7 @@ PADDING = "x" * 1_000
 #: The jobs that a worker runs at once.
 CONCURRENCY = 8
 DEAD_AFTER_MILLISECONDS = 3_000
-#: BullMQ sends a bulk again if redis-py has no reply within 5 s, which adds its jobs twice. This many fit on a busy machine.
+#: BullMQ sends a bulk again if redis-py times out, which adds its jobs twice. The manual advises bulks of this size.
 BULK_JOBS = 250
 
 

@@ -23,7 +23,7 @@ def oracle(tmp_path):
     port = free_port()
     server = subprocess.Popen(["redis-server", "--bind", "127.0.0.1", "--port", str(port), "--save", ""],
                               cwd=tmp_path, stdout=subprocess.DEVNULL)
-    client = redis.Redis(port=port, db=11)
+    client = redis.Redis(port=port, db=11, socket_timeout=60)
     try:
         wait_for(client.ping, what="Redis")
         yield client

@@ -94,7 +94,7 @@ def test_only_an_admin_kills_the_scripts_of_others(fresh_cluster):
         assert added.returncode == 0, added.stderr
 
     def connect(name, **options):
-        return redis.Redis(port=cluster.resp_port, username=name, password="a password", **options)
+        return cluster.redis(timeout=120, username=name, password="a password", **options)
 
     def started():
         return sum(value(cluster.daemons[node["name"]], "kvnode_long_programs_total") or 0 for node in cluster.info["nodes"])

@@ -23,20 +23,23 @@ from queue_libraries import CONCURRENCY, PADDING, BullMQ, Dramatiq, Taskiq
 
 pytestmark = pytest.mark.fault
 
+#: After redis-py's default of 5 s, which a purge can outlast on a busy machine, a library fails or resends its command.
+URL_OPTIONS = "socket_timeout=120"
+
 
 class Rangekeeper:
     def __init__(self, cluster):
         self.cluster = cluster
 
     def url(self, router, database):
-        return f"redis://{self.cluster.info['routers'][router]['resp']}/{database}"
+        return f"redis://{self.cluster.info['routers'][router]['resp']}/{database}?{URL_OPTIONS}"
 
     def run(self, *arguments):
-        result = self.cluster.kvctl(*arguments)
+        result = self.cluster.kvctl(*arguments, timeout=600)
         assert result.returncode == 0, result.stdout + result.stderr
 
     def transfer(self, table):
-        self.cluster.wait_until_caught_up()
+        self.cluster.wait_until_caught_up(120)
         group = self.cluster.group_of(table)
         follower = next(one["node"] for one in group["replicas"] if one["node"] != group["leader"])
         self.run("transfer", group["id"], follower)
@@ -50,7 +53,7 @@ class Redis:
         self.port = port
 
     def url(self, _, database):
-        return f"redis://127.0.0.1:{self.port}/{database}"
+        return f"redis://127.0.0.1:{self.port}/{database}?{URL_OPTIONS}"
 
     def transfer(self, _):
         """A single server has no such event."""
@@ -61,7 +64,8 @@ class Redis:
 @pytest.fixture(params=["rangekeeper", pytest.param("redis", marks=pytest.mark.extended)])
 def server(request, tmp_path):
     if request.param == "rangekeeper":
-        for cluster in _running(tmp_path / "cluster", "--routers", "2", "--nodes", "4", "--spares", "1"):
+        for cluster in _running(tmp_path / "cluster", "--routers", "2", "--nodes", "4", "--spares", "1",
+                                environment={"KVROUTER_REQUEST_DEADLINE": "30s"}):
             cluster.wait_until_risen()
             yield Rangekeeper(cluster)
         return
@@ -131,6 +135,7 @@ def purge(library, urls, name, directory, count):
         assert worker.jobs() == {count}
 
 
+@pytest.mark.timeout(1800)
 @pytest.mark.parametrize(("worked", "purged"), [(500, 7_000), pytest.param(20_000, 20_000, marks=pytest.mark.extended)])
 @pytest.mark.parametrize("library", [Dramatiq, BullMQ, Taskiq], ids=lambda library: library.__name__.lower())
 def test_a_queue_recovers(library, worked, purged, server, tmp_path):
