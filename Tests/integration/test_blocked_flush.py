@@ -43,7 +43,8 @@ def test_unflushed_records_larger_than_the_reserve(cluster, small_disk, remedy):
     # So large that the node has full-size reserves, and no reason for an early checkpoint.
     small_disk(directory, "16g")
     cluster.up()
-    wait_for(lambda: (directory / "reserve").stat().st_blocks * 512 == 128 << 20, what="the reserves")
+    reserve = directory / "reserve"
+    wait_for(lambda: reserve.exists() and reserve.stat().st_blocks * 512 == 128 << 20, what="the reserves")
     client = cluster.redis(timeout=30)
     write(client, 22)
     cluster.wait_until_equal()

@@ -13,7 +13,9 @@ LEAVING = ["node-1", "node-2", "node-4"]
 @pytest.fixture
 def pool(tmp_path):
     """Three nodes with replicas, and three spares."""
-    for cluster in _running(tmp_path / "pool", "--nodes", "6", "--spares", "3"):
+    # A paused node has to count as up for two runs of kvctl.
+    patient = {"KVCONTROLLERD_NODE_SUSPECT_AFTER": "10s", "KVCONTROLLERD_NODE_DOWN_AFTER": "11s"}
+    for cluster in _running(tmp_path / "pool", "--nodes", "6", "--spares", "3", environment=patient):
         cluster.wait_until_risen()
         assert cluster.kvctl("put", "t", "k", "v").returncode == 0
         cluster.wait_until_caught_up()
@@ -30,9 +32,9 @@ def nodes(cluster):
 
 def block_the_drain(cluster):
     """Starts a copy in a group of node-1 and pauses it. Returns its ID."""
+    group = cluster.groups()[0]["id"]
     cluster.pause("node-6")
     try:
-        group = cluster.groups()[0]["id"]
         copy = cluster.json("replace", "--group", str(group), "--replica", "node-1", "--with", "node-6", "--no-wait")
         assert cluster.kvctl("ops", "pause", str(copy["id"])).returncode == 0
     finally:

@@ -199,6 +199,8 @@ def test_haproxy_follows_names_as_the_c_library_resolves_them(tmp_path, private_
     script.write_text(generated("deployed-files.txt", "haproxy-resolver.pl"))
     text = generated("deployed-files.txt", "haproxy.cfg").replace("/run/rangekeeper-haproxy", str(tmp_path))
     text = re.sub(r"bind .*", "bind 127.0.0.1:6380", re.sub(r"(?m)^ +server .*\n", "", text))
+    # The routers are threads of this process. If they answer two checks late, HAProxy closes their connections.
+    text += "    timeout check 30s\n"
     config.write_text(text + "".join(
         f"    server router-{number} {name}:6379\n" for number, name in enumerate(["in-hosts", "short", "full.other.test"])))
     with_names = ["unshare", "--mount", "sh", "-ec",
@@ -220,6 +222,8 @@ def test_haproxy_follows_names_as_the_c_library_resolves_them(tmp_path, private_
 
     routers = socketserver.ThreadingTCPServer(("0.0.0.0", 6379), Router)
     routers.daemon_threads = True
+    # Checks would overflow the default backlog of 5 while this process waits for a core.
+    routers.socket.listen(128)
     names = socketserver.UDPServer(("127.0.0.1", 53), Names)
     names.records = None
     with serving(routers), serving(names), running(*with_names, "perl", script, tmp_path / "admin.sock"):

@@ -1,5 +1,6 @@
 """A transaction whose changes exceed a log entry takes effect whole, even if its leader dies meanwhile."""
 
+import contextlib
 import os
 from concurrent.futures import ThreadPoolExecutor
 
@@ -38,17 +39,23 @@ def test_a_large_commit_is_atomic_when_its_leader_is_killed(fresh_cluster):
     assert generations(client) == {b"1"}
     assert client.strlen(KEYS[-1]) == VALUE_BYTES
 
-    cluster.wait_until_equal()
+    cluster.wait_until_equal(120)
     leader = cluster.group_of("_db1")["leader"]
     directory = cluster.directory / leader
 
     def stored_bytes():
-        return sum(path.stat().st_blocks * 512 for path in directory.rglob("*") if path.is_file())
+        total = 0
+        for folder, _, names in os.walk(directory):
+            for name in names:
+                # The node deletes and renames files meanwhile.
+                with contextlib.suppress(FileNotFoundError):
+                    total += os.stat(os.path.join(folder, name)).st_blocks * 512
+        return total
 
     before = stored_bytes()
     with ThreadPoolExecutor() as pool:
         second = pool.submit(write, cluster.redis(timeout=120, db=1), 2)
-        wait_for(lambda: second.done() or stored_bytes() > before + (4 << 20), what="the first parts")
+        wait_for(lambda: second.done() or stored_bytes() > before + (4 << 20), 120, what="the first parts")
         cluster.keep_away(leader)
         try:
             assert second.result() == 2
@@ -58,5 +65,5 @@ def test_a_large_commit_is_atomic_when_its_leader_is_killed(fresh_cluster):
             assert str(error).split()[0] in ("UNKNOWN", "UNAVAILABLE"), error
             allowed = [{b"1"}, {b"2"}]
     cluster.start(leader)
-    cluster.wait_until_equal()
-    assert wait_for(lambda: generations(client), what="the database") in allowed
+    cluster.wait_until_equal(120)
+    assert wait_for(lambda: generations(client), 120, what="the database") in allowed

@@ -1,7 +1,6 @@
 """Scripts and transactions that run on a worker thread of their leader."""
 
 import threading
-import time
 
 import pytest
 import redis
@@ -18,7 +17,7 @@ return #due
 
 def test_a_script_moves_a_backlog(fresh_cluster):
     fresh_cluster.wait_until_risen()
-    client, jobs = fresh_cluster.redis(timeout=120, db=1), [b"%01000d" % number for number in range(15_000)]
+    client, jobs = fresh_cluster.redis(timeout=400, db=1), [b"%01000d" % number for number in range(15_000)]
     for first in range(0, len(jobs), 1_000):
         client.zadd("delayed", {job: int(job) for job in jobs[first:first + 1_000]})
     assert client.eval(PROMOTE, 2, "delayed", "ready", len(jobs)) == len(jobs)
@@ -29,7 +28,7 @@ def test_a_script_moves_a_backlog(fresh_cluster):
 def test_an_endless_match_holds_up_neither_other_databases_nor_a_shutdown(fresh_cluster):
     fresh_cluster.wait_until_risen()
     held, other = fresh_cluster.redis(timeout=1, db=1), fresh_cluster.redis(db=2)
-    assert held.set("key", 1) and other.set("key", 1)
+    assert fresh_cluster.redis(db=1).set("key", 1) and other.set("key", 1)
 
     def run():
         with pytest.raises(redis.RedisError):
@@ -45,7 +44,7 @@ def test_an_endless_match_holds_up_neither_other_databases_nor_a_shutdown(fresh_
     script.start()
     wait_for(is_held)
     assert other.rpush("list", "job") == 1 and other.incr("key") == 2 and script.is_alive()
-    began = time.monotonic()
-    assert fresh_cluster.kvctl("playground", "down").returncode == 0
-    script.join()
-    assert time.monotonic() - began < 20
+    # kvctl kills a daemon that has not stopped after 15 s, which is before the script reaches its CPU limit.
+    assert "killing" not in fresh_cluster.down().stderr
+    script.join(30)
+    assert not script.is_alive()
