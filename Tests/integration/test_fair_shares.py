@@ -3,6 +3,7 @@
 import os
 import signal
 import time
+import timeit
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -21,6 +22,8 @@ def cluster(tmp_path_factory):
         cluster.wait_until_risen()
         for user in ("reports", "shop"):
             kvctl(cluster, f"user add {user} --password-file - --allow *=all", input="a long password")
+            with log_in(cluster, user) as client:
+                wait_for(client.ping, what="the user at the router")
         yield cluster
 
 
@@ -42,8 +45,17 @@ def test_a_failed_script_pays_for_its_cpu_time(cluster):
         kvctl(cluster, "quota remove --user reports")
 
 
+def short_script(cluster):
+    """Returns a script that takes at most about 1.5 ms of CPU time on this machine. Quotas charge from 10 ms."""
+    measured = 3_000_000
+    with log_in(cluster, "shop") as client:
+        # Elapsed time is at least CPU time, so other load can only shorten the script.
+        seconds = min(timeit.repeat(lambda: client.eval(f"for i = 1, {measured} do end", 0), number=1, repeat=5))
+    return f"for i = 1, {min(300_000, int(measured * 0.0015 / seconds))} do end return redis.call('incr', KEYS[1])"
+
+
 def test_ordinary_commands_cost_one_request_on_a_node_that_is_often_preempted(cluster):
-    commands = [("EVAL", "for i = 1, 300000 do end return redis.call('incr', KEYS[1])", 1, "n:1"), ("RPUSH", "l:1", "a"),
+    commands = [("EVAL", short_script(cluster), 1, "n:1"), ("RPUSH", "l:1", "a"),
                 ("ZADD", "z:1", 1, "x" * 5_000), ("APPEND", "s:1", "x" * 500), ("SETBIT", "b:1", 80_000, 1)] * 40
     with log_in(cluster, "shop") as client, ThreadPoolExecutor() as pool:
         client.set("n:1", 0)
