@@ -103,7 +103,8 @@ def test_a_slow_subscriber_is_disconnected(cluster):
         assert counts[:31] == [2] * 31 and counts[-1] == 1
 
 
-@pytest.mark.parametrize("change", ["kill", "stop", "transfer"])
+# After a crash, subscribers stay only if the routers reach the next hub within their lease of 2 s.
+@pytest.mark.parametrize("change", [pytest.param("kill", marks=pytest.mark.timing), "stop", "transfer"])
 def test_subscribers_stay_when_the_hub_changes(own_cluster, change):
     cluster = own_cluster
     with Subscriber(cluster, "router-1", "a") as near, Subscriber(cluster, "router-2", "a") as far:
