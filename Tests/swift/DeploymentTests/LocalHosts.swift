@@ -1,4 +1,5 @@
 import Foundation
+import Glibc
 import KVBase
 
 @testable import Deployment
@@ -40,9 +41,26 @@ final class LocalHosts: Sendable {
 
     deinit { try? FileManager.default.removeItem(atPath: root) }
 
+    /// Writes a script, and returns once it can be executed.
+    ///
+    /// A process that a parallel test spawns meanwhile has a copy of the writing descriptor until it starts its
+    /// program, and executing the script would fail with `ETXTBSY` for that long. The copies share the descriptor's
+    /// lock, so a second lock waits for the last of them to close.
     func install(_ name: String, _ script: String) throws {
-        try write(name, "#!/bin/bash\n\(script)\n")
-        chmod("\(root)/\(name)", 0o755)
+        let path = "\(root)/\(name)"
+        let text = Bytes("#!/bin/bash\n\(script)\n".utf8)
+        let writer = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o755)
+        _ = flock(writer, LOCK_EX)
+        let count = Glibc.write(writer, text, text.count)
+        _ = close(writer)
+        guard count == text.count else {
+            throw DatabaseError(.storageFailed, "cannot write \(path)")
+        }
+        chmod(path, 0o755)
+        let reader = open(path, O_RDONLY | O_CLOEXEC)
+        while flock(reader, LOCK_SH) != 0, errno == EINTR {}
+        _ = flock(reader, LOCK_UN)
+        _ = close(reader)
     }
 
     func write(_ name: String, _ text: String) throws {
