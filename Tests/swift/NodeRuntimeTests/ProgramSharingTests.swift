@@ -83,4 +83,18 @@ private func flow(user: UInt64, shard: UInt32) -> ProgramFlow {
         let isEnlarged = schedule.enlarge(3)
         #expect(!isEnlargedEarly && isEnlarged)
     }
+
+    @Test mutating func usersThatComeAndGoDoNotStarveAnother() {
+        for id: UInt64 in 1...2 { add(id, user: 1, shard: 1) }
+        add(3, user: 3, shard: 1)
+        var granted = grants()
+        schedule.remove(1, of: flow(user: 1, shard: 1), after: .milliseconds(25))
+        for id: UInt64 in 3...12 {
+            granted = grants()
+            guard granted == [id] else { break }
+            add(id + 1, user: id + 1, shard: 1)
+            schedule.remove(id, of: flow(user: id, shard: 1), after: .milliseconds(10))
+        }
+        #expect(granted == [2])
+    }
 }
