@@ -214,6 +214,8 @@ final class ProgramQueue {
         let end = context.shares.programs.end(from: context.now)
         var (isOutOfTime, isPostponed) = (false, false)
         var waiting: [ProgramJob] = []
+        // The shards on which an earlier job has asked for a worker, and has yet to start.
+        var awaited: Set<ShardID> = []
         writes.reservations.beginRound()
         listings.beginRound()
         for var job in exchange(&jobs, with: []) {
@@ -221,8 +223,13 @@ final class ProgramQueue {
             isOutOfTime = isOutOfTime || context.now > end || raft.isFailed
             let mustWait = isOutOfTime || job.size == .short && !workers.shares.mayRun(job.flow)
             isPostponed = isPostponed || mustWait
-            if mustWait || !attempt(&job, wallClock: wallClock, isStateKnown: isStateKnown) {
+            let isBehind = job.transaction == nil && awaited.contains(job.shard)
+            if mustWait
+                || !attempt(
+                    &job, wallClock: wallClock, isStateKnown: isStateKnown, isBehind: isBehind)
+            {
                 waiting.append(job)
+                if job.run?.hasStarted == false { awaited.insert(job.shard) }
                 writes.reservations.reserve(job.reservation)
             } else {
                 long.endRun(of: &job)
@@ -245,7 +252,10 @@ final class ProgramQueue {
     }
 
     /// Tries to run the job. Returns false if it must wait, and true if it is done, refused or its router is gone.
-    private func attempt(_ job: inout ProgramJob, wallClock: UInt64, isStateKnown: Bool) -> Bool {
+    /// With `isBehind`, an earlier long program waits for the shard, and a large commit must queue behind it.
+    private func attempt(
+        _ job: inout ProgramJob, wallClock: UInt64, isStateKnown: Bool, isBehind: Bool
+    ) -> Bool {
         guard let session = intake.sessions[job.waiter] else { return true }
         if job.code == .wait, waits.endIfCancelled(job) { return true }
         do throws(DatabaseError) {
@@ -298,8 +308,11 @@ final class ProgramQueue {
             }
             guard isStateKnown, !log.isFull else { return false }
             let attempt = try evaluateOnLoop(&job, in: owned, .logged, wallClock: wallClock)
-            if yieldsToCommand(job), log.commits.isNeeded(for: attempt.output?.effects ?? []) {
-                job.size = .long
+            if isBehind || yieldsToCommand(job),
+                log.commits.isNeeded(for: attempt.output?.effects ?? [])
+            {
+                // A long program reserves no keys, so it must not wait for their writes.
+                (job.size, job.keyHashes) = (.long, [])
                 return false
             }
             return try commit(attempt, of: job, in: owned)
