@@ -39,12 +39,14 @@ struct WorkerSchedule {
     /// Starts the next request and returns its ID; nil if none can start.
     mutating func grant() -> UInt64? {
         guard running.count < Self.threadsMax else { return nil }
-        let next = waiting.indices.filter { canStart(waiting[$0]) }.min {
-            served(waiting[$0].flow) < served(waiting[$1].flow)
-        }
-        guard let next else { return nil }
-        running.append(waiting.remove(at: next))
-        return running.last!.id
+        // Of equal elements, `min` returns the first, which has waited longest.
+        let ready = waiting.filter(canStart)
+        guard let user = ready.map(\.flow.user).min(by: { userTimes[$0]! < userTimes[$1]! }),
+            let next = ready.filter({ $0.flow.user == user })
+                .min(by: { flowTimes[$0.flow]! < flowTimes[$1.flow]! })
+        else { return nil }
+        running.append(waiting.remove(at: waiting.firstIndex { $0.id == next.id }!))
+        return next.id
     }
 
     /// Allows the running request `id` the full memory limit. Returns false if `largeMax` requests already have that,
@@ -67,6 +69,15 @@ struct WorkerSchedule {
         let (hasUser, hasFlow) = (hasRequest { $0.user == flow.user }, hasRequest { $0 == flow })
         userTimes[flow.user] = hasUser ? userTimes[flow.user]! + time : nil
         flowTimes[flow] = hasFlow ? flowTimes[flow]! + time : nil
+        // The time of a user or flow that leaves raises the least time. Otherwise newcomers, which start at the least
+        // time, could go first forever.
+        if !hasUser, let least = userTimes.values.min() {
+            userTimes = userTimes.mapValues { max($0, least + time) }
+        }
+        guard !hasFlow else { return }
+        let siblings = flowTimes.filter { $0.key.user == flow.user }
+        guard let least = siblings.values.min() else { return }
+        for (other, used) in siblings { flowTimes[other] = max(used, least + time) }
     }
 
     private var hasRoomForLarge: Bool { running.count(where: \.isLarge) < largeMax }
@@ -75,9 +86,5 @@ struct WorkerSchedule {
         !running.contains { $0.flow.shard == request.flow.shard }
             && running.count { $0.flow.user == request.flow.user } < Self.userThreadsMax
             && (!request.isLarge || hasRoomForLarge)
-    }
-
-    private func served(_ flow: ProgramFlow) -> (Nanoseconds, Nanoseconds) {
-        (userTimes[flow.user]!, flowTimes[flow]!)
     }
 }
