@@ -98,7 +98,8 @@ public final class LuaInterpreter {
         call: (UnsafeRawBufferPointer, RESPVersion) -> Bytes?
     ) -> LuaOutcome {
         guard source.count <= Limits.valueBytesMax else {
-            return .exceeded("script exceeded the source size limit")
+            return .exceeded(
+                "script exceeded the source size limit of \(Limits.valueBytesMax) bytes")
         }
         guard let initial = allowance(0) else { return .aborted }
         var request = request
