@@ -14,6 +14,10 @@ import Testing
     private static let work = "for i = 1, 5e5 do end"
     private static let increment =
         "local n = redis.call('get', 'n') \(work) redis.call('set', 'n', n + 1) return n + 1"
+    /// Fits a slice of the loop, but its 2.4 MB need a large commit.
+    private static let largeWrite =
+        "for i = 1, 3 do redis.call('setrange', (ARGV[1] or 'k') .. i, '800000', 'x') end"
+        + " return redis.call('incr', 'n')"
 
     /// A script in database 1 whose reply the test does not wait for.
     private final class Script {
@@ -63,21 +67,17 @@ import Testing
         #expect(script.reply == "2" && plain.replies == "OK 2 2 20" && evaluated.replies == "OK 1")
     }
 
-    /// The later scripts fit a slice of the loop, but their 2.4 MB need a large commit.
     @Test func largeCommitsDoNotKeepOvertakingALongProgram() throws {
         let cluster = try start()
         defer { cluster.shutDown() }
         stallWorkers(of: cluster, seconds: 2)
         let holder = try Script(Self.increment, cluster)
         let script = try Script(Self.increment, cluster)
-        let source =
-            "for i = 1, 3 do redis.call('setrange', ARGV[1] .. i, '800000', 'x') end"
-            + " return redis.call('incr', 'n')"
         var (sent, answered) = (0, 0)
         func send(on client: RedisConnection) {
             guard sent < 12 else { return }
             sent += 1
-            client.send([["SELECT", "1"], ["EVAL", source, "0", "k\(sent)-"]]) { _ in
+            client.send([["SELECT", "1"], ["EVAL", Self.largeWrite, "0", "k\(sent)-"]]) { _ in
                 answered += 1
                 send(on: client)
             }
@@ -104,6 +104,30 @@ import Testing
         try cluster.run(for: .seconds(3))
         #expect(long.reply == "ERR" && short.reply == "2")
         try cluster.expect("SCRIPT KILL", "NOTBUSY")
+    }
+
+    @Test func scriptKillSparesALargeCommitThatWaitsForItsTurn() throws {
+        let cluster = try start()
+        defer { cluster.shutDown() }
+        stallWorkers(of: cluster, seconds: 2)
+        let read = try Script("while true do end", command: "EVAL_RO", cluster)
+        let long = try Script(Self.increment, cluster)
+        let write = try Script(Self.largeWrite, cluster)
+        try cluster.run(for: .seconds(1))
+        try #require(write.reply == nil)
+        try cluster.expect("SCRIPT KILL", "OK")
+        try cluster.run(for: .seconds(3))
+        #expect([read.reply, long.reply, write.reply] == ["ERR", "ERR", "2"])
+    }
+
+    @Test func queuedLongReadsDelayNoLargeCommit() throws {
+        let cluster = try start()
+        defer { cluster.shutDown() }
+        stallWorkers(of: cluster, seconds: 5)
+        let reads = try (0..<2).map { _ in try Script(Self.work, command: "EVAL_RO", cluster) }
+        let write = try Script(Self.largeWrite, cluster)
+        try cluster.run(for: .seconds(2))
+        #expect(write.reply == "2" && reads.allSatisfy { $0.reply == nil })
     }
 
     @Test func aLongReadDelaysNoWrite() throws {

@@ -97,4 +97,20 @@ private func flow(user: UInt64, shard: UInt32) -> ProgramFlow {
         }
         #expect(granted == [2])
     }
+
+    /// User 9 leaves another shard after each of its programs, which brings the times of the others level.
+    @Test mutating func backlogsDoNotWinTiesAgainstALightUser() {
+        for id: UInt64 in 1...20 { add(id, user: id % 2, shard: 1) }
+        add(50, user: 5, shard: 1)
+        var order: [UInt64] = []
+        for other: UInt64 in 101...103 {
+            add(other, user: 9, shard: 2)
+            let id = grants().first { $0 != other }!
+            order.append(id)
+            let user = id == 50 ? 5 : id % 2
+            schedule.remove(id, of: flow(user: user, shard: 1), after: .seconds(10))
+            schedule.remove(other, of: flow(user: 9, shard: 2), after: .seconds(10))
+        }
+        #expect(order == [1, 2, 50])
+    }
 }

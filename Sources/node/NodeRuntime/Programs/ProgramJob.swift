@@ -26,6 +26,8 @@ struct ProgramJob {
     let admitted: Instant
     var deadline: Instant
     var size = Size.short
+    /// Whether the program fits the event loop, and was made long only so that its large commit waits for its turn.
+    var isPromoted = false
     /// The fetch of the program's commands from its router, if they exceed a frame and come in pieces; otherwise nil.
     var incoming: IncomingProgram?
     /// Whether SCRIPT KILL has selected the program. Its scripts then also fail in any later evaluation.
@@ -58,10 +60,12 @@ struct ProgramJob {
     /// The job's memory in bytes, without the commands that arrive in pieces, which `PieceBudget` counts.
     var byteCount: Int { program.inlineByteCount + (transaction?.byteCount ?? 0) + 256 }
 
+    var mustBeLogged: Bool { code != .query || needsLog }
+
     /// Whether a SCRIPT KILL for `user` ends the program: it needs a worker, has a script, is not yet evaluated, and
-    /// belongs to that user. A nil `user` matches all users.
+    /// belongs to that user. A nil `user` matches all users. A promoted program is spared while it only waits.
     func isKillable(for user: String?) -> Bool {
         size != .short && !program.scripts.isEmpty && run?.outcome == nil
-            && (user == nil || user == program.user)
+            && (!isPromoted || run?.hasStarted == true) && (user == nil || user == program.user)
     }
 }

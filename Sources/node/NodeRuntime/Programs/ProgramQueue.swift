@@ -214,7 +214,7 @@ final class ProgramQueue {
         let end = context.shares.programs.end(from: context.now)
         var (isOutOfTime, isPostponed) = (false, false)
         var waiting: [ProgramJob] = []
-        // The shards on which an earlier job has asked for a worker, and has yet to start.
+        // The shards on which an earlier job waits to start a run that will hold the shard.
         var awaited: Set<ShardID> = []
         writes.reservations.beginRound()
         listings.beginRound()
@@ -229,7 +229,7 @@ final class ProgramQueue {
                     &job, wallClock: wallClock, isStateKnown: isStateKnown, isBehind: isBehind)
             {
                 waiting.append(job)
-                if job.run?.hasStarted == false { awaited.insert(job.shard) }
+                if job.run?.hasStarted == false, job.mustBeLogged { awaited.insert(job.shard) }
                 writes.reservations.reserve(job.reservation)
             } else {
                 long.endRun(of: &job)
@@ -308,11 +308,11 @@ final class ProgramQueue {
             }
             guard isStateKnown, !log.isFull else { return false }
             let attempt = try evaluateOnLoop(&job, in: owned, .logged, wallClock: wallClock)
-            if isBehind || yieldsToCommand(job),
+            if isBehind || yieldsToCommand(job), job.code != .wait,
                 log.commits.isNeeded(for: attempt.output?.effects ?? [])
             {
                 // A long program reserves no keys, so it must not wait for their writes.
-                (job.size, job.keyHashes) = (.long, [])
+                (job.size, job.isPromoted, job.keyHashes) = (.long, true, [])
                 return false
             }
             return try commit(attempt, of: job, in: owned)

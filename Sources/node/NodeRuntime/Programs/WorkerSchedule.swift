@@ -20,32 +20,26 @@ struct WorkerSchedule {
     var largeMax = 1
     private var waiting: [Request] = []
     private var running: [Request] = []
-    /// The worker time that each user has had, tracked only while the user has a request. `flowTimes` is the same for
-    /// each flow.
-    private var userTimes: [UInt64: Nanoseconds] = [:]
-    private var flowTimes: [ProgramFlow: Nanoseconds] = [:]
+    /// The users that have a request, and for each of them the shards of its requests.
+    private var users = ServiceOrder<UInt64>()
+    private var shards: [UInt64: ServiceOrder<ShardID>] = [:]
 
-    /// Queues a request. A user or flow that had no request starts with the time of the least served one, so that it
-    /// neither waits for the others nor starves them.
     mutating func add(_ request: Request) {
-        let flow = request.flow
-        if userTimes[flow.user] == nil { userTimes[flow.user] = userTimes.values.min() ?? .zero }
-        if flowTimes[flow] == nil {
-            flowTimes[flow] = flowTimes.filter { $0.key.user == flow.user }.values.min() ?? .zero
-        }
+        users.insert(request.flow.user)
+        shards[request.flow.user, default: ServiceOrder()].insert(request.flow.shard)
         waiting.append(request)
     }
 
     /// Starts the next request and returns its ID; nil if none can start.
     mutating func grant() -> UInt64? {
         guard running.count < Self.threadsMax else { return nil }
-        // Of equal elements, `min` returns the first, which has waited longest.
         let ready = waiting.filter(canStart)
-        guard let user = ready.map(\.flow.user).min(by: { userTimes[$0]! < userTimes[$1]! }),
-            let next = ready.filter({ $0.flow.user == user })
-                .min(by: { flowTimes[$0.flow]! < flowTimes[$1.flow]! })
-        else { return nil }
-        running.append(waiting.remove(at: waiting.firstIndex { $0.id == next.id }!))
+        guard let user = users.serveFirst(of: ready.map(\.flow.user)) else { return nil }
+        let own = ready.filter { $0.flow.user == user }
+        let shard = shards[user]!.serveFirst(of: own.map(\.flow.shard))
+        let next = own.first { $0.flow.shard == shard }!
+        waiting.removeAll { $0.id == next.id }
+        running.append(next)
         return next.id
     }
 
@@ -67,17 +61,9 @@ struct WorkerSchedule {
             running.contains { matches($0.flow) } || waiting.contains { matches($0.flow) }
         }
         let (hasUser, hasFlow) = (hasRequest { $0.user == flow.user }, hasRequest { $0 == flow })
-        userTimes[flow.user] = hasUser ? userTimes[flow.user]! + time : nil
-        flowTimes[flow] = hasFlow ? flowTimes[flow]! + time : nil
-        // The time of a user or flow that leaves raises the least time. Otherwise newcomers, which start at the least
-        // time, could go first forever.
-        if !hasUser, let least = userTimes.values.min() {
-            userTimes = userTimes.mapValues { max($0, least + time) }
-        }
-        guard !hasFlow else { return }
-        let siblings = flowTimes.filter { $0.key.user == flow.user }
-        guard let least = siblings.values.min() else { return }
-        for (other, used) in siblings { flowTimes[other] = max(used, least + time) }
+        users.charge(time, to: flow.user, remains: hasUser)
+        shards[flow.user]?.charge(time, to: flow.shard, remains: hasFlow)
+        if !hasUser { shards[flow.user] = nil }
     }
 
     private var hasRoomForLarge: Bool { running.count(where: \.isLarge) < largeMax }
@@ -86,5 +72,42 @@ struct WorkerSchedule {
         !running.contains { $0.flow.shard == request.flow.shard }
             && running.count { $0.flow.user == request.flow.user } < Self.userThreadsMax
             && (!request.isLarge || hasRoomForLarge)
+    }
+}
+
+/// Orders competitors by the time that they have had. Among equals, the one that was served longest ago goes first, so
+/// that a backlog gives no advantage.
+private struct ServiceOrder<Key: Hashable & Sendable> {
+    private var ranks: [Key: (time: Nanoseconds, turn: UInt64)] = [:]
+    private var lastTurn: UInt64 = 0
+
+    private var leastTime: Nanoseconds { ranks.values.lazy.map(\.time).min() ?? .zero }
+
+    /// Adds a competitor unless it is present. It starts with the least time, so that it neither waits for the others
+    /// nor starves them.
+    mutating func insert(_ key: Key) {
+        guard ranks[key] == nil else { return }
+        lastTurn += 1
+        ranks[key] = (leastTime, lastTurn)
+    }
+
+    /// Returns the candidate that goes first, and records its turn. All candidates must have been inserted.
+    mutating func serveFirst(of candidates: [Key]) -> Key? {
+        guard let first = candidates.min(by: { ranks[$0]! < ranks[$1]! }) else { return nil }
+        lastTurn += 1
+        ranks[first]!.turn = lastTurn
+        return first
+    }
+
+    /// Adds `time` to a competitor that `remains`. Otherwise removes it, and adds its time to the least time, or
+    /// newcomers could go first forever.
+    mutating func charge(_ time: Nanoseconds, to key: Key, remains: Bool) {
+        if remains {
+            ranks[key]!.time = ranks[key]!.time + time
+            return
+        }
+        ranks[key] = nil
+        let floor = leastTime + time
+        ranks = ranks.mapValues { (max($0.time, floor), $0.turn) }
     }
 }
