@@ -30,10 +30,13 @@ public struct PackageChange: Sendable {
             packages = try PackageSet(source)
         } else if let point = RollbackPoint.latest(on: hosts) {
             packages = PackageSet(kept: point.build)
+        } else if hosts.isEmpty {
+            throw DeployError(
+                .refused, "no host is reachable, so the previous packages are unknown")
         } else {
             throw DeployError(
                 .refused,
-                "kvctl cluster upgrade has not run on these hosts; name the previous packages with --packages DIR or --to VERSION"
+                "kvctl cluster upgrade has not run on the reachable hosts; name the previous packages with --packages DIR or --to VERSION"
             )
         }
         goal = .rollback(packages.build)

@@ -125,11 +125,26 @@ struct RolloutCommand {
         let fleet = try Fleet(invocation, topology.sshTargets)
         defer { fleet.close() }
         for host in required { _ = try deploying(fleet.session(host)) }
+        let controllers = topology.controllerHosts.map(\.name)
         if !invocation.has("dry-run") {
-            let controllers = topology.controllerHosts.map(\.name)
             try deploying(fleet.lock(command: verb.rawValue, controllers: controllers))
         }
+        if verb == .rollback { reportUnreachableHosts(of: fleet, controllers: controllers) }
         return try run(on: fleet, isConfirmed: invocation.has("yes"))
+    }
+
+    /// Prints why hosts are unreachable, since a rollback skips them instead of failing. A dry run takes no lock, so it
+    /// only warns if too few controller hosts are reachable for one.
+    private func reportUnreachableHosts(of fleet: Fleet, controllers: [String]) {
+        for (_, failure) in fleet.failures.sorted(by: { $0.key < $1.key }) {
+            Terminal.say(failure.description)
+        }
+        guard invocation.has("dry-run") else { return }
+        do throws(DeployError) {
+            try LockQuorum.require(controllers: controllers, locked: fleet.reachable, failures: [:])
+        } catch {
+            invocation.warn("without --dry-run, the rollback would fail: \(error.message)")
+        }
     }
 
     private func run(on fleet: Fleet, isConfirmed: Bool) throws(Failure) -> ExitCode {
