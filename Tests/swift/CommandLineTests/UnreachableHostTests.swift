@@ -33,4 +33,33 @@ import Testing
             #expect(!run.errors.contains("has not run"), "\(run.errors)")
         }
     }
+
+    @Test func checkReportsWhatThisMachineLacks() throws {
+        directory.write("empty", [])
+        let extra = """
+            packages: ./nope
+            prometheus: {host: db1, token: {env: NOPE}}
+            alertmanager:
+              receiver: {pagerduty: {file: nope}, slack: {env: NOPE}}
+              heartbeat: {url: "http://127.0.0.1/", token: {file: empty}}
+            """
+        let output = try cluster(["check"], extra: extra).output
+        for line in [
+            "failure [packages] cluster: ",
+            "failure [secret] cluster: alertmanager.receiver.pagerduty: ",
+            "failure [secret] cluster: alertmanager.receiver.slack: ",
+            "failure [secret] cluster: alertmanager.heartbeat.token: ",
+            // Release 0.4 passes without this secret, so it must not be a finding.
+            "note [secret] cluster: prometheus.token: ",
+        ] {
+            #expect(output.contains(line), "\(output)")
+        }
+    }
+
+    @Test func applyNamesTheKeyOfAMissingSecret() throws {
+        let extra = "version: 0.5.0\nprometheus: {host: db1, token: {env: NOPE}}"
+        let run = try cluster(["apply", "--dry-run"], extra: extra)
+        #expect(run.exitCode == 7)
+        #expect(run.errors.contains("prometheus.token: "), "\(run.errors)")
+    }
 }

@@ -26,6 +26,7 @@ public struct CheckFinding: Hashable, Sendable {
         case hostLoss = "host-loss"
         case zoneLoss = "zone-loss"
         case zoneName = "zone-name"
+        case secret
     }
 
     public enum Severity: String, Sendable {
@@ -63,6 +64,10 @@ public struct CheckObservations: Sendable {
     public var blocked: [String: [Endpoint]] = [:]
     /// By host name, why the topology's package directory cannot supply the packages that the host needs.
     public var packageProblems: [String: String] = [:]
+    /// Why the topology's packages are unusable on any host.
+    public var packageSourceProblem: String?
+    /// Why secrets cannot be read on the operator's machine, by their key in the topology file.
+    public var secretProblems: [String: String] = [:]
     /// The hosts that get their packages from the top level of the package directory, because it has no subdirectory
     /// for their distribution.
     public var commonPackageUsers: [String] = []
@@ -79,7 +84,7 @@ public struct CheckReport: Sendable {
 
     public init(_ topology: Topology, _ observations: CheckObservations) {
         let all = [
-            SystemChecks.findings(topology, observations),
+            SystemChecks.findings(topology, observations), SecretChecks.findings(observations),
             NetworkChecks.findings(topology, observations),
             ClockChecks.findings(observations.clocks), observations.backup?.findings ?? [],
             DiskChecks.findings(topology, observations), LayoutChecks.findings(topology),
@@ -87,6 +92,9 @@ public struct CheckReport: Sendable {
         findings = all.filter { $0.severity == .failure } + all.filter { $0.severity == .warning }
         self.observations = observations
     }
+
+    /// Remarks that do not affect the result, even with `--strict`.
+    public var notes: [ApplyRemark] { SecretChecks.notes(observations) }
 
     public var hasFailures: Bool { findings.contains { $0.severity == .failure } }
 

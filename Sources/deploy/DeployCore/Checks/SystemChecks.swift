@@ -34,6 +34,13 @@ enum SystemChecks {
                     ))
             }
         }
+        // Each host that could be inspected has reported this problem already.
+        if let problem = seen.packageSourceProblem, seen.packageProblems.isEmpty {
+            findings.append(
+                CheckFinding(
+                    .failure, .packages, host: nil, problem,
+                    remedy: "set `packages` to a directory with one version's .deb files"))
+        }
         return findings + sharedPackages(seen)
     }
 

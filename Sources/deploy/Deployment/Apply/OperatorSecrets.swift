@@ -5,15 +5,18 @@ import Glibc
 import KVBase
 
 struct OperatorSecrets: Sendable {
+    static let credentialsKey = "backup.credentials"
     private static let bytesMax = 64 << 10
 
     private var secrets: [(source: Topology.SecretSource, content: Bytes)] = []
 
     /// Reads the secrets that the topology refers to. Each source is read once, since it may be a pipe.
     init(_ topology: Topology) throws(DeployError) {
+        let references = topology.secretReferences
         for source in topology.hosts.flatMap({ topology.desired($0).secrets }).map(\.source)
         where self[source].isEmpty {
-            secrets.append((source, try Self.read(source)))
+            let keys = references.filter { $0.source == source }.map(\.key)
+            secrets.append((source, try Self.read(source, key: keys.joined(separator: ", "))))
         }
     }
 
@@ -26,10 +29,43 @@ struct OperatorSecrets: Sendable {
         source.map { self[$0] }.flatMap { $0.isEmpty ? nil : $0 }
     }
 
-    static func read(_ source: Topology.SecretSource) throws(DeployError) -> Bytes {
+    /// Returns why the topology's secrets cannot be read, by their key in the file. It skips the backup credentials,
+    /// which the test of the destination reads, and pipes and terminals, which could block or lose their content.
+    static func problems(in topology: Topology) -> [String: String] {
+        var problems: [String: String] = [:]
+        for reference in topology.secretReferences
+        where reference.key != credentialsKey && !isStream(reference.source) {
+            do throws(DeployError) {
+                _ = try read(reference.source, key: reference.key)
+            } catch {
+                problems[reference.key] = error.message
+            }
+        }
+        return problems
+    }
+
+    /// Reads a secret. An error begins with `key`, which says where the topology file refers to the secret.
+    static func read(_ source: Topology.SecretSource, key: String) throws(DeployError) -> Bytes {
+        do throws(DeployError) {
+            return try load(source)
+        } catch {
+            throw DeployError(error.kind, "\(key): \(error.message)")
+        }
+    }
+
+    private static func isStream(_ source: Topology.SecretSource) -> Bool {
+        guard case .file(let path) = source else { return false }
+        var status = stat()
+        guard stat(path, &status) == 0 else { return false }
+        let kind = status.st_mode & S_IFMT
+        return kind == S_IFIFO || kind == S_IFCHR
+    }
+
+    private static func load(_ source: Topology.SecretSource) throws(DeployError) -> Bytes {
         let (content, name): (Bytes, String)
         switch source {
-        case .file(let path): (content, name) = (try HostSession.contents(of: path), path)
+        case .file(let path):
+            (content, name) = (try HostSession.contents(of: path), "the file \(path)")
         case .environment(let variable):
             content = getenv(variable).map { Bytes(String(cString: $0).utf8) } ?? []
             name = "the environment variable \(variable)"

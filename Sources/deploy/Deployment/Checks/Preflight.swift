@@ -1,6 +1,7 @@
 // Gathers the observations for `kvctl cluster check`, and for `apply` before it changes anything.
 
 import DeployCore
+import KVBase
 
 public struct Preflight {
     private let topology: Topology
@@ -12,11 +13,13 @@ public struct Preflight {
         self.fleet = fleet
     }
 
-    /// Checks all hosts and the backup destination against the topology.
+    /// Checks all hosts, the backup destination and the secrets against the topology.
     public static func run(_ topology: Topology, _ fleet: Fleet, reader: any BackupReader)
         -> CheckReport
     {
-        run(topology, fleet, facts: [:]) { examineBackup(topology, fleet, reader, facts: $0) }
+        run(topology, fleet, facts: [:], secretProblems: OperatorSecrets.problems(in: topology)) {
+            examineBackup(topology, fleet, reader, facts: $0)
+        }
     }
 
     /// Checks all hosts and the backup destination. `facts` has the hosts that were already inspected with
@@ -24,9 +27,11 @@ public struct Preflight {
     /// responded.
     static func run(
         _ topology: Topology, _ fleet: Fleet, facts: [String: HostFacts],
+        secretProblems: [String: String] = [:],
         examineBackup: ([String: HostFacts]) -> BackupObservations?
     ) -> CheckReport {
         var preflight = Preflight(topology, fleet)
+        preflight.seen.secretProblems = secretProblems
         // The port test must not take a port from a daemon that another command is about to start.
         do {
             try fleet.lockReachableHosts(command: "check")
@@ -55,7 +60,10 @@ public struct Preflight {
             owner = .cluster(cluster.id)
         }
         do throws(DeployError) {
-            let credentials = try backup.credentials.map(OperatorSecrets.read)
+            var credentials: Bytes?
+            if let source = backup.credentials {
+                credentials = try OperatorSecrets.read(source, key: OperatorSecrets.credentialsKey)
+            }
             return BackupProbe(
                 topology: topology, fleet: fleet, reader: reader, credentials: credentials
             ).run(owner: owner)
@@ -83,6 +91,7 @@ public struct Preflight {
 
     private mutating func examinePackages() {
         let packages = Result { () throws(DeployError) in try PackageSet(topology.packages) }
+        if case .failure(let error) = packages { seen.packageSourceProblem = error.message }
         for host in topology.hosts {
             guard let system = seen.facts[host.name]?.system else { continue }
             do throws(DeployError) {

@@ -22,7 +22,7 @@ enum ClusterCheckCommand {
             let fleet = try Fleet(invocation, topology.sshTargets)
             let report = Preflight.run(topology, fleet, reader: BackupInspection())
             fleet.close()
-            let notes = [topology.alertingNote].compactMap(\.self)
+            let notes: [ApplyRemark] = report.notes + [topology.alertingNote].compactMap(\.self)
             let passed = invocation.has("strict") ? report.findings.isEmpty : !report.hasFailures
             let hosts = topology.hosts.map { HostSummary($0, report) }
             let table = HostTable(topology)
