@@ -364,7 +364,7 @@ package.targets += [
     core("deploy/DeployCore", ["KVBase", "SettingsCore"]),
     part(
         "deploy/TopologyFile",
-        ["KVBase", "SettingsCore", "DeployCore", "ObjectStore", "CYAML"]),
+        ["KVBase", "SettingsCore", "DeployCore", "ObjectStore", "Cryptography", "CYAML"]),
     shell(
         "deploy/Deployment",
         [

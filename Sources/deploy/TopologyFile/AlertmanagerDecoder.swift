@@ -54,7 +54,11 @@ struct AlertmanagerDecoder {
         let fields = reader.fields(
             field, required: ["url"], optional: ["token"], allowsShorthand: true)
         let token = secret(fields["token"])
-        return reader.text(fields["url"], .url).map { Alertmanager.Webhook(url: $0, token: token) }
+        guard let urlField = fields["url"], let url = reader.text(urlField, .url) else {
+            return nil
+        }
+        reader.warnOfVariable(inURL: url, urlField)
+        return Alertmanager.Webhook(url: url, token: token)
     }
 
     private func email(_ field: Field?) -> Alertmanager.Email? {

@@ -1,3 +1,4 @@
+import DeployCore
 import KVBase
 import SettingsCore
 
@@ -28,6 +29,17 @@ final class FieldReader {
 
     func report(_ kind: Problem.Kind, _ field: Field, _ message: @autoclosure () -> String) {
         report(kind, line: field.line, "\(field.key.prefix(80)): \(message())")
+    }
+
+    func warn(_ field: Field, _ message: String) {
+        warnings.append((field.line, "\(field.key.prefix(80)): \(message)"))
+    }
+
+    /// Warns if the field's `url` seems to contain a variable. That is no error, because a URL may contain `$`. The
+    /// warning does not quote the URL, which may hold a secret.
+    func warnOfVariable(inURL url: String, _ field: Field) {
+        guard UnexpandedVariable.occurs(in: url) else { return }
+        warn(field, "the URL seems to contain a variable, but a topology file expands none")
     }
 
     /// Returns a suffix for an error message about the unknown `word`: a spelling suggestion, or else the list of
@@ -133,7 +145,7 @@ final class FieldReader {
         do {
             let value = try SettingValue.parse(text, as: kind)
             if case .bytes = kind, let warning = SizeText.warning(for: text) {
-                warnings.append((field.line, "\(field.key.prefix(80)): \(warning)"))
+                warn(field, warning)
             }
             return value.writtenWithUnit(as: kind)
         } catch {

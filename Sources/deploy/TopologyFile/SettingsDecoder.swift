@@ -1,4 +1,5 @@
 // Reads the `settings` of a topology file, with the checks of the daemons themselves.
+import Cryptography
 import DeployCore
 import KVBase
 import ObjectStore
@@ -67,6 +68,7 @@ struct SettingsDecoder {
             reader.report(.invalid, field, error.message.replacing("'\(text)'", with: "the URL"))
             return nil
         }
+        reader.warnOfVariable(inURL: text, field)
         return storable(text, as: "backup.destination", .node, field)
     }
 
@@ -91,6 +93,7 @@ struct SettingsDecoder {
         guard values.count == parts.count else { return nil }
         // The daemons read a lone comma as an empty list, whereas no value would select the default.
         let value = values.allSatisfy(\.isEmpty) ? "," : values.joined(separator: ",")
+        if setting.name == "security.hosts" { warnOfInvalidHosts(value, field) }
         if setting.isPath, !value.hasPrefix("/") {
             reader.report(
                 setting.isCredential ? .secret : .invalid, field,
@@ -106,6 +109,17 @@ struct SettingsDecoder {
             }
         }
         return storable(value, as: setting.name, role, field)
+    }
+
+    /// Warns of each entry of `security.hosts` that the daemons refuse. That is no error, because release 0.4 accepts
+    /// such a file, and every host may override the value.
+    private func warnOfInvalidHosts(_ list: String, _ field: Field) {
+        for host in list.split(separator: ",") where !Signer.isHost(String(host)) {
+            reader.warn(
+                field,
+                "\"\(host.prefix(80))\" is not a host name or address, so the daemons will refuse it"
+            )
+        }
     }
 
     /// Returns `value` if the daemon would read it back unchanged from its settings file. Otherwise reports a problem

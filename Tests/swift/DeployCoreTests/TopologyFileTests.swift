@@ -57,6 +57,23 @@ func topologyText(db3: String = "", address: String = "10.0.1.3", top: String = 
         #expect(subjects == ["f:9: cache:", "f:10: split.bytes:"])
     }
 
+    @Test(arguments: [
+        ("backup: {to: 's3://b/${ENV}?region=eu-west-1'}", 1),
+        ("backup: {to: 's3://b/shop?region=eu-west-1'}", 0),
+        ("prometheus: db1\nalertmanager: {receiver: {webhook: 'http://db1/$TOKEN'}}", 1),
+        ("prometheus: db1\nalertmanager: {receiver: {webhook: 'http://db1/page'}}", 0),
+        ("settings: {router: {security.hosts: ['${H}', 'https://kv.example.com:6379']}}", 2),
+        ("settings: {router: {security.hosts: ['*.example.com', kv_1, 'fd00::3']}}", 0),
+        ("settings: {router: {security.hosts: []}}", 0),
+    ])
+    func doubtfulURLsAndHostsAreAcceptedWithAWarning(top: String, count: Int) throws {
+        var warnings: [String] = []
+        _ = try TopologyFile.parse(Bytes(topologyText(top: top).utf8), path: "f") {
+            warnings.append($0)
+        }
+        #expect(warnings.count == count, "\(warnings)")
+    }
+
     @Test func settingsAreLayeredAndCanonical() throws {
         let top = """
             x-log: &log {log: {level: DEBUG}, cache: 2GiB}

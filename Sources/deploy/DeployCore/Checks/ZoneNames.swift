@@ -3,7 +3,7 @@
 enum ZoneNames {
     static func findings(_ topology: Topology) -> [CheckFinding] {
         let unexpanded = topology.hosts.flatMap { host in
-            host.zones.filter(hasVariable).map {
+            host.zones.filter(UnexpandedVariable.occurs(in:)).map {
                 CheckFinding(
                     .warning, .zoneName, host: host.name,
                     "the zone \"\($0)\" contains a variable that was not expanded",
@@ -20,12 +20,5 @@ enum ZoneNames {
                         + "case, but count as separate failure domains",
                     remedy: "spell each zone in one way")
             }
-    }
-
-    /// Whether a zone name contains an unexpanded variable: `$X`, `${X}`, `$(X)` or `{{ x }}`.
-    private static func hasVariable(_ zone: String) -> Bool {
-        zip(zone, zone.dropFirst()).contains {
-            $0 == "$" && ($1.isLetter || "_{(".contains($1)) || $0 == "{" && $1 == "{"
-        }
     }
 }
