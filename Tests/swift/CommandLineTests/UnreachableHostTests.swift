@@ -62,4 +62,12 @@ import Testing
         #expect(run.exitCode == 7)
         #expect(run.errors.contains("prometheus.token: "), "\(run.errors)")
     }
+
+    @Test func adviceRepeatsTheFileAndTheSSHFlags() throws {
+        let run = try cluster(["apply"])
+        let advice =
+            "kvctl cluster check \(directory.path)/shop.yaml --ssh-config \(directory.path)/ssh"
+        #expect(run.exitCode == 3)
+        #expect(run.errors.contains(advice), "\(run.errors)")
+    }
 }

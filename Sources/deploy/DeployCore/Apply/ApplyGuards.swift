@@ -196,7 +196,7 @@ struct ApplyGuards {
             refuse(
                 .version, host.name,
                 "it has version \(version), and the file asks for \(build); "
-                    + "correct the file, or first run: kvctl cluster upgrade")
+                    + "correct the file, or first run: \(topology.commands.line("upgrade"))")
         }
     }
 

@@ -55,7 +55,9 @@ extension Topology {
     /// The `kvctl` command that destroys a partly restored cluster, so that the restore can start over. It deletes
     /// nothing from the backup being restored.
     public var restoreReset: String {
-        "kvctl cluster destroy --delete-data" + (backup == nil ? "" : " --delete-backups")
+        commands.line(
+            "destroy",
+            flags: backup == nil ? ["--delete-data"] : ["--delete-data", "--delete-backups"])
     }
 
     /// Changes the backup destination to the restored cluster's own folder within it, if `restore` has a `Diversion`

@@ -36,6 +36,8 @@ public struct BackupObservations: Equatable, Sendable {
     public var attempts: [String: BackupAttempt] = [:]
     /// The hosts that have used the destination before, and whose access `apply` does not change.
     public var established: Set<String> = []
+    /// Writes the commands that the remedies suggest.
+    public var commands = ClusterCommands()
 
     public init(_ destination: BackupLocation, owner: Owner) {
         (self.destination, self.owner) = (destination, owner)
@@ -82,13 +84,13 @@ public struct BackupObservations: Equatable, Sendable {
 
     private func finding(about foreign: BackupContents) -> CheckFinding {
         let other = "set `backup` in the file to an unused destination"
+        let restore = commands.line(
+            "apply", flags: ["--restore-from", destination.description, "--root-secret", "FILE"])
         return CheckFinding(
             .failure, .foreignBackup, host: nil,
             "\(foreign.location) holds the backup of another cluster "
                 + "(\(foreign.clusters.joined(separator: ", ")), last written \(foreign.lastWrite))",
-            remedy: owner == .newCluster
-                ? "\(other), or restore that cluster: kvctl cluster apply --restore-from "
-                    + "\(Shell.quote(destination.description)) --root-secret FILE" : other)
+            remedy: owner == .newCluster ? "\(other), or restore that cluster: \(restore)" : other)
     }
 
     private func findings(of host: String, _ attempt: BackupAttempt) -> [CheckFinding] {

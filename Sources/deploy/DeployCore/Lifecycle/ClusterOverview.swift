@@ -106,19 +106,20 @@ public struct ClusterOverview: Equatable, Sendable {
 
     private static func notes(_ observed: ObservedCluster) -> [String] {
         var notes: [String] = []
+        let commands = observed.topology.commands
         let stopped = observed.topology.stoppedHosts(among: observed.hosts)
         if !stopped.isEmpty {
-            notes.append("kvctl cluster start will start \(stopped.joined(separator: ", "))")
+            notes.append("\(commands.line("start")) will start \(stopped.joined(separator: ", "))")
         }
         if RepairPause.previousValue(on: observed.hosts) != nil {
-            notes.append("repair is off until kvctl cluster start completes")
+            notes.append("repair is off until \(commands.line("start")) completes")
         } else if stopped.isEmpty,
             observed.services().contains(where: { observed.record($0) != nil })
         {
             notes.append("a stop or start is unfinished; run it again")
         }
         if observed.hosts.values.contains(where: { $0.state[RebootProgress.selectionKey] != nil }) {
-            notes.append("a reboot is unfinished; run kvctl cluster reboot again")
+            notes.append("a reboot is unfinished; run \(commands.line("reboot")) again")
         } else if RolloutPlan.hasUnfinishedWork(observed.topology, observed.hosts) {
             notes.append("a restart or upgrade is unfinished; run it again")
         }

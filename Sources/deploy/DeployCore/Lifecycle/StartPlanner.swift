@@ -7,6 +7,8 @@ public struct StartPlanner {
     private let all: [HostService]
     private let omitsMembers: Bool
 
+    private var commands: ClusterCommands { observed.topology.commands }
+
     /// Returns the steps that start the hosts `names`, or all hosts if the list is empty. `omitsMembers` means that the
     /// topology file lacks some of the cluster's hosts, so the plan does not wait for the cluster to become healthy.
     /// Throws `refused` if nothing would run on the hosts.
@@ -23,7 +25,7 @@ public struct StartPlanner {
         {
             throw DeployError(
                 .refused,
-                "nothing runs, but not because of cluster stop; kvctl cluster apply installs and "
+                "nothing runs, but not because of cluster stop; \(observed.topology.commands.line("apply")) installs and "
                     + "starts the daemons")
         }
         return plan
@@ -33,7 +35,7 @@ public struct StartPlanner {
         var plan = LifecyclePlan(unreachable: observed.unreachable(among: names))
         plan.warnings = plan.unreachable.map { "\($0) is unreachable, and is not started" }
         plan.warnings += observed.services(on: names).filter { !willRun($0) }.map {
-            "\($0.name) is down, but not because of cluster stop; see kvctl cluster restart and apply"
+            "\($0.name) is down, but not because of cluster stop; see \(commands.line("restart")) and apply"
         }
         let wasPaused = RepairPause.previousValue(on: observed.hosts) != nil
         guard !recorded.isEmpty || wasPaused else { return plan }
@@ -51,7 +53,7 @@ public struct StartPlanner {
         }
         guard hasControllers else {
             plan.warnings.append(
-                "too few controllers will run; to finish, start the other hosts with kvctl cluster start"
+                "too few controllers will run; to finish, start the other hosts with \(commands.line("start"))"
             )
             return plan
         }
@@ -74,7 +76,8 @@ public struct StartPlanner {
         } else if isPaused {
             plan.warnings.append(
                 "repair stays off until you start \(absent.joined(separator: ", ")); if a host is "
-                    + "lost, remove it from the file, and run kvctl cluster start and then apply")
+                    + "lost, remove it from the file, and run \(commands.line("start")) and then apply"
+            )
         }
         plan.add(recorded.map { .init(host: $0.host, key: StopRecord.key($0.service), value: nil) })
         if absent.isEmpty, !omitsMembers, all.allSatisfy({ $0.daemon == nil || willRun($0) }) {

@@ -58,7 +58,7 @@ extension Topology {
     /// and leave its nodes in maintenance.
     func stoppedHostRefusals(among facts: [String: HostFacts]) -> [ApplyRemark] {
         stoppedHosts(among: facts).map {
-            ApplyRemark(.stopped, host: $0, "it is stopped; first run: kvctl cluster start")
+            ApplyRemark(.stopped, host: $0, "it is stopped; first run: \(commands.line("start"))")
         }
     }
 }

@@ -51,7 +51,10 @@ public struct FormatFacts: Equatable, Sendable {
 public enum VersionChange {
     /// Returns the build that a rollback would restore after an upgrade to `target`. Throws for a downgrade, or a
     /// version before 0.3. An unfinished upgrade keeps its recorded rollback point, even for a new target.
-    public static func checkUpgrade(to target: PackageBuild, hosts: [String: HostFacts])
+    public static func checkUpgrade(
+        to target: PackageBuild, hosts: [String: HostFacts],
+        commands: ClusterCommands = ClusterCommands()
+    )
         throws(DeployError) -> RollbackPoint?
     {
         let builds = installed(hosts)
@@ -60,7 +63,7 @@ public enum VersionChange {
         if let newer = builds.last, target.isOlder(than: newer) {
             throw DeployError(
                 .refused,
-                "version \(target.version) is older than the installed \(newer.version); use kvctl cluster rollback"
+                "version \(target.version) is older than the installed \(newer.version); use \(commands.line("rollback"))"
             )
         }
         let isUnfinished =
@@ -79,14 +82,14 @@ public enum VersionChange {
     /// Throws if the hosts cannot safely return to `target`. `format` is nil if no controller is active.
     public static func checkRollback(
         to target: PackageBuild, hosts: [String: HostFacts], format: FormatFacts?,
-        allowsDowntime: Bool
+        allowsDowntime: Bool, commands: ClusterCommands = ClusterCommands()
     ) throws(DeployError) {
         let supported = try formatVersion(of: target)
         let builds = installed(hosts)
         if let newest = builds.last, newest.isOlder(than: target) {
             throw DeployError(
                 .refused,
-                "version \(target.version) is newer than the installed \(newest.version); use kvctl cluster upgrade"
+                "version \(target.version) is newer than the installed \(newest.version); use \(commands.line("upgrade"))"
             )
         }
         if let format {

@@ -139,16 +139,18 @@ struct RolloutSurvey {
         }
         // Its daemons would get the new version without any check.
         if case .upgrade = request.goal, let host = topology.stoppedHosts(among: hosts).first {
-            throw DeployError(.refused, host: host, "it is stopped; first run: kvctl cluster start")
+            throw DeployError(
+                .refused, host: host, "it is stopped; first run: \(topology.commands.line("start"))"
+            )
         }
         guard !request.allowsDowntime, !request.isRollback else { return }
         if request.build != nil,
             let down = pending.first(where: { !isRunning($0) && !isSuspect($0) && !isMarked($0) })
         {
+            let restart = topology.commands.line(
+                "restart", flags: ["--host", down.host, "--role", down.role.rawValue])
             throw DeployError(
-                .refused, host: down.host,
-                "\(down.name) is not running; start it with kvctl cluster restart --host \(down.host) --role \(down.role)"
-            )
+                .refused, host: down.host, "\(down.name) is not running; start it with \(restart)")
         }
         if let intolerance { throw DeployError(.unhealthy, intolerance) }
     }
@@ -187,8 +189,8 @@ struct RolloutSurvey {
                     : "\(target.name) stays stopped: it is in maintenance"
             }
             let isHeld = hosts[target.host]?.isHeldStopped(ManagedService(target.daemon)) == true
-            return
-                "\(target.name) stays stopped: it is not enabled; see kvctl cluster \(isHeld ? "start" : "apply")"
+            let command = topology.commands.line(isHeld ? "start" : "apply")
+            return "\(target.name) stays stopped: it is not enabled; see \(command)"
         }
         for host in reboot.pending where hosts[host]?.units[Topology.HAProxy.unit]?.isActive == true
         {

@@ -14,6 +14,8 @@ public struct Topology: Equatable, Sendable {
     public var prometheus: Prometheus?
     public var alertmanager: Alertmanager?
     public var haproxy: HAProxy?
+    /// Writes commands for this topology in advice. It comes from kvctl's command line, and not from the file.
+    public var commands = ClusterCommands()
 
     public init(name: String, packages: PackageSource, hosts: [Host]) {
         self.name = name

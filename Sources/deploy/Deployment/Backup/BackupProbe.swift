@@ -26,6 +26,7 @@ struct BackupProbe: Sendable {
             return nil
         }
         var seen = BackupObservations(destination, owner: owner)
+        seen.commands = topology.commands
         let hosts = BackupHosts(topology, fleet, at: destination, credentials: credentials)
         let contents = hosts.read { (stores) throws(DatabaseError) -> [BackupContents] in
             guard owner != .newCluster else {

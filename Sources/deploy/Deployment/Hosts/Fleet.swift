@@ -16,6 +16,7 @@ public final class Fleet: Sendable {
     }
 
     public let progress: HostProgress
+    private let commands: ClusterCommands
     private let parallelism: Int
     private let sessions = Sessions()
     private let connector: Mutex<SSHConnector>
@@ -25,8 +26,12 @@ public final class Fleet: Sendable {
     private let lockVoters = Mutex<[String]>([])
     private let heartbeats: Ticker
 
-    public init(connectingTo targets: [SSHTarget], options: SSHOptions, progress: HostProgress) {
+    public init(
+        connectingTo targets: [SSHTarget], options: SSHOptions, progress: HostProgress,
+        commands: ClusterCommands = ClusterCommands()
+    ) {
         self.progress = progress
+        self.commands = commands
         parallelism = options.parallelism
         connector = Mutex(SSHConnector(options: options, progress: progress))
         let interval = Nanoseconds.milliseconds(UInt64(options.idleSeconds) * 1_000 / 9)
@@ -131,7 +136,8 @@ public final class Fleet: Sendable {
 
     private func requireLockQuorum() throws(DeployError) {
         try LockQuorum.require(
-            controllers: lockVoters.withLock { $0 }, locked: reachable, failures: failures)
+            controllers: lockVoters.withLock { $0 }, locked: reachable, failures: failures,
+            commands: commands)
     }
 
     private func open(_ targets: [SSHTarget]) {

@@ -158,7 +158,7 @@ public struct LifecycleExecutor {
             throw DeployError(
                 error.kind,
                 text
-                    + "\nnothing was deleted; to delete the data anyway, first run kvctl cluster stop"
+                    + "\nnothing was deleted; to delete the data anyway, first run \(topology.commands.line("stop"))"
             )
         }
     }

@@ -11,19 +11,23 @@ public struct PackageChange: Sendable {
     private let hosts: [String: HostFacts]
     private var rollbackPoint: RollbackPoint?
 
-    public init(upgradeTo source: Topology.PackageSource, hosts: [String: HostFacts])
+    public init(
+        upgradeTo source: Topology.PackageSource, hosts: [String: HostFacts],
+        commands: ClusterCommands
+    )
         throws(DeployError)
     {
         self.hosts = hosts
         packages = try PackageSet(source)
         goal = .upgrade(packages.build)
-        rollbackPoint = try VersionChange.checkUpgrade(to: packages.build, hosts: hosts)
+        rollbackPoint = try VersionChange.checkUpgrade(
+            to: packages.build, hosts: hosts, commands: commands)
     }
 
     /// Prepares a rollback to `source` or, without one, to the build before the latest upgrade.
     public init(
         rollbackTo source: Topology.PackageSource?, hosts: [String: HostFacts], calls: ClusterCalls,
-        allowsDowntime: Bool
+        allowsDowntime: Bool, commands: ClusterCommands
     ) throws(DeployError) {
         self.hosts = hosts
         if let source {
@@ -42,7 +46,7 @@ public struct PackageChange: Sendable {
         goal = .rollback(packages.build)
         try VersionChange.checkRollback(
             to: packages.build, hosts: hosts, format: try? calls.format(),
-            allowsDowntime: allowsDowntime)
+            allowsDowntime: allowsDowntime, commands: commands)
     }
 
     /// Prepares all hosts before any restart, so that nothing fails halfway: copies the packages, fetches dependencies

@@ -23,6 +23,9 @@ enum DeploymentFlags {
 
 extension Invocation {
     var topologyPath: String { argument(0) ?? "cluster.yaml" }
+
+    /// Writes `kvctl cluster` commands with the topology file and the SSH flags of this invocation.
+    var clusterCommands: ClusterCommands { ClusterCommands(file: argument(0), sshFlags: sshFlags) }
 }
 
 extension Topology {
@@ -34,7 +37,9 @@ extension Topology {
         // Ignoring these would act on another cluster than the operator has in mind.
         try invocation.reject(["dir", "controllers"], DeploymentFlags.fileSelectsCluster)
         do {
-            return try TopologyFile.load(invocation.topologyPath, warn: invocation.warn)
+            var file = try TopologyFile.load(invocation.topologyPath, warn: invocation.warn)
+            file.topology.commands = invocation.clusterCommands
+            return file
         } catch {
             throw Failure(.usage, error.description)
         }
@@ -56,7 +61,9 @@ extension Fleet {
         let progress = HostProgress(hosts: targets.map(\.name), isTerminal: isTerminal) {
             Terminal.say($0, live: $1)
         }
-        self.init(connectingTo: targets, options: options, progress: progress)
+        self.init(
+            connectingTo: targets, options: options, progress: progress,
+            commands: invocation.clusterCommands)
     }
 }
 

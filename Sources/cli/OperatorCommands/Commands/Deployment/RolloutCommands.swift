@@ -141,7 +141,9 @@ struct RolloutCommand {
         }
         guard invocation.has("dry-run") else { return }
         do throws(DeployError) {
-            try LockQuorum.require(controllers: controllers, locked: fleet.reachable, failures: [:])
+            try LockQuorum.require(
+                controllers: controllers, locked: fleet.reachable, failures: [:],
+                commands: topology.commands)
         } catch {
             invocation.warn("without --dry-run, the rollback would fail: \(error.message)")
         }
@@ -212,11 +214,13 @@ struct RolloutCommand {
     {
         switch verb {
         case .restart, .reboot: nil
-        case .upgrade: try PackageChange(upgradeTo: source ?? topology.packages, hosts: hosts)
+        case .upgrade:
+            try PackageChange(
+                upgradeTo: source ?? topology.packages, hosts: hosts, commands: topology.commands)
         case .rollback:
             try PackageChange(
                 rollbackTo: source, hosts: hosts, calls: calls,
-                allowsDowntime: request.allowsDowntime)
+                allowsDowntime: request.allowsDowntime, commands: topology.commands)
         }
     }
 

@@ -69,10 +69,7 @@ struct RolloutReport {
         "nothing to do" + (plan.request.build.map { ": \(topology.name) already runs \($0)" } ?? "")
     }
 
-    private var rollbackCommand: String {
-        Shell.kvctl(
-            words: ["cluster", "rollback"] + invocation.positionals, flags: invocation.sshFlags)
-    }
+    private var rollbackCommand: String { topology.commands.line("rollback") }
 
     private func planLines(_ palette: Palette) -> [String] {
         var title = "\(verb) of \(topology.name)"

@@ -85,10 +85,8 @@ struct LifecycleReport {
     }
 
     private func command(_ verb: String, hosts: [String] = []) -> String {
-        Shell.kvctl(
-            words: ["cluster", verb] + invocation.positionals,
-            flags: (hosts.isEmpty ? [] : ["--host", hosts.joined(separator: ",")])
-                + invocation.sshFlags)
+        topology.commands.line(
+            verb, flags: hosts.isEmpty ? [] : ["--host", hosts.joined(separator: ",")])
     }
 
     private func planLines(_ palette: Palette) -> [String] {
