@@ -22,12 +22,29 @@ def write(client, megabytes):
         client.hset("dropped", os.urandom(8), os.urandom(1 << 20))
 
 
+def fill_the_memtable(cluster, directory, written):
+    """Writes until 22 MiB are unflushed, in addition to `written` MiB so far. A checkpoint may intervene."""
+    client = cluster.redis(timeout=30)
+    for _ in range(10):
+        missing = 22 - (written - (table_bytes(directory) >> 20))
+        if missing <= 0:
+            return
+        write(client, missing)
+        written += missing
+        cluster.wait_until_equal()
+    pytest.fail("the node keeps flushing its memtable")
+
+
 def shrink_to_its_files(directory):
     """Takes all free space at once, and that of the first reserve, as another program would."""
     (directory / "reserve").unlink()
-    used = shutil.disk_usage(directory).used
-    # The node may write a little in between.
-    subprocess.run(["mount", "-o", f"remount,size={used + (64 << 10)}", directory], check=True)
+
+    def shrink():
+        size = shutil.disk_usage(directory).used + (64 << 10)
+        # It fails if the node has written more than that in between.
+        return subprocess.run(["mount", "-o", f"remount,size={size}", directory], check=False).returncode == 0
+
+    wait_for(shrink, what="a smaller file system")
 
 
 @pytest.mark.parametrize("remedy", ["drop", "replace"])
@@ -45,15 +62,12 @@ def test_unflushed_records_larger_than_the_reserve(cluster, small_disk, remedy):
     cluster.up()
     reserve = directory / "reserve"
     wait_for(lambda: reserve.exists() and reserve.stat().st_blocks * 512 == 128 << 20, what="the reserves")
-    client = cluster.redis(timeout=30)
-    write(client, 22)
-    cluster.wait_until_equal()
-    assert 32 << 20 < table_bytes(directory) < 34 << 20
+    fill_the_memtable(cluster, directory, written=32)
     shrink_to_its_files(directory)
     wait_for(lambda: "RK022" in cluster.kvctl("doctor").stdout, what="a report of the full disk")
 
     if remedy == "drop":
-        client.execute_command("KV.DROP", "dropped")
+        cluster.redis(timeout=30).execute_command("KV.DROP", "dropped")
     else:
         replaced = cluster.kvctl("replace", victim, "--wait")
         assert replaced.returncode == 0, replaced.stdout + replaced.stderr
