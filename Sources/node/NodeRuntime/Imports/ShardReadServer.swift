@@ -23,7 +23,7 @@ final class ShardReadServer {
     private let replicas: GroupReplicas
     /// The postponed reads, oldest first: their turn had no time left, or the link to the requester was full. A timer
     /// is set while there are any.
-    private var waiting: [ShardRead] = []
+    private(set) var waiting: [ShardRead] = []
     private var ownResponses: [ShardRecords] = []
 
     init(_ context: NodeContext, replicas: GroupReplicas) {
@@ -41,8 +41,8 @@ final class ShardReadServer {
     }
 
     func receive(_ read: ShardRead) {
-        // The copy itself asks for one chunk at a time.
-        guard read.request.to != nil else { return respond(read) }
+        // A copy asks for one chunk at a time, and discards a late response, so waiting could starve it.
+        if mayBeChunk(read.request) { return respond(read) }
         if waiting.isEmpty {
             if read.receivedAt <= context.shares.shardReads.end(from: read.receivedAt),
                 context.peers.hasSpace(to: read.requester)
@@ -52,6 +52,12 @@ final class ShardReadServer {
             respondToShardReadsLater()
         }
         waiting.append(read)
+    }
+
+    /// Whether the request may come from a `ChunkedCopy`, which runs only below format version 6. There, a list up to
+    /// the end of the key space looks the same.
+    private func mayBeChunk(_ request: ShardReadRequest) -> Bool {
+        request.to == nil && context.formatVersion < .bulkTransfers
     }
 
     private func respondToShardReadsLater() {
@@ -76,7 +82,7 @@ final class ShardReadServer {
         let request = read.request
         guard let replica = replicas[request.source] else { return }
         let response = records(for: request, passesAll: read.passesAll, at: replica)
-        if request.to == nil {
+        if mayBeChunk(request) {
             let bytes = response.records.reduce(0) { $0 + $1.routedKey.count + $1.body.count }
             replica.disk.scheduler.didServe(bytes: bytes)
         }
