@@ -97,7 +97,8 @@ import Testing
 
     @Test func moreThanTheBoundIsRefused() throws {
         var frames = UnreadFrames()
-        try append(Bytes(repeating: 0, count: UnreadFrames.bytesMax), 0, to: &frames)
+        let frame = Bytes(repeating: 0, count: 1 << 20)
+        for _ in 0..<(UnreadFrames.bytesMax / frame.count) { try append(frame, 0, to: &frames) }
         let error = #expect(throws: DatabaseError.self) { try append([0], 0, to: &frames) }
         #expect(error?.code == .overloaded)
     }

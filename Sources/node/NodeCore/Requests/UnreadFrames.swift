@@ -5,9 +5,9 @@ public struct UnreadFrames {
     /// Whether a frame is for Raft groups, not quorum tables, and when it arrived (`Waiter.received`).
     public typealias Label = (isRaftGroup: Bool, received: UInt32)
 
-    /// The limit for unread bytes. A router leaves at most 96 MiB unanswered at one node for Raft groups, and as much
-    /// for quorum tables, so it can exceed the limit only with both.
-    static let bytesMax = 128 << 20
+    /// The limit for unread bytes. A router admits up to 96 MiB of unanswered operations per node for Raft groups, and
+    /// as much for quorum tables, on one connection. The tokens of the Raft operations add up to 16 MiB.
+    static let bytesMax = 224 << 20
     /// The limit for unread frames, each of which needs about 100 bytes beside its content.
     static let framesMax = 500_000
 
