@@ -106,7 +106,9 @@ def test_one_host_moves_to_debian_13(tmp_path, packages):
         lab.write_topology()
         lab.apply()
         lab["db3"].sh("rm /etc/os-release; printf 'ID=debian\\nVERSION_ID=13\\n' > /etc/os-release")
-        assert "packages" in [finding["code"] for finding in lab.json("cluster", "check")["findings"]]
+        report = lab.json("cluster", "check")
+        assert "packages" in [note["code"] for note in report["notes"]]
+        assert "packages" not in [finding["code"] for finding in report["findings"]]
 
         add_debian_13(lab, "debs")
         before = {name: host.daemons() for name, host in lab.hosts.items()}

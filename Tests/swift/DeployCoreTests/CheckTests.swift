@@ -54,6 +54,10 @@ import Testing
             }
         }
 
+        var notes: [String] {
+            CheckReport(topology, seen).notes.map { "\($0.code) \($0.host ?? "-")" }
+        }
+
         mutating func listen(_ host: String, _ port: UInt16, _ unit: String) {
             db2.listeners.append(
                 .init(address: .init(host: host, port: port), process: "", unit: unit))
@@ -162,6 +166,39 @@ import Testing
         #expect(Site(zones: ["a", "a", "b"]).findings == [zone, zone])
         #expect(Site(zones: ["a", "a", "b", "c"]).findings == [zone])
         expect(host) { $0.topology.hosts[2].daemons[1].isSpare = true }
+    }
+
+    /// Release 0.4 passes these sites with `--strict`, which any finding fails.
+    @Test func doubtfulZoneNamesAreOnlyNotes() {
+        let unexpanded = Site(zones: ["a", "b", "$ZONE"])
+        #expect(unexpanded.findings == [])
+        #expect(unexpanded.notes == ["zoneName db3"])
+        // One note is about the names, and one each about the controllers and the nodes.
+        let misspelled = Site(zones: ["a", "b", "A"])
+        #expect(misspelled.findings == [])
+        #expect(misspelled.notes == ["zoneName -", "zoneName -", "zoneName -"])
+        #expect(Site(zones: ["a", "a", "b"]).notes == [])
+    }
+
+    /// Release 0.4 does not test the destination, so only proof that the backup cannot work may fail `--strict`.
+    @Test func onlyAnUnusableBackupDestinationIsAFinding() {
+        func site(_ change: (inout BackupObservations) -> Void) -> Site {
+            var backup = BackupObservations(BackupLocation("/mnt/backup"), owner: .cluster("a"))
+            backup.attempts["db2"] = BackupAttempt(userID: "100")
+            change(&backup)
+            var result = Site()
+            result.seen.backup = backup
+            return result
+        }
+        let unreadableByOperator = site { $0.readFailure = "no credentials" }
+        #expect(unreadableByOperator.findings == [])
+        #expect(unreadableByOperator.notes == ["backupAccess -"])
+        let undeletable = site { $0.attempts["db2"]?.deleteFailure = "denied" }
+        #expect(undeletable.findings == [])
+        #expect(undeletable.notes == ["backupAccess db2"])
+        let unwritable = site { $0.attempts["db2"]?.writeFailure = "denied" }
+        #expect(unwritable.findings == ["failure backupAccess db2"])
+        #expect(unwritable.notes == [])
     }
 
     @Test func theLockNeedsAMajorityOfControllerHosts() throws {

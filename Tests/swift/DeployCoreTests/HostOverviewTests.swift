@@ -17,15 +17,17 @@ struct HostOverviewTests {
 
     @Test(
         arguments: [
-            ("c", []), ("rack #1 {5$}", []), ("$ZONE", [.zoneName]), ("eu-${AZ}", [.zoneName]),
-            ("{{ zone }}", [.zoneName]), ("A", [.zoneName, .zoneLoss, .zoneLoss]),
-        ] as [(String, [CheckFinding.Code])])
-    func aDoubtfulZoneIsReportedButApplied(zone: String, codes: [CheckFinding.Code]) throws {
+            ("c", 0), ("rack #1 {5$}", 0), ("$ZONE", 1), ("eu-${AZ}", 1), ("{{ zone }}", 1),
+            ("A", 3),
+        ] as [(String, Int)])
+    func aDoubtfulZoneIsReportedButApplied(zone: String, noteCount: Int) throws {
         let topology = try TopologyFile.parse(topologyText(db3: "zone: '\(zone)'"))
-        let findings = LayoutChecks.findings(topology)
-        #expect(findings.map(\.code) == codes && findings.allSatisfy { $0.severity == .warning })
+        #expect(LayoutChecks.findings(topology) == [])
+        let notes = LayoutChecks.notes(topology)
+        #expect(notes.count == noteCount)
         let plan = ApplyModel().plan(topology)
         #expect(plan.changesAnything)
-        #expect(plan.notes.contains { $0.code == .zoneName } == !codes.isEmpty)
+        let planned = plan.notes.filter { $0.code == .zoneName }
+        #expect(planned == notes)
     }
 }

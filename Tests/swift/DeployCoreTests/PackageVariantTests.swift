@@ -98,8 +98,10 @@ struct PackageVariantTests {
         var site = CheckTests.Site()
         site.db2.system.release = "13"
         site.seen.commonPackageUsers = ["db1", "db3"]
-        #expect(site.findings == [])
+        #expect(site.notes == [])
         site.seen.commonPackageUsers.append("db2")
-        #expect(site.findings == ["warning packages -"])
+        #expect(site.notes == ["packages -"])
+        // Release 0.4 passes this site with `--strict`.
+        #expect(site.findings == [])
     }
 }

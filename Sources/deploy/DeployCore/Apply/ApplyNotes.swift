@@ -8,9 +8,7 @@ enum ApplyNotes {
                 "it is skipped, and rolling restarts are postponed until it is reachable")
         }
         notes += nodes(situation) + removals(situation)
-        notes += ZoneNames.findings(situation.topology).map {
-            ApplyRemark(.zoneName, host: $0.host, "\($0.message); \($0.remedy)")
-        }
+        notes += LayoutChecks.notes(situation.topology)
         if situation.cluster.requiresAuthentication != situation.topology.isSecure {
             notes.append(
                 ApplyRemark(

@@ -89,7 +89,7 @@ public struct ApplyRemark: Equatable, Sendable {
         case localEdit, version, tooFewNodes, controllers, unreachable, backupKey, rootSecret
         case stopped
         case unmanaged, spareInUse, maintenance, dataKept, securityMode
-        case noAlerts, secret
+        case noAlerts, secret, packages, backupAccess
         case superseded, removal, earlierFile, zoneName
     }
 

@@ -25,7 +25,6 @@ public struct CheckFinding: Hashable, Sendable {
         case backupAccess = "backup-access"
         case hostLoss = "host-loss"
         case zoneLoss = "zone-loss"
-        case zoneName = "zone-name"
         case secret
     }
 
@@ -80,21 +79,30 @@ public struct CheckObservations: Sendable {
 public struct CheckReport: Sendable {
     /// All findings, with the failures first.
     public let findings: [CheckFinding]
+    /// Remarks that do not affect the result, even with `--strict`. A file that passed the check of a release must keep
+    /// passing, so a new check reports here unless it proves that the cluster cannot work as the file describes.
+    public let notes: [ApplyRemark]
     public let observations: CheckObservations
 
     public init(_ topology: Topology, _ observations: CheckObservations) {
+        let backup: [CheckFinding] = observations.backup?.findings ?? []
         let all = [
             SystemChecks.findings(topology, observations), SecretChecks.findings(observations),
             NetworkChecks.findings(topology, observations),
-            ClockChecks.findings(observations.clocks), observations.backup?.findings ?? [],
+            ClockChecks.findings(observations.clocks), backup.filter { $0.severity == .failure },
             DiskChecks.findings(topology, observations), LayoutChecks.findings(topology),
         ].joined()
         findings = all.filter { $0.severity == .failure } + all.filter { $0.severity == .warning }
+        var notes: [ApplyRemark] = SystemChecks.notes(observations)
+        notes += SecretChecks.notes(observations)
+        for warning in backup where warning.severity == .warning {
+            notes.append(
+                ApplyRemark(
+                    .backupAccess, host: warning.host, "\(warning.message); \(warning.remedy)"))
+        }
+        self.notes = notes + LayoutChecks.notes(topology)
         self.observations = observations
     }
-
-    /// Remarks that do not affect the result, even with `--strict`.
-    public var notes: [ApplyRemark] { SecretChecks.notes(observations) }
 
     public var hasFailures: Bool { findings.contains { $0.severity == .failure } }
 

@@ -1,24 +1,40 @@
 /// Checks that the cluster survives the loss of any one host or zone. It only warns: a small cluster may be intended.
 enum LayoutChecks {
     static func findings(_ topology: Topology) -> [CheckFinding] {
-        ZoneNames.findings(topology) + losses(topology)
+        losses(topology, spellings: [:]).compactMap { $0 }
     }
 
-    private static func losses(_ topology: Topology) -> [CheckFinding] {
-        let byHost = risks(topology, .hostLoss, noun: "hosts") { "host \($0.name)" }
-        guard topology.hosts.contains(where: { $0.zone != nil }) else {
-            return byHost.compactMap { $0 }
-        }
-        // Names that differ only in case probably mean one zone, which fails as one.
+    /// Returns notes about doubtful zone names. Names that differ only in case probably mean one zone, so the notes
+    /// include the further risks that the layout has if they do.
+    static func notes(_ topology: Topology) -> [ApplyRemark] {
         let spellings = Dictionary(
             topology.hosts.compactMap(\.zone).map { ($0.lowercased(), $0) }
         ) { first, _ in first }
+        var notes = ZoneNames.notes(topology)
+        let asWritten = losses(topology, spellings: [:])
+        for (known, risk) in zip(asWritten, losses(topology, spellings: spellings)) {
+            guard known == nil, let risk else { continue }
+            notes.append(
+                ApplyRemark(
+                    .zoneName,
+                    "if names that differ only in case mean one zone, \(risk.message); \(risk.remedy)"
+                ))
+        }
+        return notes
+    }
+
+    /// Returns, for each role, a finding if it does not survive the loss of a host or zone, and otherwise nil. A zone
+    /// whose lowercase name is a key of `spellings` counts as the zone that the value names.
+    private static func losses(_ topology: Topology, spellings: [String: String]) -> [CheckFinding?]
+    {
+        let byHost = risks(topology, .hostLoss, noun: "hosts") { "host \($0.name)" }
+        guard topology.hosts.contains(where: { $0.zone != nil }) else { return byHost }
         // As in placement, a host without a zone is a zone of its own.
         let byZone = risks(topology, .zoneLoss, noun: "zones") { host in
             host.zone.map { "zone \(spellings[$0.lowercased()] ?? $0)" } ?? "host \(host.name)"
         }
         // What does not survive the loss of a host does not survive that of its zone either.
-        return zip(byHost, byZone).compactMap { $0 ?? $1 }
+        return zip(byHost, byZone).map { $0 ?? $1 }
     }
 
     /// Returns, for each role, a finding if its daemons depend too much on one failure domain, and otherwise nil.

@@ -41,18 +41,19 @@ enum SystemChecks {
                     .failure, .packages, host: nil, problem,
                     remedy: "set `packages` to a directory with one version's .deb files"))
         }
-        return findings + sharedPackages(seen)
+        return findings
     }
 
-    private static func sharedPackages(_ seen: CheckObservations) -> [CheckFinding] {
+    /// Returns a note if hosts with different distributions get the same package files.
+    static func notes(_ seen: CheckObservations) -> [ApplyRemark] {
         let platforms = Set(seen.commonPackageUsers.compactMap { seen.facts[$0]?.system.platform })
         guard platforms.count > 1 else { return [] }
         return [
-            CheckFinding(
-                .warning, .packages, host: nil,
+            ApplyRemark(
+                .packages,
                 "hosts with \(platforms.sorted().joined(separator: " and ")) get the same packages, which "
-                    + "depend on the libraries of one distribution",
-                remedy: "put each distribution's build into a subdirectory of that name")
+                    + "depend on the libraries of one distribution; put each distribution's build into a "
+                    + "subdirectory of that name")
         ]
     }
 

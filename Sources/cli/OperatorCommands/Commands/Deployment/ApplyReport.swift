@@ -15,6 +15,7 @@ struct ApplyReport {
     private let table: HostTable
     private var hasShownTable = false
     private var steps: [ApplyStep.Description] = []
+    private var planNotes: [ApplyRemark] = []
     private var fields: [String: JSONValue] = [
         "refusals": [], "notes": [], "checks": [], "complete": false, "verdict": .null,
         "context": .null, "removals": [],
@@ -28,9 +29,10 @@ struct ApplyReport {
     mutating func show(_ plan: ApplyPlan) {
         steps += plan.steps.compactMap(\.description)
         fields["refusals"] = .array(plan.refusals.map(Self.json))
+        planNotes = plan.notes
         fields["notes"] = .array(plan.notes.map(Self.json))
         fields["removals"] = .array(plan.removals.map(Self.json))
-        for line in lines(plan.refusals, palette.bad("refused")) {
+        for line in Self.lines(plan.refusals, palette.bad("refused"), palette) {
             Terminal.say(line)
         }
         guard plan.refusals.isEmpty else { return }
@@ -53,17 +55,21 @@ struct ApplyReport {
                 ])
             }
             heading = row.hosts
-            write(["    " + row.text] + row.details.map { "      " + paint($0) })
+            write(["    " + row.text] + row.details.map { "      " + Self.paint($0, palette) })
         }
         if plan.isPartial { write(["no controller is active; the rest is planned once one is"]) }
-        write(lines(plan.notes, palette.warning("note")))
+        write(Self.lines(plan.notes, palette.warning("note"), palette))
         write(plan.removals.map { "\(palette.bad("removes")) [\($0.kind.rawValue)] \($0.text)" })
     }
 
     mutating func show(_ checks: CheckReport) {
         fields["checks"] = CheckOutput.json(checks)
-        // Findings about zone names are omitted, because the plan's notes have already reported them.
-        write(CheckOutput.lines(checks, palette, omitting: .zoneName))
+        write(CheckOutput.lines(checks, palette))
+        // The plan has already reported some of the notes, such as those about zone names.
+        let shown = planNotes
+        let notes = checks.notes.filter { !shown.contains($0) }
+        fields["notes"] = .array((shown + notes).map(Self.json))
+        write(Self.lines(notes, palette.warning("note"), palette))
     }
 
     mutating func finish(_ plan: ApplyPlan, _ cluster: ClusterFacts, context: String?) {
@@ -130,19 +136,19 @@ struct ApplyReport {
         for line in lines { if wantsJSON { Terminal.say(line) } else { Terminal.data(line) } }
     }
 
-    /// Formats the plan's refusals or notes as lines that start with `label`. Identical remarks from several hosts are
+    /// Formats refusals or notes as lines that start with `label`. Identical remarks from several hosts are
     /// merged into one that lists the hosts.
-    private func lines(_ remarks: [ApplyRemark], _ label: String) -> [String] {
+    static func lines(_ remarks: [ApplyRemark], _ label: String, _ palette: Palette) -> [String] {
         remarks.flatMap { remark -> [String] in
             let same = remarks.filter { ($0.text, $0.details) == (remark.text, remark.details) }
             guard same.first == remark else { return [] }
             let hosts = same.map { $0.host ?? "cluster" }.joined(separator: ", ")
             return ["\(label) [\(remark.code.rawValue)] \(hosts): \(remark.text)"]
-                + remark.details.map { "  " + paint($0) }
+                + remark.details.map { "  " + paint($0, palette) }
         }
     }
 
-    private func paint(_ line: String) -> String {
+    private static func paint(_ line: String, _ palette: Palette) -> String {
         line.first == "+" ? palette.good(line) : palette.bad(line)
     }
 

@@ -40,9 +40,7 @@ enum ClusterCheckCommand {
                 ]
                 let tables = table.lines(palette) + [""] + HostSummary.table(hosts, palette) + [""]
                 return tables + CheckOutput.lines(report, palette)
-                    + notes.map {
-                        "\(palette.warning("note")) [\($0.code.rawValue)] cluster: \($0.text)"
-                    }
+                    + ApplyReport.lines(notes, palette.warning("note"), palette)
                     + ["\(verdict): \(counts.joined(separator: ", "))"]
             }
             return passed ? .ok : .refused
@@ -50,12 +48,10 @@ enum ClusterCheckCommand {
 }
 
 enum CheckOutput {
-    /// Formats the findings of `report` and their remedies, except findings with `code`. Identical findings from
-    /// several hosts are merged into one that lists the hosts.
-    static func lines(
-        _ report: CheckReport, _ palette: Palette, omitting code: CheckFinding.Code? = nil
-    ) -> [String] {
-        report.findings.filter { $0.code != code }.flatMap { finding -> [String] in
+    /// Formats the findings of `report` and their remedies. Identical findings from several hosts are merged into one
+    /// that lists the hosts.
+    static func lines(_ report: CheckReport, _ palette: Palette) -> [String] {
+        report.findings.flatMap { finding -> [String] in
             let same = report.findings.filter {
                 ($0.severity, $0.message, $0.remedy) == (
                     finding.severity, finding.message, finding.remedy
