@@ -9,7 +9,7 @@ environment variable enables one. A fault in units or packages gets its own copy
 Every simulator searches for a fault for up to --seconds of CPU time. `kvsim cluster` runs the production daemons, so
 that includes faults in their shells. A fault that needs a real process, disk or tool names a randomized test instead,
 which starts seeds for that long. No search is aimed at its fault, and without a fault it must find nothing. Faults in
-size limits that a search takes minutes to reach name a Swift suite with tests of those limits.
+size limits or rare schedules that a search takes too long to reach name a Swift suite that tests them directly.
 
 Exit status: 0 if 95 % are found; 1 if fewer are, or a search fails without a fault; 2 if a fault does not match the
 sources.
