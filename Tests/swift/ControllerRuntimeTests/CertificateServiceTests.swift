@@ -13,27 +13,11 @@ import WireProtocol
 @testable import ControllerRuntime
 
 @Suite struct CertificateServiceTests {
-    /// Both ends of a loopback connection. It keeps the controller's session and the responses sent on it.
-    private final class Link: RPCConnectionDelegate, ControllerSessionDelegate {
-        var session: ControllerSession?
-        var responses: [Result<Admission, DatabaseError>] = []
-
-        func didOpen(_ session: ControllerSession) { self.session = session }
-        func receive(_ kind: FrameKind, _ reader: inout ByteReader, on session: ControllerSession) {
-        }
-        func didClose(_ session: ControllerSession, reason: DatabaseError?) {}
-
-        func connectionDidOpen(_ connection: RPCConnection) {}
-        func connectionDidClose(_ connection: RPCConnection, reason: DatabaseError?) {}
-
-        func connection(
-            _ connection: RPCConnection, didReceive kind: FrameKind, body: UnsafeRawBufferPointer
-        ) throws(DatabaseError) {
-            guard kind == .admitted else { return }
-            var reader = ByteReader(body)
-            if let error = try reader.readError() { return responses.append(.failure(error)) }
-            responses.append(.success(try Admission(from: &reader)))
-        }
+    private static func readAdmission(_ reader: inout ByteReader) throws(DatabaseError)
+        -> Result<Admission, DatabaseError>
+    {
+        if let error = try reader.readError() { return .failure(error) }
+        return .success(try Admission(from: &reader))
     }
 
     @Test func onlyAValidJoinTokenAndSigningRequestGetACertificate() throws {
@@ -45,16 +29,15 @@ import WireProtocol
         let controller = try SingleController { NewCluster(security: credentials.state) }
         let (core, log) = (controller.core, controller.log)
         let keyring = Keyring(credentials, loop: core.loop, log: log)
-        let transport = RPCTransport(loop: core.loop)
-        let (sessions, audit) = (SessionTable(core.address), AuditLog(core: core))
+        let link = try LoopbackLink<Result<Admission, DatabaseError>>(
+            to: controller, as: Hello(role: .operatorTool, cluster: 0, name: "n1"),
+            responseKind: .admitted, decode: Self.readAdmission)
+        let (sessions, audit, requests) = (link.sessions, link.audit, link.requests)
         let metrics = SecurityMetrics(controller.registry)
-        let requests = PendingRequests(
-            core: core, sessions: sessions, audit: audit, source: ViewSource(core: core),
-            tableRequests: controller.registry.counter("test_requests_total", "Requests."))
         let rootSecret = RootSecretExchange(
             core: core, keyring: keyring,
             peers: ControllerPeers(
-                core: core, transport: transport, adminAddress: "", adminScheme: "http"),
+                core: core, transport: link.transport, adminAddress: "", adminScheme: "http"),
             dials: DialThrottle(), log: log)
         let logins = LoginService(
             core: core, audit: audit, failedLogins: metrics.failedLogins, log: log)
@@ -67,22 +50,8 @@ import WireProtocol
             }
             requests.respond(to: id, grant: result)
         }
-        let link = Link()
-        let server = try RPCServer(
-            transport: transport, address: SocketAddress(host: "127.0.0.1", port: 0),
-            hello: { Hello(role: .controller, cluster: 0, name: "c1") },
-            accept: {
-                let session = ControllerSession(
-                    id: sessions.issueID(), connection: $0, delegate: link)
-                sessions.add(session)
-                return session
-            })
-        let client = RPCClient(
-            transport: transport, address: server.localAddress,
-            hello: { Hello(role: .operatorTool, cluster: 0, name: "n1") }, delegate: link)
         defer {
-            client.close()
-            server.close()
+            link.close()
             logins.close()
             keyring.close()
             withExtendedLifetime(directory) {}
