@@ -26,7 +26,7 @@ import Testing
 
     /// It ends with a checkpoint, which no later burst of writes is to cause.
     @Test func theReplayOfAStartEndsOnce() {
-        var backlog = Backlog()
+        var backlog = Backlog(recoveredThrough: LogIndex(8))
         var ends: [Bool] = []
         backlog.append(entries(1...4), at: .origin)
         backlog.didApply(2)
@@ -43,6 +43,18 @@ import Testing
         backlog.didApply(4)
         ends.append(backlog.endReplay())
         #expect(ends == [false, true, false])
+    }
+
+    /// After a clean stop there is little or nothing to replay, so the first long backlog consists of new writes.
+    @Test func aBurstOfNewEntriesIsNoReplay() {
+        var backlog = Backlog(recoveredThrough: LogIndex(2))
+        backlog.append(entries(2...4), at: .origin)
+        backlog.didApply(1)
+        backlog.endTurn()
+        backlog.resume()
+        backlog.didApply(2)
+        let hasReplayed = backlog.endReplay()
+        #expect(!hasReplayed)
     }
 
     @Test func countsTheBytesThatWait() {
@@ -63,7 +75,7 @@ import Testing
     }
 
     @Test func aWaitForRoomIsNoReplay() {
-        var backlog = Backlog()
+        var backlog = Backlog(recoveredThrough: LogIndex(1))
         backlog.append(entries(1...1), at: .origin)
         backlog.postpone()
         backlog.resume()

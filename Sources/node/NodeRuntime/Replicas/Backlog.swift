@@ -19,10 +19,14 @@ struct Backlog {
     /// Whether the remaining entries wait for another turn.
     private(set) var isPostponed = false
     private var replay = Replay.toCome
+    /// The last entry that the log held at the start. Later entries are no part of the replay.
+    private let recoveredThrough: LogIndex
     /// The last entry whose keys were passed to the engine's read-ahead.
     var readAheadThrough = LogIndex(0)
     /// The records that were looked up in advance for the first of `entries`.
     var fetched: FetchedRecords?
+
+    init(recoveredThrough: LogIndex = LogIndex(0)) { self.recoveredThrough = recoveredThrough }
 
     /// Whether there are entries to apply in this turn.
     var isDue: Bool { !entries.isEmpty && !isPostponed }
@@ -64,7 +68,8 @@ struct Backlog {
     /// Defers the entries, because as much was applied as one turn allows.
     mutating func endTurn() {
         postpone()
-        if replay == .toCome { replay = .underWay }
+        guard replay == .toCome, let next = entries.first else { return }
+        if next.index <= recoveredThrough { replay = .underWay }
     }
 
     mutating func resume() { isPostponed = false }

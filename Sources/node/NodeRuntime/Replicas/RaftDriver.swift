@@ -18,7 +18,7 @@ final class RaftDriver {
     @exclusivity(unchecked) private(set) var core: Replica
     /// The effects that the Raft core's last step has emitted. `finishEffects` clears them.
     @exclusivity(unchecked) var effects = Effects()
-    @exclusivity(unchecked) var backlog = Backlog()
+    @exclusivity(unchecked) var backlog: Backlog
     /// Whether the replica is queued to propose and apply entries at the end of this event loop turn.
     @exclusivity(unchecked) var isDirty = false
     /// Why the replica has stopped for good, such as a failed disk or an unknown entry. Nil while it runs.
@@ -49,6 +49,7 @@ final class RaftDriver {
         (self.store, self.disk, self.context) = (store, disk, context)
         (self.responder, self.controllers) = (responder, controllers)
         (self.turns, self.observer) = (turns, observer)
+        backlog = Backlog(recoveredThrough: restored.entries.last?.index ?? LogIndex(0))
         core = Replica(
             group: store.group, id: store.replica, tuning: context.limits.tuning,
             restored: restored, seed: context.random.next(), now: context.now)
