@@ -96,6 +96,12 @@ public struct ByteWriter: Sendable {
     /// Empties the buffer and keeps its capacity.
     public mutating func removeAll() { written.removeAll(keepingCapacity: true) }
 
+    /// Removes and returns the bytes from `offset` on.
+    public mutating func take(from offset: Int) -> Bytes {
+        defer { written.removeLast(written.count - offset) }
+        return Bytes(written[offset...])
+    }
+
     /// Returns the buffer, and starts an empty one.
     public mutating func take() -> Bytes {
         var out: Bytes = []

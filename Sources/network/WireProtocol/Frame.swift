@@ -181,6 +181,19 @@ public enum Frame {
         writer.patch(checksum, at: start + 4)
     }
 
+    /// Ends a frame of concatenated messages, the last of which begins at the offset `lastMessage`. If that message
+    /// makes the frame too large, it gets a frame of its own. Precondition: it fits one, and so do the others together.
+    public static func end(
+        _ start: Int, of kind: FrameKind, lastMessage: Int, in writer: inout ByteWriter
+    ) {
+        guard writer.count - start - headerByteCount > Limits.frameBytesMax else {
+            return end(start, in: &writer)
+        }
+        let message = writer.take(from: lastMessage)
+        end(start, in: &writer)
+        append(kind, to: &writer) { $0.writeRaw(message) }
+    }
+
     /// Parses the frame at the start of `buffer`, or returns nil if it is incomplete. `levels` is the range of format
     /// versions in the header, or nil if the sender gave none.
     public static func parse(_ buffer: UnsafeRawBufferPointer) throws(DatabaseError)

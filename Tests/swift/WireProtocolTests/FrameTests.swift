@@ -23,6 +23,26 @@ import WireProtocol
         }
     }
 
+    @Test(arguments: [(12, [16]), (14, [4, 14])])
+    func aMessageThatDoesNotFitGetsItsOwnFrame(mebibytes: Int, expected: [Int]) throws {
+        var writer = ByteWriter()
+        let start = Frame.begin(.peerMessages, in: &writer)
+        writer.writeRaw(Bytes(repeating: 1, count: 4 << 20))
+        let last = writer.count
+        writer.writeRaw(Bytes(repeating: 2, count: mebibytes << 20))
+        Frame.end(start, of: .peerMessages, lastMessage: last, in: &writer)
+        var sizes: [Int] = []
+        try writer.bytes.withUnsafeBytes { buffer in
+            var rest = buffer
+            while let frame = try Frame.parse(rest) {
+                #expect(frame.kind == .peerMessages)
+                sizes.append(frame.body.count)
+                rest = UnsafeRawBufferPointer(rebasing: rest[frame.byteCount...])
+            }
+        }
+        #expect(sizes == expected.map { $0 << 20 })
+    }
+
     @Test func progressComesBack() throws {
         let progress = BackupProgress(
             group: GroupID(1), stored: LogPosition(index: LogIndex(2), term: Term(3)))

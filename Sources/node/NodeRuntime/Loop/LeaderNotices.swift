@@ -63,7 +63,8 @@ struct LeaderNotices {
                 writer.write(inquiry.group)
                 writer.write(inquiry.term)
                 let start = writer.count
-                while let (write, fate) = next, writer.count - start < Limits.pieceBytesMax {
+                // The rest of the frame must hold the largest response.
+                while let (write, fate) = next, writer.count - start < Limits.pieceBytesMax / 2 {
                     writer.write(fate, of: write)
                     next = fates.next()
                 }

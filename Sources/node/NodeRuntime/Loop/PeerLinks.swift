@@ -47,8 +47,12 @@ final class PeerLink {
             return
         }
         if frameStart < 0 { frameStart = Frame.begin(.peerMessages, in: &output) }
+        let messageStart = output.count
         message.encode(into: &output, for: formatVersion)
-        if output.count - frameStart > Self.frameBytes { endFrame() }
+        if output.count - frameStart > Self.frameBytes {
+            Frame.end(frameStart, of: .peerMessages, lastMessage: messageStart, in: &output)
+            frameStart = -1
+        }
         queue()
     }
 

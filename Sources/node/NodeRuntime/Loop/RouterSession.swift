@@ -69,8 +69,11 @@ final class RouterSession {
             frameKind = kind
         }
         if frameStart < 0 { frameStart = Frame.begin(kind, in: &output) }
+        let responseStart = output.count
         body(&output)
-        if output.count - frameStart > Self.frameBytes { endFrame() }
+        guard output.count - frameStart > Self.frameBytes else { return }
+        Frame.end(frameStart, of: kind, lastMessage: responseStart, in: &output)
+        frameStart = -1
     }
 
     var outputBytes: Int { output.count }
