@@ -23,6 +23,8 @@ public struct ClusterConfiguration: Sendable {
 
     /// Nodes and controllers back up the data to `SimulatedCluster.backupPath`.
     public var hasDataBackup = false
+    /// Even with `smallLimits`, a small program logs its effects in one entry, where each has its own sequencer.
+    public var avoidsLargeCommits = false
     /// Off by default, because most tests are about copying.
     public var hasHandovers = false
     public var controllerOptions = SimulatedController.Options()

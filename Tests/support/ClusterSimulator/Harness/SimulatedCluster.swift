@@ -132,6 +132,7 @@ public final class SimulatedCluster {
             settings: configuration.addingZone(to: settings, number: number),
             smallLimits: configuration.smallLimits, realEngines: configuration.realEngines,
             invariants: replicaInvariants, recorder: recorder)
+        node.avoidsLargeCommits = configuration.avoidsLargeCommits
         nodes.append(node)
         return node
     }

@@ -18,6 +18,8 @@ public final class SimulatedNode {
 
     let host: DaemonHost<NodeServer>
     private let smallLimits: Bool
+    /// See `ClusterConfiguration.avoidsLargeCommits`.
+    var avoidsLargeCommits = false
     private let invariants: ReplicaInvariants
     private let recorder: Recorder
     private let injected: ReplicaDamage
@@ -101,9 +103,11 @@ public final class SimulatedNode {
     public func stop() { host.stop() }
 
     private func makeEnvironment() -> NodeEnvironment {
-        NodeEnvironment(
+        var limits = smallLimits ? .small(&random) : NodeLimits()
+        if avoidsLargeCommits { limits.singleCommitBytesMax = NodeLimits().singleCommitBytesMax }
+        return NodeEnvironment(
             processors: 2, memoryBytes: 8 << 30, vitals: SimulatedVitals(process),
-            limits: smallLimits ? .small(&random) : NodeLimits(),
+            limits: limits,
             observer: NodeMonitor(self, invariants: invariants, recorder: recorder)
         ) { [disks] (request, _) throws(DatabaseError) in try disks[request.index].open(request) }
     }

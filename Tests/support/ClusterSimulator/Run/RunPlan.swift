@@ -54,6 +54,8 @@ struct RunPlan {
         var cluster = Self.drawCluster(seed: seed, &random)
         if restores {
             (cluster.hasDataBackup, cluster.smallLimits) = (true, true)
+            // Only then can a recovery point lie between the effects of a program.
+            cluster.avoidsLargeCommits = seed.isMultiple(of: 2)
             cluster.controllerOptions.initialFormat = .highest
             cluster.routerSettings["hashes.convert"] = nil
         }
