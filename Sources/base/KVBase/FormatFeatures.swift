@@ -93,9 +93,9 @@ extension FormatVersion {
     @inlinable public static var shardInspection: Self { .seventh }
     /// The first format version in which hash fields and collection members may be longer than a key.
     @inlinable public static var largeFields: Self { .seventh }
-    /// The first format version in which a leader's reply names the large hashes that a router with the setting
-    /// `hashes.convert` should turn into tables.
-    @inlinable public static var conversionRequests: Self { .seventh }
+    /// The first format version in which every command on a hash that is not a table runs as a program (Redis commands
+    /// that a leader evaluates).
+    @inlinable public static var hashPrograms: Self { .seventh }
     /// The first format version with `XINFO`, `MEMORY USAGE` and descriptions of large hashes.
     @inlinable public static var keyIntrospection: Self { .seventh }
     /// The first format version in which nodes report the measured CPU time of requests, and tell their peers how

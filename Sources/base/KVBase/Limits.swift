@@ -23,6 +23,10 @@ public enum Limits {
     /// The most bytes of records and pages that one evaluated command, transaction or script may
     /// write if its effects must fit into one log entry.
     public static let programWriteBytesMax = 6 << 20
+    /// The most bytes of a transaction in the log, where the replies and effects of its program have replaced that
+    /// program. It fits a frame, and the inline hashes that a transaction without a program can rewrite. Below
+    /// `FormatVersion.hashPrograms`, the limit is `atomicBytesMax`.
+    public static let evaluatedTransactionBytesMax = 14 << 20
     /// The most bytes of a hash in database 0 that is stored inline, in a single record. A larger hash is stored in
     /// pages or converted to a table.
     public static let smallHashBytes = 32 << 10

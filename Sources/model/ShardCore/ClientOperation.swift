@@ -59,7 +59,8 @@ public enum OperationCode: UInt8, Sendable {
         case .list: Limits.listRequestBytesMax
         // An update needs space for its options besides the new value.
         case .update, .updateKey, .store: Limits.valueBytesMax + (64 << 10)
-        case .transact, .readRecords: Limits.atomicBytesMax
+        case .transact: Limits.evaluatedTransactionBytesMax
+        case .readRecords: Limits.atomicBytesMax
         // A pipeline ends after the command that takes it beyond 256 KiB.
         case .execute, .query, .wait, .result: Limits.programBytesMax + (512 << 10)
         case .get, .put, .delete, .readRecord: Limits.valueBytesMax
@@ -103,6 +104,9 @@ public struct OperationFlags: OptionSet, Hashable, Sendable {
     public static let abortsOnError = OperationFlags(rawValue: 4_096)
     /// When an inline hash is converted to a table, the new records keep the sequencer of the hash.
     public static let keepsSequencer = OperationFlags(rawValue: 8_192)
+    /// For a logged transaction: the result of its program does not count toward the limit on responses. Only a leader
+    /// sets this. It is a flag so that older entries keep their outcome when they are applied again.
+    public static let exemptsResult = OperationFlags(rawValue: 16_384)
 
     /// The flags in the byte at `ClientOperation.flagsOffset`.
     public var lowByte: UInt8 { UInt8(truncatingIfNeeded: rawValue) }

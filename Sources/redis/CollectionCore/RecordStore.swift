@@ -42,6 +42,9 @@ public protocol RecordStore: AnyObject {
     /// Returns the sequencer of the record at `key`, or a new one if the record's last write has not been given one
     /// yet. Precondition: the key has a value.
     func sequencer(of key: Bytes) throws(DatabaseError) -> Sequencer
+    /// Like `sequencer(of:)`, but for a client, whose later conditions must match it. If an earlier write has not been
+    /// given its sequencer yet, this throws, and the command runs again later.
+    func committedSequencer(of key: Bytes) throws(DatabaseError) -> Sequencer
 }
 
 extension RecordStore {
@@ -54,6 +57,10 @@ extension RecordStore {
     public func checkTime() throws(DatabaseError) { try reserve(0) }
 
     public func checkWrite(of byteCount: Int) throws(DatabaseError) {}
+
+    public func committedSequencer(of key: Bytes) throws(DatabaseError) -> Sequencer {
+        try sequencer(of: key)
+    }
 }
 
 public struct PageID: Hashable, Sendable {

@@ -42,6 +42,14 @@ import Testing
             "OK QUEUED QUEUED [1 1] [h:1]")
     }
 
+    @Test func aTransactionThatIsTooLongForATableConvertsNothing() throws {
+        let cluster = try start()
+        defer { cluster.shutDown() }
+        let writes = Array(repeating: "HSET h:1 f \(value(300))", count: 5_000)
+        try cluster.say("MULTI, \(writes.joined(separator: ",")), EXEC")
+        try cluster.expect("KV.TABLES, HLEN h:1", "[] 1")
+    }
+
     /// These transactions could not use the table afterwards.
     @Test func transactionsWithCollectionsConvertNothing() throws {
         let cluster = try start()

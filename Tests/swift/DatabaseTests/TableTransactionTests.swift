@@ -18,11 +18,13 @@ import Testing
     }
 
     /// The table `t` and the hash `h:1` are in one group, and their fields `n` are 0.
-    private func start(isPaged: Bool, seed: UInt64 = 1) throws -> SimulatedCluster {
-        let cluster = try SimulatedCluster.start(
-            ClusterConfiguration(
-                seed: seed, routers: 2, smallLimits: true,
-                controllerSettings: ["groups.initial": "1"]))
+    private func start(isPaged: Bool, seed: UInt64 = 1, at version: FormatVersion = .highest) throws
+        -> SimulatedCluster
+    {
+        var configuration = ClusterConfiguration(
+            seed: seed, routers: 2, smallLimits: true, controllerSettings: ["groups.initial": "1"])
+        configuration.controllerOptions.initialFormat = version
+        let cluster = try SimulatedCluster.start(configuration)
         try cluster.say("HSET t n 0, HSET h:1 n 0" + (isPaged ? ", " + Self.fill() : ""))
         return cluster
     }
@@ -135,7 +137,7 @@ import Testing
         try cluster.expect("MULTI, \(command), HGET t n, EXEC", "OK QUEUED QUEUED ERR")
     }
 
-    /// The new table of the `KV.` command makes the router plan the transaction, in which the large write has no place.
+    /// The new table of the `KV.` command makes the transaction run without pages, so the large write cannot succeed.
     @Test func aPlanDoesNotCommitWithoutAWriteThatIsTooLargeForIt() throws {
         let cluster = try start(isPaged: false)
         defer { cluster.shutDown() }
@@ -165,7 +167,7 @@ import Testing
             "\(script), KV.TABLES, EXPIRE h:1 99", "OK QUEUED QUEUED QUEUED [2 0 2] [t] 1")
     }
 
-    /// The `KV.` command has the transaction planned, because no hash needs pages.
+    /// The `KV.` command makes the transaction run again without pages, because no hash needs them.
     @Test func overwritesMakeNoTable() throws {
         let cluster = try start(isPaged: false)
         defer { cluster.shutDown() }
@@ -174,16 +176,22 @@ import Testing
         try cluster.expect("KV.TABLES, HSTRLEN h:1 f0, EXPIRE h:1 99", "[t] 20000 1")
     }
 
-    /// Earlier releases accept it. As records its fields stay below 4 MiB, but not as pages.
-    @Test func aTransactionAboveTheLimitsOfPagesConvertsAnInlineHash() throws {
-        let cluster = try start(isPaged: false)
+    /// Earlier releases accept it. As records its fields stay below 4 MiB, but not as pages, which may have more only
+    /// from format version 7.
+    @Test(arguments: [(FormatVersion.sixth, "[h:1 t]"), (.seventh, "[t]")])
+    func aTransactionAboveTheLimitsOfPagesConvertsAnInlineHash(
+        version: FormatVersion, tables: String
+    )
+        throws
+    {
+        let cluster = try start(isPaged: false, at: version)
         defer { cluster.shutDown() }
         try cluster.expect(
             "MULTI, HINCRBY t n 1, \(Self.fill(3_800, bytes: 1_030)), EXEC, KV.TABLES",
-            "OK QUEUED QUEUED [1 3800] [h:1 t]")
+            "OK QUEUED QUEUED [1 3800] \(tables)")
     }
 
-    /// As a program, it would log 4.5 MB of hashes, which is more than a transaction with a table may.
+    /// It rewrites 4.5 MB of hashes, which is more than its request may have.
     @Test func smallChangesToManyInlineHashesFitATransaction() throws {
         let cluster = try SimulatedCluster.start(
             ClusterConfiguration(controllerSettings: ["groups.initial": "1"]))
@@ -219,14 +227,15 @@ import Testing
             "OK QUEUED QUEUED TOOLARGE [t] 1")
     }
 
-    @Test func aTransactionThatIsTooLargeFailsWhole() throws {
-        let cluster = try start(isPaged: true)
+    @Test(arguments: [(FormatVersion.sixth, 6), (.seventh, 17)])
+    func aTransactionThatIsTooLargeFailsWhole(version: FormatVersion, fieldCount: Int) throws {
+        let cluster = try start(isPaged: true, at: version)
         defer { cluster.shutDown() }
-        try cluster.say(Self.fill(6, bytes: 900_000))
+        try cluster.say(Self.fill(fieldCount, bytes: 900_000))
         try cluster.say("HSET t big \(String(repeating: "b", count: 900_000))")
         // The leader refuses the changed pages of the first, and replicas the replies of the second.
         let scripts = [
-            (0..<6).map { "HPEXPIRE h:1 99000 FIELDS 1 f\($0)" },
+            (0..<fieldCount).map { "HPEXPIRE h:1 99000 FIELDS 1 f\($0)" },
             ["HSET h:1 f0 x"] + Array(repeating: "HGET t big", count: 5),
         ]
         for script in scripts {

@@ -24,7 +24,8 @@ private final class MovingShard: ProgramHost {
     let allowsPages = true
     let allowsLargeFields = true
     let allowsConsumerGroups = true
-    let allowsLargeEffects = true
+    let writeBytesMax = Int.max
+    let allowsLargeReplies = true
     private(set) var budget = ProgramBudget(.standard, share: .standard, on: LoopThread())
     let lackOfSpace: DatabaseError? = nil
     let elapsed = Nanoseconds.zero
@@ -51,6 +52,7 @@ private final class MovingShard: ProgramHost {
     func nextRandom() -> UInt64 { random.next() }
     func nextSequencer() -> Sequencer { .zero }
     func sequencer(of key: HashedBytes) -> Sequencer? { .zero }
+    func awaitEffects() {}
     func expectPages(from key: HashedBytes) { misses.expect(firstPage: key.bytes) }
 
     func value(of key: HashedBytes) -> NewValue? {

@@ -4,21 +4,27 @@ import NodeCore
 import ShardCore
 import ValueCore
 
-/// A transaction on tables that contains a program. Its operations can still abort it when it is applied, so later programs
-/// cannot build on the program's effects. It is logged as an ordinary write to each key that the program has used.
+/// A `transact` operation that contains a program, so that tables or several shards change together under one
+/// sequencer. It can still abort when it is applied, so later programs cannot build on the program's effects. It is
+/// logged as an ordinary write to each key that the program has used.
 struct EnclosingTransaction {
-    private static let tooLarge = DatabaseError(
-        .tooLarge,
-        "transaction too large: with a table, its commands, replies and changed pages can have at most"
-            + " \(Limits.atomicBytesMax >> 20) MiB; nothing was applied")
+    /// Replicas apply all effects in one turn. No more of the smallest ones fit into `Limits.atomicBytesMax`.
+    private static let effectsMax = Limits.atomicBytesMax / ClientOperation.headerByteCount
 
-    /// The shards that the transaction uses, except for the program's own shard.
+    /// The shards of the transaction's operations on tables.
     let otherShards: Set<ShardID>
     private let request: Bytes
+    /// The most bytes of the transaction in the log.
+    private let bytesMax: Int
+    /// The flags that the logged transaction has in addition to those of the request.
+    private let addedFlags: OperationFlags
 
     /// Copies the operation, which must be a valid `transact` with a program.
-    init(_ operation: ClientOperation, _ transaction: Transaction) {
+    init(_ operation: ClientOperation, _ transaction: Transaction, at version: FormatVersion) {
         request = Bytes(operation.bytes)
+        (bytesMax, addedFlags) =
+            version >= .hashPrograms
+            ? (Limits.evaluatedTransactionBytesMax, .exemptsResult) : (Limits.atomicBytesMax, [])
         otherShards = Set(transaction.shards.filter { $0 != transaction.program?.shard })
     }
 
@@ -30,11 +36,16 @@ struct EnclosingTransaction {
     /// Queues the transaction for the log, with its program replaced by `output`. Returns false if it must wait and be
     /// retried. `keyHashes` are the hashes of the storage keys that the program has read.
     func log(
-        _ output: ProgramRunner.Output, keyHashes: [UInt64], for waiter: Waiter,
-        to writes: WritePipeline, at now: Instant
+        _ output: ProgramRunner.Output, keyHashes: [UInt64], in shards: ProgramShards,
+        for waiter: Waiter, to writes: WritePipeline, at now: Instant
     ) throws(DatabaseError) -> Bool {
-        // This comes first, because it bounds the number of effects.
-        let replaced = try replacingProgram(with: output)
+        guard output.effects.count <= Self.effectsMax else {
+            throw DatabaseError(
+                .tooLarge,
+                "transaction too large: with a table, KV. commands or several shards, it can change"
+                    + " at most \(Self.effectsMax) records; nothing was applied")
+        }
+        let replaced = try replacingProgram(with: output, in: shards)
         // The program has checked the room for its effects. Their size only limits the reads that wait for them.
         var demand = WriteDemand()
         demand.updateCount = 0
@@ -51,8 +62,9 @@ struct EnclosingTransaction {
     }
 
     /// Encodes the transaction with its program replaced by the program's result and effects. If the program did not
-    /// finish, the transaction's table operations are left out. Throws `.tooLarge` above `Limits.atomicBytesMax`.
-    private func replacingProgram(with output: ProgramRunner.Output) throws(DatabaseError) -> Bytes
+    /// finish, the transaction's table operations are left out. Throws `.tooLarge` above `bytesMax`.
+    private func replacingProgram(with output: ProgramRunner.Output, in shards: ProgramShards)
+        throws(DatabaseError) -> Bytes
     {
         try Self.decode(request) { (whole, transaction) throws(DatabaseError) in
             let program = transaction.program!
@@ -65,17 +77,24 @@ struct EnclosingTransaction {
             value.writeResult(
                 output.result.encode(), group: program.group, program.shard, program.epoch)
             for effect in output.effects {
-                guard value.count <= Limits.atomicBytesMax else { break }
+                guard value.count <= bytesMax else { break }
+                let shard = shards.shard(of: effect.key.bytes).shard
                 value.writeEffect(
-                    effect.value, of: effect.key.bytes, group: program.group, program.shard,
-                    program.epoch)
+                    effect.value, of: effect.key.bytes, group: program.group, shard.id, shard.epoch)
             }
-            guard value.count <= Limits.atomicBytesMax else { throw Self.tooLarge }
+            guard value.count <= bytesMax else {
+                throw DatabaseError(
+                    .tooLarge,
+                    "transaction too large: with a table, KV. commands or several shards, its replies"
+                        + " and changed records can have at most \(bytesMax >> 20) MiB; nothing was"
+                        + " applied")
+            }
             var writer = ByteWriter(reserving: value.count + 64)
             value.bytes.withUnsafeBytes {
                 writer.writeOperation(
                     group: whole.group, shard: whole.shard, epoch: whole.epoch, code: .transact,
-                    flags: whole.flags.subtracting(.conditional), number: whole.number,
+                    flags: whole.flags.subtracting(.conditional).union(addedFlags),
+                    number: whole.number,
                     key: whole.key, value: $0)
             }
             return writer.take()

@@ -53,8 +53,8 @@ final class KeyListings {
         writes.requests.hasKeyWrites && !drained.contains(shard)
     }
 
-    /// Delays the shard's new requests until the writes queued so far are applied, so that a program can list its keys.
-    /// Does nothing while the shard is held or requests that waited for it have yet to be admitted, so that listings
+    /// Delays the shard's new requests until the writes queued so far are applied, so that a program can list its keys
+    /// or read their sequencers. Does nothing while the shard is held or requests that waited for it have yet to be admitted, so that listings
     /// cannot starve those requests.
     func drain(_ shard: ShardID) {
         guard !writes.holds.delays(shard) else { return }

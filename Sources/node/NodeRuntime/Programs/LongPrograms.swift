@@ -37,7 +37,7 @@ final class LongPrograms {
     private struct Commit {
         let ticket: ProgramWorkers.Ticket
         let job: UInt64
-        let shard: ShardID
+        let shards: [ShardID]
         let waiter: Waiter
         /// The log index that must be applied before the program releases its shard; nil once it has released it. A
         /// large commit may still hold the shard after that.
@@ -74,8 +74,9 @@ final class LongPrograms {
     /// effects are staged.
     func hasQuietShard(for job: ProgramJob) -> Bool {
         let run = job.run!
-        if run.heldAfter == nil, !writes.holds.delays(job.shard) {
-            writes.holds.begin(job.shard)
+        if run.heldAfter == nil, !job.usesShard(where: writes.holds.delays) {
+            // It takes all its shards at once, so that no two programs wait for each other.
+            for shard in job.shards { writes.holds.begin(shard) }
             run.heldAfter = writes.lastQueuedEntry
         }
         return run.heldAfter.map { $0 <= raft.store.state.applied.index } ?? false
@@ -93,8 +94,8 @@ final class LongPrograms {
     func withoutHold(of job: ProgramJob, _ body: () throws(DatabaseError) -> Bool)
         throws(DatabaseError) -> Bool
     {
-        writes.holds.end(job.shard)
-        defer { writes.holds.begin(job.shard) }
+        for shard in job.shards { writes.holds.end(shard) }
+        defer { for shard in job.shards { writes.holds.begin(shard) } }
         return try body()
     }
 
@@ -107,13 +108,13 @@ final class LongPrograms {
     func endRun(of job: inout ProgramJob) {
         guard let run = job.run.take() else { return }
         guard run.holdsShard, run.outcome != nil else {
-            if run.holdsShard { endHold(of: job.shard) }
+            if run.holdsShard { endHold(of: job.shards) }
             return workers.release(run.ticket)
         }
         workers.discardOutcome(of: run.ticket)
         committing.append(
             Commit(
-                ticket: run.ticket, job: job.id, shard: job.shard, waiter: job.waiter,
+                ticket: run.ticket, job: job.id, shards: job.shards, waiter: job.waiter,
                 heldThrough: writes.lastQueuedEntry))
         releaseCommitted()
     }
@@ -127,9 +128,9 @@ final class LongPrograms {
             commit.heldThrough = commit.heldThrough.map { min($0, writes.lastQueuedEntry) }
             if let last = commit.heldThrough, last <= raft.store.state.applied.index || !leads {
                 commit.heldThrough = nil
-                endHold(of: commit.shard)
+                endHold(of: commit.shards)
             }
-            if leads, writes.holds.contains(commit.shard) {
+            if leads, commit.shards.contains(where: writes.holds.contains) {
                 committing.append(commit)
             } else {
                 workers.release(commit.ticket)
@@ -137,8 +138,8 @@ final class LongPrograms {
         }
     }
 
-    private func endHold(of shard: ShardID) {
-        writes.holds.end(shard)
+    private func endHold(of shards: [ShardID]) {
+        for shard in shards { writes.holds.end(shard) }
         raft.markDirty()
     }
 }

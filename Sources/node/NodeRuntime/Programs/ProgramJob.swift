@@ -45,7 +45,9 @@ struct ProgramJob {
     var reservation = KeyReservations.Request()
     /// The hashes of the keys with pending writes that blocked the last attempt.
     var keyHashes: [UInt64] = []
+    /// The routed keys that the last attempt needed from the former owner of `missedShard`.
     var misses: [Bytes] = []
+    var missedShard = ShardID.none
     /// Whether the last attempt needed a range of keys from the former owner.
     var missedKeys = false
     var readAhead = PageReadAheadBudget()
@@ -59,6 +61,13 @@ struct ProgramJob {
 
     /// The job's memory in bytes, without the commands that arrive in pieces, which `PieceBudget` counts.
     var byteCount: Int { program.inlineByteCount + (transaction?.byteCount ?? 0) + 256 }
+
+    /// The shards that the program itself uses, without those of the tables in its transaction.
+    var shards: [ShardID] { [shard] + program.otherShards.map(\.id) }
+
+    func usesShard(where isSuch: (ShardID) -> Bool) -> Bool {
+        isSuch(shard) || program.otherShards.contains { isSuch($0.id) }
+    }
 
     var mustBeLogged: Bool { code != .query || needsLog }
 

@@ -71,7 +71,7 @@ final class ProgramLog {
     /// Stages a program's effects and result for the next log entry. Even a result without effects is logged, since it
     /// may depend on unapplied effects or on the time. Effects that are too large for one entry begin a large commit,
     /// which holds the shard until it ends.
-    func stage(_ output: ProgramRunner.Output, of job: ProgramJob, in owned: OwnedShard)
+    func stage(_ output: ProgramRunner.Output, of job: ProgramJob, in shards: ProgramShards)
         throws(DatabaseError)
     {
         guard job.code.isWrite || output.effects.isEmpty else {
@@ -88,39 +88,41 @@ final class ProgramLog {
             // The lock wakes all blocked clients, and the effects are too many to look for pages.
             splitCheck.didStagePage(in: job.shard)
             commits.begin(output.effects, result: result, of: job)
-            return meter.count(output, of: job, in: owned)
+            return meter.count(output, of: job, in: shards)
         }
         for effect in output.effects {
-            unapplied.stage(effect, of: owned.shard.table, in: job.shard, job.epoch)
-            announce(effect, in: owned)
+            unapplied.stage(effect, of: shards.main.shard.table, in: job.shard, job.epoch)
+            announce(effect, in: shards.main)
         }
         var writer = ByteWriter()
         writer.writeResult(
             result, group: raft.store.group, job.shard, job.epoch, number: job.number)
         resultBytes += writer.count
         results.append((writer.take(), job.waiter))
-        meter.count(output, of: job, in: owned)
+        meter.count(output, of: job, in: shards)
     }
 
     /// Logs the transaction that encloses the program, with the program's output. Returns false if the job must wait.
     func log(
         _ output: ProgramRunner.Output, of job: ProgramJob, keyHashes: [UInt64],
-        in owned: OwnedShard,
-        within transaction: EnclosingTransaction
+        in shards: ProgramShards, within transaction: EnclosingTransaction
     ) throws(DatabaseError) -> Bool {
         // The program may have read what is staged.
         logStaged()
         guard
             try transaction.log(
-                output, keyHashes: keyHashes, for: job.waiter, to: writes, at: raft.context.now)
+                output, keyHashes: keyHashes, in: shards, for: job.waiter, to: writes,
+                at: raft.context.now)
         else { return false }
         let entry = writes.lastQueuedEntry
         writes.reservations.didLogTransaction(using: keyHashes, in: entry)
-        for effect in output.effects { announce(effect, in: owned, isFinal: false) }
-        if output.effects.contains(where: { $0.value?.kind == .page }) {
-            unapplied.recordPages(of: owned.shard.table, in: entry)
+        for effect in output.effects {
+            announce(effect, in: shards.shard(of: effect.key.bytes), isFinal: false)
         }
-        meter.count(output, of: job, in: owned)
+        if output.effects.contains(where: { $0.value?.kind == .page }) {
+            unapplied.recordPages(of: shards.main.shard.table, in: entry)
+        }
+        meter.count(output, of: job, in: shards)
         return true
     }
 

@@ -32,8 +32,9 @@ struct ProgramMeter {
 
     /// Adds a program's commands, replies and written bytes to the load statistics and quotas. Call it once per
     /// program, with its final output.
-    func count(_ output: ProgramRunner.Output, of job: ProgramJob, in owned: OwnedShard) {
-        countCommands(output, of: job, in: owned)
+    func count(_ output: ProgramRunner.Output, of job: ProgramJob, in shards: ProgramShards) {
+        countCommands(output, of: job, in: shards)
+        let owned = shards.main
         let sent = job.summary?.replyBytes ?? output.result.replies.reduce(0) { $0 + $1.count }
         let written =
             job.summary?.writtenBytes
@@ -49,7 +50,7 @@ struct ProgramMeter {
 
     /// Counts each command, or the samples and totals that stand for the commands of a large output.
     private func countCommands(
-        _ output: ProgramRunner.Output, of job: ProgramJob, in owned: OwnedShard
+        _ output: ProgramRunner.Output, of job: ProgramJob, in shards: ProgramShards
     ) {
         let bytes = job.program.byteCount / max(1, output.result.replies.count)
         // The commands share the CPU time in proportion to their durations, which are cheaper to read.
@@ -58,6 +59,7 @@ struct ProgramMeter {
             Nanoseconds(job.cpuTime.count.share(duration.count, of: max(1, total.count)))
         }
         func count(_ key: Bytes, times: Int, duration: Nanoseconds) {
+            let owned = shards.shard(of: key)
             key.withUnsafeBytes(owned.partitioning.routedKey).withUnsafeBytes {
                 writes.counter.count(
                     owned, routedKey: $0, isWrite: job.code.isWrite, bytes: bytes, times: times,

@@ -87,6 +87,10 @@ final class ProgramQueue {
         guard transaction == nil || job.program.isTransaction else {
             throw DatabaseError(.invalidRequest, "protocol error: a pipeline within a transaction")
         }
+        guard program.otherShards.isEmpty || transaction != nil else {
+            throw DatabaseError(
+                .invalidRequest, "protocol error: only a transaction may use several shards")
+        }
         if let size = program.transfer {
             guard context.formatVersion >= .largeCommits, transaction == nil, job.code != .wait
             else {
@@ -156,7 +160,8 @@ final class ProgramQueue {
         log.commits.commandTurns.didApply(command)
         guard case .shard(let command) = command else { return }
         for index in jobs.indices
-        where jobs[index].run?.holdsShard == true && command.disturbs(jobs[index].shard) {
+        where jobs[index].run?.holdsShard == true && jobs[index].usesShard(where: command.disturbs)
+        {
             long.endRun(of: &jobs[index])
             extendDeadline(of: &jobs[index])
         }
@@ -229,7 +234,7 @@ final class ProgramQueue {
                     &job, wallClock: wallClock, isStateKnown: isStateKnown, isBehind: isBehind)
             {
                 waiting.append(job)
-                if job.run?.hasStarted == false, job.mustBeLogged { awaited.insert(job.shard) }
+                if job.run?.hasStarted == false, job.mustBeLogged { awaited.formUnion(job.shards) }
                 writes.reservations.reserve(job.reservation)
             } else {
                 long.endRun(of: &job)
@@ -242,7 +247,7 @@ final class ProgramQueue {
         jobBytes = waiting.reduce(0) { $0 + $1.byteCount }
         var behind: Set<ShardID> = []
         for job in waiting where job.isDelayed && job.size == .short {
-            behind.insert(job.shard)
+            behind.formUnion(job.shards)
             behind.formUnion(job.transaction?.otherShards ?? [])
         }
         if !behindHolds.isSubset(of: behind) { raft.markDirty() }
@@ -267,25 +272,25 @@ final class ProgramQueue {
                 return try finishRun(&job, isStateKnown: isStateKnown)
             }
             let isHeld =
-                writes.holds.contains(job.shard) && job.run?.holdsShard != true
+                job.usesShard(where: writes.holds.contains) && job.run?.holdsShard != true
                 || job.transaction?.waits(for: writes.holds) == true
             if isHeld || job.size != .short { extendDeadline(of: &job) }
             guard context.now < job.deadline else { throw job.isDelayed ? Self.busy : Self.late }
             guard !isHeld else { return wait(&job) }
-            let owned = try raft.store.state.owned(job.shard, job.epoch)
-            guard !session.isCongested, !(job.waitsForCopy && owned.isImporting),
-                !job.misses.contains(where: { former.isFetching($0, of: owned) }),
-                !(job.missedKeys && listings.isFetching(owned)),
+            let shards = try shards(of: job)
+            guard !session.isCongested, !(job.waitsForCopy && shards.isImporting),
+                !job.misses.contains(where: { former.isFetching($0, of: shards[job.missedShard]) }),
+                !(job.missedKeys && listings.isFetching(shards.main)),
                 !job.keyHashes.contains(where: writes.requests.isWritten)
             else { return wait(&job) }
             let isRead = job.code == .query && raft.core.canServeReads(at: context.now)
             if isRead, job.size == .short {
-                let attempt = try evaluateOnLoop(&job, in: owned, .applied, wallClock: wallClock)
+                let attempt = try evaluateOnLoop(&job, in: shards, .applied, wallClock: wallClock)
                 guard let output = attempt.output else { return false }
-                if respondUnlogged(output, to: job, in: owned) { return true }
+                if respondUnlogged(output, to: job, in: shards) { return true }
             } else if isRead, !job.needsLog, job.run?.holdsShard != true {
                 if long.hasWorker(for: &job) {
-                    try startRun(job, in: owned, .applied, wallClock: wallClock)
+                    try startRun(job, in: shards, .applied, wallClock: wallClock)
                 }
                 return false
             }
@@ -298,16 +303,16 @@ final class ProgramQueue {
                     return wait(&job)
                 }
                 guard long.hasWorker(for: &job),
-                    job.run!.holdsShard || !behindHolds.contains(job.shard)
+                    job.run!.holdsShard || !job.usesShard(where: behindHolds.contains)
                 else { return false }
                 log.logStaged()
                 if long.hasQuietShard(for: job), isStateKnown {
-                    try startRun(job, in: owned, .logged, wallClock: wallClock)
+                    try startRun(job, in: shards, .logged, wallClock: wallClock)
                 }
                 return false
             }
             guard isStateKnown, !log.isFull else { return false }
-            let attempt = try evaluateOnLoop(&job, in: owned, .logged, wallClock: wallClock)
+            let attempt = try evaluateOnLoop(&job, in: shards, .logged, wallClock: wallClock)
             if isBehind || yieldsToCommand(job), job.code != .wait,
                 log.commits.isNeeded(for: attempt.output?.effects ?? [])
             {
@@ -315,7 +320,7 @@ final class ProgramQueue {
                 (job.size, job.isPromoted, job.keyHashes) = (.long, true, [])
                 return false
             }
-            return try commit(attempt, of: job, in: owned)
+            return try commit(attempt, of: job, in: shards)
         } catch {
             raft.refuse(job.waiter, error)
             return true
@@ -331,8 +336,17 @@ final class ProgramQueue {
         "the command waited too long for long scripts, transactions or a moving shard; nothing was"
             + " applied")
 
+    /// Throws if the group no longer owns one of the job's shards at the epoch that the router knew.
+    private func shards(of job: ProgramJob) throws(DatabaseError) -> ProgramShards {
+        try ProgramShards(
+            main: raft.store.state.owned(job.shard, job.epoch),
+            others: job.program.otherShards.map { (shard) throws(DatabaseError) in
+                try raft.store.state.owned(shard.id, shard.epoch)
+            })
+    }
+
     private func yieldsToCommand(_ job: ProgramJob) -> Bool {
-        log.commits.commandTurns.isKept(on: job.shard, at: context.now)
+        job.usesShard { log.commits.commandTurns.isKept(on: $0, at: context.now) }
     }
 
     /// Releases the worker of a job that cannot start yet, if it was granted one. Always returns false, which is how
@@ -354,11 +368,12 @@ final class ProgramQueue {
     }
 
     private func evaluateOnLoop(
-        _ job: inout ProgramJob, in owned: OwnedShard, _ basis: ShardView.Basis, wallClock: UInt64
+        _ job: inout ProgramJob, in shards: ProgramShards, _ basis: ShardView.Basis,
+        wallClock: UInt64
     ) throws(DatabaseError) -> ProgramAttempt {
         let thread = workers.loopThread
         let view = try ShardView(
-            for: job, in: owned, basis, isForWorker: false, of: raft, writes, self,
+            for: job, in: shards, basis, isForWorker: false, of: raft, writes, self,
             wallClock: wallClock,
             budget: ProgramBudget(workers.limits, share: context.limits.programSlice, on: thread))
         let began = thread.readTime()
@@ -366,18 +381,18 @@ final class ProgramQueue {
         let attempt = try view.evaluate(job.program, scripts: workers.engine)
         let ended = thread.readTime()
         workers.shares.add(ended - began, to: job.flow)
-        learn(from: attempt, cpuTime: timer.stop(at: ended), of: &job, in: owned)
+        learn(from: attempt, cpuTime: timer.stop(at: ended), of: &job, in: shards)
         return attempt
     }
 
     private func startRun(
-        _ job: ProgramJob, in owned: OwnedShard, _ basis: ShardView.Basis, wallClock: UInt64
+        _ job: ProgramJob, in shards: ProgramShards, _ basis: ShardView.Basis, wallClock: UInt64
     ) throws(DatabaseError) {
         // No later entry may have an earlier time than the program sees, even if the wall clock goes back.
         if basis == .logged { _ = writes.clock.issue(1, wallClock: wallClock) }
         try long.start(job) { (budget) throws(DatabaseError) in
             try ShardView(
-                for: job, in: owned, basis, isForWorker: true, of: raft, writes, self,
+                for: job, in: shards, basis, isForWorker: true, of: raft, writes, self,
                 wallClock: wallClock, budget: budget)
         }
     }
@@ -393,7 +408,7 @@ final class ProgramQueue {
         }
         // Another program may have locked the shard since a query took its view.
         guard run.holdsShard || !writes.holds.contains(job.shard) else { return false }
-        let owned = try raft.store.state.owned(job.shard, job.epoch)
+        let shards = try shards(of: job)
         if run.holdsShard {
             guard raft.core.canPropose else {
                 raft.respondNotLeader(job.waiter)
@@ -403,7 +418,7 @@ final class ProgramQueue {
         }
         let attempt = try result.get()
         if !exchange(&run.isCounted, with: true) {
-            learn(from: attempt, cpuTime: cpuTime, of: &job, in: owned)
+            learn(from: attempt, cpuTime: cpuTime, of: &job, in: shards)
             if let pieces = attempt.summary?.replyPieces { try holdReplies(pieces, of: job) }
         }
         if let output = attempt.output, run.holdsShard {
@@ -414,13 +429,13 @@ final class ProgramQueue {
             writes.clock.observe(attempt.lastSequencer)
             defer { log.logStaged() }
             let isDone = try long.withoutHold(of: job) { () throws(DatabaseError) in
-                try commit(attempt, of: job, in: owned)
+                try commit(attempt, of: job, in: shards)
             }
             if isDone, log.commits.isNeeded(for: output.effects) { run.dropEffects() }
             return isDone
         }
         if let output = attempt.output {
-            if respondUnlogged(output, to: job, in: owned) { return true }
+            if respondUnlogged(output, to: job, in: shards) { return true }
             job.needsLog = true
         }
         long.endRun(of: &job)
@@ -444,25 +459,31 @@ final class ProgramQueue {
     /// lacked, notes the pending writes to wait for, and moves it to a larger `Size` if it ran out of time or memory.
     private func learn(
         from attempt: ProgramAttempt, cpuTime time: Nanoseconds, of job: inout ProgramJob,
-        in owned: OwnedShard
+        in shards: ProgramShards
     ) {
         job.cpuTime = job.cpuTime + time
         job.summary = attempt.summary
-        intake.costs.charge(time, to: [owned], group: raft.store.group, for: job.waiter)
+        intake.costs.charge(time, to: shards.all, group: raft.store.group, for: job.waiter)
         if attempt.misses.keys.isEmpty, attempt.missingKeys == nil {
-            meter.charge(time, of: attempt.output, job, in: owned)
+            meter.charge(time, of: attempt.output, job, in: shards.main)
         }
         job.misses = []
         if !attempt.misses.keys.isEmpty {
             job.waitsForCopy = attempt.misses.readBytes > FormerRecords.programBytesMax
             let bytes = job.readAhead.take(after: attempt.misses)
-            job.misses = former.enqueue(attempt.misses, of: owned, readAheadBytes: bytes)
+            job.missedShard = attempt.missedShard
+            job.misses = former.enqueue(
+                attempt.misses, of: shards[job.missedShard], readAheadBytes: bytes)
             sendFetches()
         }
         job.missedKeys = attempt.missingKeys != nil
-        if let range = attempt.missingKeys { listings.fetch(range, of: owned) }
+        if let range = attempt.missingKeys { listings.fetch(range, of: shards.main) }
         guard attempt.output == nil else { return }
-        if attempt.needsDrain { listings.drain(job.shard) }
+        if attempt.needsDrain {
+            // The wait must include the staged effects.
+            log.logStaged()
+            for shard in job.shards { listings.drain(shard) }
+        }
         job.keyHashes = attempt.hasPendingWrite ? attempt.keyHashes : []
         job.reservation.add(job.keyHashes)
         guard attempt.needsMore else { return }
@@ -473,29 +494,29 @@ final class ProgramQueue {
     /// Responds to a query without logging it, and returns true. Returns false, and does nothing, if the output has
     /// effects or depends on an expiry that is not logged yet.
     private func respondUnlogged(
-        _ output: ProgramRunner.Output, to job: ProgramJob, in owned: OwnedShard
+        _ output: ProgramRunner.Output, to job: ProgramJob, in shards: ProgramShards
     ) -> Bool {
         guard !output.hasUnloggedExpiry, output.effects.isEmpty else { return false }
-        meter.count(output, of: job, in: owned)
+        meter.count(output, of: job, in: shards)
         intake.respond(to: job.waiter, withEncoded: job.summary?.result ?? output.result.encode())
         return true
     }
 
     /// Stages or logs the output of an evaluation, or for a `wait` job passes it to `ProgramWaits`. Returns false if
     /// the job must be retried, as when the attempt has no output.
-    private func commit(_ attempt: ProgramAttempt, of job: ProgramJob, in owned: OwnedShard)
+    private func commit(_ attempt: ProgramAttempt, of job: ProgramJob, in shards: ProgramShards)
         throws(DatabaseError) -> Bool
     {
         guard let output = attempt.output else { return false }
         if let transaction = job.transaction {
             listings.willLogTransaction()
             return try log.log(
-                output, of: job, keyHashes: attempt.keyHashes, in: owned, within: transaction)
+                output, of: job, keyHashes: attempt.keyHashes, in: shards, within: transaction)
         }
         if job.code == .wait {
-            waits.block(job, output, in: owned)
+            waits.block(job, output, in: shards.main)
         } else {
-            try log.stage(output, of: job, in: owned)
+            try log.stage(output, of: job, in: shards)
         }
         return true
     }

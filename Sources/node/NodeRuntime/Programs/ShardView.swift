@@ -16,8 +16,10 @@ struct ProgramAttempt: Sendable {
     /// Whether a key that was read has an ordinary write that is not applied yet, so that its value is unknown.
     var hasPendingWrite = false
     var misses = RecordMisses()
-    /// Whether the program tried to list keys while the shard may have unapplied ordinary writes, and must wait for
-    /// those.
+    /// The shard to which `misses` refers. If several shards are moving, each takes evaluations of its own.
+    var missedShard = ShardID.none
+    /// Whether the program must wait until the writes to its shards are applied, in order to list keys or to return a
+    /// sequencer.
     var needsDrain = false
     /// The key range that a listing must first fetch from the shard's former owner; nil if there is none.
     var missingKeys: KeyRange?
@@ -27,7 +29,7 @@ struct ProgramAttempt: Sendable {
     var lastSequencer = Sequencer.zero
 }
 
-/// Gives one evaluation of a program on the leader read access to its shard. On the event loop it reads the replica
+/// Gives one evaluation of a program on the leader read access to its shards. On the event loop it reads the replica
 /// directly, which does not change meanwhile. On a worker thread it reads a view of the engine, and copies of the other
 /// state.
 final class ShardView: ProgramHost {
@@ -54,7 +56,8 @@ final class ShardView: ProgramHost {
     let loggedTime: Timestamp
     let allowsLargeFields: Bool
     let allowsConsumerGroups: Bool
-    let allowsLargeEffects: Bool
+    let writeBytesMax: Int
+    let allowsLargeReplies: Bool
     let lackOfSpace: DatabaseError?
     let budget: ProgramBudget
     /// The transfer ID under which the node keeps the program's replies if they exceed a frame; nil if the program may
@@ -70,7 +73,9 @@ final class ShardView: ProgramHost {
     private let engine: any EngineReader
     private let store: StoreID
     private let key: StorageKey
-    private let owned: OwnedShard
+    private let shards: ProgramShards
+    /// The shard of the key that was last located.
+    @exclusivity(unchecked) private var owned: OwnedShard
     private let basis: Basis
     private let began = Instant.monotonic
     /// The wall clock of the proposal that follows the start of the evaluation, in nanoseconds since 1970.
@@ -93,28 +98,34 @@ final class ShardView: ProgramHost {
     /// Prepares one evaluation of `job`. With `isForWorker` it takes a view of the engine, and throws if none is
     /// available.
     init(
-        for job: ProgramJob, in owned: OwnedShard, _ basis: Basis, isForWorker: Bool,
+        for job: ProgramJob, in shards: ProgramShards, _ basis: Basis, isForWorker: Bool,
         of raft: RaftDriver, _ writes: WritePipeline, _ programs: ProgramQueue, wallClock: UInt64,
         budget: ProgramBudget
     ) throws(DatabaseError) {
         let (live, formatVersion) = (raft.store, raft.context.formatVersion)
-        (self.owned, self.basis, self.wallClock, self.budget) = (owned, basis, wallClock, budget)
+        (self.shards, self.basis, self.wallClock, self.budget) = (shards, basis, wallClock, budget)
+        owned = shards.main
         replica =
             isForWorker
             ? nil : Replica(writes: writes, log: programs.log, listings: programs.listings)
         engine = isForWorker ? try live.engine.snapshot() : live.engine
         (store, key) = (live.id, isForWorker ? StorageKey() : live.key)
-        former = owned.isImporting ? programs.former : nil
+        former = shards.isImporting ? programs.former : nil
         allowsListing = formatVersion >= .keyspacePrograms
         shardKeys =
-            isForWorker ? programs.listings.keys(of: owned, in: engine, unapplied: nil) : nil
+            isForWorker ? programs.listings.keys(of: shards.main, in: engine, unapplied: nil) : nil
         clock = writes.clock
         now = Timestamp(milliseconds: max(clock.floor.time, wallClock) / 1_000_000)
         loggedTime = basis == .applied ? Timestamp(live.state.floor) : now
         allowsLargeFields = formatVersion >= .largeFields
         allowsConsumerGroups = formatVersion >= .consumerGroups
-        allowsLargeEffects = formatVersion >= .largeCommits && job.transaction == nil
-        replyID = allowsLargeEffects && job.code != .wait ? job.id : nil
+        if job.transaction != nil, formatVersion >= .hashPrograms {
+            writeBytesMax = Limits.evaluatedTransactionBytesMax
+        } else {
+            writeBytesMax = formatVersion >= .largeCommits ? .max : Limits.programWriteBytesMax
+        }
+        allowsLargeReplies = formatVersion >= .largeCommits && job.transaction == nil
+        replyID = allowsLargeReplies && job.code != .wait ? job.id : nil
         logsReplies = job.code.isWrite
         lackOfSpace = raft.disk.lackOfSpace
         // Each attempt has the same seed, or a retry could need other records than were fetched.
@@ -168,7 +179,10 @@ final class ShardView: ProgramHost {
         return try stored()?.sequencer
     }
 
+    func awaitEffects() { attempt.needsDrain = true }
+
     func holds(_ key: Bytes) -> Bool {
+        selectShard(of: key)
         if case .range = owned.partitioning { return owned.shard.range.contains(key) }
         return (try? locate(key)) != nil
     }
@@ -213,7 +227,8 @@ final class ShardView: ProgramHost {
     func expectPages(from key: HashedBytes) {
         guard owned.isImporting, (try? locate(key.bytes)) != nil else { return }
         let routedKey = self.key.routedKey
-        if !owned.isFinal(routedKey) { attempt.misses.expect(firstPage: Bytes(routedKey)) }
+        guard !owned.isFinal(routedKey), claimMisses() else { return }
+        attempt.misses.expect(firstPage: Bytes(routedKey))
     }
 
     func isUnchanged(_ watched: Program.WatchedKey) throws(DatabaseError) -> Bool {
@@ -225,10 +240,21 @@ final class ShardView: ProgramHost {
         return watched.sequencer == .zero || watch.isAbsent
     }
 
+    private func selectShard(of key: Bytes) {
+        if !shards.others.isEmpty { owned = shards.shard(of: key) }
+    }
+
     private func locate(_ key: Bytes) throws(DatabaseError) {
+        selectShard(of: key)
         try key.withRawBytes { (key) throws(DatabaseError) in
             try self.key.set(store, owned, key)
         }
+    }
+
+    /// Makes the attempt's misses refer to the current shard. Returns false if they already refer to another.
+    private func claimMisses() -> Bool {
+        if attempt.missedShard == .none { attempt.missedShard = owned.shard.id }
+        return attempt.missedShard == owned.shard.id
     }
 
     /// Returns the record at the storage key in `key`: this group's or, during a move, the former owner's if that is
@@ -248,7 +274,7 @@ final class ShardView: ProgramHost {
             let routedKey = Bytes(key.routedKey)
             switch former.record(routedKey, of: owned) {
             case nil:
-                attempt.misses.add(routedKey)
+                if claimMisses() { attempt.misses.add(routedKey) }
                 budget.yield(within: Self.discoveryTime)
                 return nil
             case let record?? where record.sequencer > version?.sequencer ?? .zero:

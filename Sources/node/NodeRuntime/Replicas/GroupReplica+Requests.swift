@@ -160,7 +160,9 @@ extension GroupReplica {
         guard let program = transaction.program else {
             return try writes.log(operation, transaction, waiter, lookingUntil: end)
         }
-        try programs.admit(program, waiter, within: EnclosingTransaction(operation, transaction))
+        try programs.admit(
+            program, waiter,
+            within: EnclosingTransaction(operation, transaction, at: context.formatVersion))
         return true
     }
 

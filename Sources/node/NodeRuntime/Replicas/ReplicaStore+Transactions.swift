@@ -68,7 +68,7 @@ extension ReplicaStore {
             if let error { return error }
         }
         if let result = transaction.result, !owns(result) { return Self.movedOn(result.shard) }
-        return nil
+        return transaction.effects.first { !owns($0) }.map { Self.movedOn($0.shard) }
     }
 
     /// Executes the transaction's operations, and writes their responses. Returns nil on success, or the error that
@@ -99,7 +99,10 @@ extension ReplicaStore {
         guard let result = transaction.result else { return nil }
         TransactionResponse(found: false, sequencer: sequencer, payload: result.value)
             .encode(into: &responses)
-        guard responses.count <= Limits.atomicBytesMax else { return Self.responsesAreTooLarge }
+        guard responses.count <= Limits.atomicBytesMax || whole.flags.contains(.exemptsResult)
+        else {
+            return Self.responsesAreTooLarge
+        }
         for effect in transaction.effects { try apply(effect, sequencer, nil) }
         return nil
     }

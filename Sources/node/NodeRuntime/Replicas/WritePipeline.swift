@@ -94,13 +94,18 @@ final class WritePipeline {
     }
 
     /// Decodes the transaction that a router sent in `operation`, and records which tables it uses. Throws if it is
-    /// malformed or carries a result, or if the cluster's format version is too low.
+    /// malformed, too large or carries a result, or if the cluster's format version is too low.
     func transaction(in operation: ClientOperation) throws(DatabaseError) -> Transaction {
         try checkFormatVersion()
         var reader = ByteReader(operation.value)
         let transaction = try Transaction(from: &reader)
-        guard transaction.result == nil else {
+        guard transaction.result == nil, !operation.flags.contains(.exemptsResult) else {
             throw DatabaseError(.invalidRequest, "protocol error: only a leader logs results")
+        }
+        let byteCount = operation.value.count - (transaction.program?.bytes.count ?? 0)
+        guard byteCount <= Limits.atomicBytesMax else {
+            throw DatabaseError(
+                .tooLarge, "invalid request size: transaction of \(byteCount) bytes")
         }
         costs.transactionalTables.recordTables(of: transaction, now: context.now) {
             store.state.shards[$0]?.shard.table

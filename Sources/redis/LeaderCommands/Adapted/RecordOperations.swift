@@ -1,7 +1,8 @@
 // Interprets a `StoreOperation` on the fields of a hash as if they were the records of a table.
 //
-// Routers send these commands for paged hashes. A key of any other form is met only in a transaction that also uses a
-// paged hash, or because the key has changed meanwhile; a write then gives it pages too.
+// Routers send reads for any hash, and writes for paged hashes. A write meets a key of another form only in a
+// transaction, or because the key has changed meanwhile. It then gives the key pages too, except for a deletion in a
+// program that keeps hashes inline.
 
 import CollectionCore
 import KVBase
@@ -57,8 +58,11 @@ struct RecordOperations {
 
     private func list(_ request: ScanRequest) throws(DatabaseError) {
         guard case .range(let range) = request.selection else { throw .notEvaluated(definition) }
+        let value = try store.value(of: key)
+        guard let value, value.kind == .pagedHash else { return try list(request, inline: value) }
         // The zero byte makes the least key above `from`.
-        let fields = try open().fields(from: (range.from + (range.isFromExclusive ? [0] : []))[...])
+        let fields = try PagedHash(value, key: key, in: store)
+            .fields(from: (range.from + (range.isFromExclusive ? [0] : []))[...])
         var (page, visited, byteCount) = ([HashField](), 0, 0)
         var (last, lastKey) = (ByteSlice(), Bytes?.none)
         while let field = try fields.next(),
@@ -85,19 +89,38 @@ struct RecordOperations {
         }
     }
 
+    private func list(_ request: ScanRequest, inline value: NewValue?) throws(DatabaseError) {
+        try value.withStored { (value) throws(DatabaseError) in
+            let fields = try InlineFields(of: value, in: store).all
+            let sequencer = fields.isEmpty ? .zero : try store.committedSequencer(of: key)
+            request.writeReply(fields: fields, sequencer: sequencer, into: &evaluation.reply) {
+                _ in []
+            }
+        }
+    }
+
     /// Sets the field that argument 2 names, or deletes it if `value` is nil.
     private func write(_ value: UnsafeRawBufferPointer?, _ options: RecordWriteOptions)
         throws(DatabaseError)
     {
         guard options.context == nil else { throw .contextNotSupported }
-        guard store.allowsPages else {
+        let isPlainDeletion = value == nil && evaluation.largeHashes == .inline
+        guard store.allowsPages || isPlainDeletion else {
             throw DatabaseError(.overloaded, "the database was split meanwhile; try again")
         }
-        let found = try namedField().map(sequencer(of:)) ?? .zero
-        guard options.expected ?? found == found else { throw .conditionFailed(found: found) }
-        var result = StoreResult(exists: found != .zero)
+        let field = try namedField()
+        if let expected = options.expected {
+            let found = try field.map(sequencer(of:)) ?? .zero
+            guard found == expected else { throw .conditionFailed(found: found) }
+        }
+        var result = StoreResult(exists: field != nil)
         result.acks = options.acks.map { $0 == .all ? .all : .majority }
         guard value != nil || result.exists else { return try reply(result) }
+        if isPlainDeletion {
+            _ = try HashWriter(key: key, evaluation: evaluation)
+                .update([FieldUpdate(command[2], ValueUpdate(.remove))])
+            return try reply(result)
+        }
         var hash = try open()
         if let value {
             result.sequencer = try hash.put(value, as: command.slice(2))
@@ -136,7 +159,7 @@ struct RecordOperations {
     }
 
     private func sequencer(of field: HashField) throws(DatabaseError) -> Sequencer {
-        field.sequencer == .zero ? try store.sequencer(of: key) : field.sequencer
+        field.sequencer == .zero ? try store.committedSequencer(of: key) : field.sequencer
     }
 
     private func reply(_ result: StoreResult) throws(DatabaseError) {

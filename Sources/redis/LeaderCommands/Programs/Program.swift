@@ -16,6 +16,16 @@ public struct Program: Sendable {
         }
     }
 
+    public struct Shard: Hashable, Sendable {
+        public var id: ShardID
+        public var epoch: Epoch
+
+        public init(id: ShardID, epoch: Epoch) {
+            self.id = id
+            self.epoch = epoch
+        }
+    }
+
     /// How a blocked command waits at the leader.
     public struct Blocking: Sendable {
         /// When the client was blocked, in nanoseconds since 1970. The oldest waiter is woken first.
@@ -35,6 +45,8 @@ public struct Program: Sendable {
     private enum Field: UInt8 {
         case convertsHashes = 1
         case user = 2
+        case otherShards = 3
+        case sequencerPlaceholder = 4
         case scripts = 20
         case channelRules = 30
         case reportsShardingObstacles = 31
@@ -48,12 +60,17 @@ public struct Program: Sendable {
     public var isTransaction = false
     public var largeHashes = LargeHashes.paged
     /// Whether the transaction must fail without effect unless it reads or creates a paged hash. After that failure,
-    /// the router runs it as ordinary record operations.
+    /// the router creates the tables that its `KV.` commands need.
     public var requiresPagedHash = false
-    /// Whether the router converts large inline hashes to tables, so that the result must list them. A command that
-    /// exceeds a size limit then ends the program, or fails its whole transaction. Needs
-    /// `FormatVersion.conversionRequests`.
+    /// Whether the result must list the large inline hashes, which the router may convert to tables. A command that
+    /// exceeds a size limit then ends a pipeline. Needs `FormatVersion.hashPrograms`.
     public var convertsHashes = false
+    /// The further shards of a split `_keys` that the program uses, all in the group of its own shard. Only a program
+    /// within a `transact` operation may have any. Needs `FormatVersion.hashPrograms`.
+    public var otherShards: [Shard] = []
+    /// What replies show as the sequencer of an inline hash that the transaction itself has written. The real one is
+    /// issued after the evaluation, and the router substitutes it. Needs `FormatVersion.hashPrograms`.
+    public var sequencerPlaceholder: Sequencer?
     /// A table that the router knows to be dropped, or `.none`. A key whose record still reserves its name for this
     /// table counts as missing.
     public var droppedTable = TableID.none
@@ -133,6 +150,17 @@ public struct Program: Sendable {
             scripts.encode(into: &writer)
         }
         if convertsHashes { writer.write(Field.convertsHashes.rawValue) }
+        if !otherShards.isEmpty {
+            writer.write(Field.otherShards.rawValue)
+            writer.write(list: otherShards) { writer, shard in
+                writer.write(shard.id)
+                writer.write(shard.epoch)
+            }
+        }
+        if let sequencerPlaceholder {
+            writer.write(Field.sequencerPlaceholder.rawValue)
+            writer.write(sequencerPlaceholder)
+        }
         if !user.isEmpty {
             writer.write(Field.user.rawValue)
             writer.write(user)
@@ -172,6 +200,12 @@ public struct Program: Sendable {
             case .transfer: transfer = try TransferSize(from: &reader)
             case .scripts: scripts = try ProgramScripts(from: &reader)
             case .convertsHashes: convertsHashes = true
+            case .otherShards:
+                otherShards = try reader.readList(elementBytesMin: 8) {
+                    (reader) throws(DatabaseError) in
+                    Shard(id: try reader.read(), epoch: try reader.read())
+                }
+            case .sequencerPlaceholder: sequencerPlaceholder = try reader.readSequencer()
             case .user: user = try reader.readString()
             case .channelRules: channelRules = try [AccessRule](from: &reader)
             case .reportsShardingObstacles: reportsShardingObstacles = true

@@ -3,7 +3,8 @@ import RESP
 import ShardCore
 import ValueCore
 
-/// What a program needs from the replica that evaluates it: one shard of a database. Keys have no virtual range prefix.
+/// What a program needs from the replica that evaluates it: the program's shards of one database, usually a single one.
+/// Keys have no virtual range prefix.
 public protocol ProgramHost: AnyObject {
     var now: Timestamp { get }
     /// The group time that the log will have reached before the client gets the result. At most `now`.
@@ -15,8 +16,10 @@ public protocol ProgramHost: AnyObject {
     var allowsLargeFields: Bool { get }
     /// Whether consumer groups may be created. True from format version 7.
     var allowsConsumerGroups: Bool { get }
-    /// Whether the program's writes may exceed `Limits.programWriteBytesMax`.
-    var allowsLargeEffects: Bool { get }
+    /// The most bytes of records and pages that one command, script or transaction may write.
+    var writeBytesMax: Int { get }
+    /// Whether the program's replies may exceed a frame.
+    var allowsLargeReplies: Bool { get }
     var budget: ProgramBudget { get }
     /// The error for writes that add data while the disk is too full; otherwise nil.
     var lackOfSpace: DatabaseError? { get }
@@ -42,6 +45,8 @@ public protocol ProgramHost: AnyObject {
     func nextSequencer() -> Sequencer
     /// Returns the sequencer of the record at `key`; nil if the record's last write is not applied yet.
     func sequencer(of key: HashedBytes) throws(DatabaseError) -> Sequencer?
+    /// Obstructs the evaluation, so that its current command runs again once the effects before it are applied.
+    func awaitEffects()
 }
 
 public protocol ScriptEngine: AnyObject {

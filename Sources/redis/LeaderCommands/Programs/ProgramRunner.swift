@@ -60,12 +60,13 @@ public struct ProgramRunner {
         self.host = host
         self.engine = engine
         workspace = Workspace(
-            host, droppedTable: program.droppedTable, tableNames: program.tableNames)
+            host, droppedTable: program.droppedTable, tableNames: program.tableNames,
+            sequencerPlaceholder: program.sequencerPlaceholder)
         evaluation = Evaluation(
             store: workspace, version: program.version,
             largeHashes: program.largeHashes, isDivisible: !program.isTransaction)
         scripts = ScriptRunner(engine, program, host, workspace)
-        if host.allowsLargeEffects { host.budget.replyBytesMax = TransferSize.bytesMax }
+        if host.allowsLargeReplies { host.budget.replyBytesMax = TransferSize.bytesMax }
         evaluation.replyBytesMax = host.budget.replyBytesMax
     }
 
@@ -124,12 +125,7 @@ public struct ProgramRunner {
                 return
             }
             try CommandReader.forEach(in: program) { command in
-                let (reply, error) = evaluate(command)
-                // The router then converts the hash to a table, or plans the transaction itself.
-                if let error, error.code == .tooLarge, program.convertsHashes {
-                    workspace.fail(error)
-                }
-                append(reply, to: command)
+                append(evaluate(command).reply, to: command)
                 checkSize(replyBytes: replyBytes)
                 // A command with invalid arguments reaches no record, and would never look at the clock.
                 try? workspace.budget.reserve(0)

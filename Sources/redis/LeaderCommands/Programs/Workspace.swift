@@ -32,10 +32,8 @@ final class Workspace: RecordStore {
     /// The size of a record in the log, besides its key and content.
     private static let overheadBytes = 48
 
-    private static let writesTooMuch = DatabaseError(
-        .tooLarge,
-        "too much work for one command, script or transaction: it changes more than"
-            + " \(Limits.programWriteBytesMax >> 20) MiB of records and pages; nothing was applied")
+    private static let lacksSequencer = DatabaseError(
+        .unavailable, "the last write of the key is not applied yet")
     static let otherShard = DatabaseError(
         .refused,
         "the keys are in different shards, because the table _keys was split: merge it with"
@@ -59,6 +57,7 @@ final class Workspace: RecordStore {
     private let usesSlots: Bool
     private let droppedTable: TableID
     private let tableNames: Set<Bytes>
+    private let sequencerPlaceholder: Sequencer?
     private let changedBytesMax: Int
     private var ownFailure: DatabaseError?
     /// The records that the program has read or written. It starts with room for one descent through a collection,
@@ -72,12 +71,16 @@ final class Workspace: RecordStore {
     private var earlierChangedBytes = 0
     private var hidesPagedValues = false
 
-    init(_ host: any ProgramHost, droppedTable: TableID, tableNames: Set<Bytes>) {
+    init(
+        _ host: any ProgramHost, droppedTable: TableID, tableNames: Set<Bytes>,
+        sequencerPlaceholder: Sequencer? = nil
+    ) {
         self.host = host
         self.droppedTable = droppedTable
         self.tableNames = tableNames
+        self.sequencerPlaceholder = sequencerPlaceholder
         budget = host.budget
-        changedBytesMax = host.allowsLargeEffects ? .max : Limits.programWriteBytesMax
+        changedBytesMax = host.writeBytesMax
         now = host.now
         loggedTime = host.loggedTime
         allowsPages = host.allowsPages
@@ -191,7 +194,12 @@ final class Workspace: RecordStore {
     func reserve(_ byteCount: Int) throws(DatabaseError) { try budget.reserve(byteCount) }
 
     func checkWrite(of byteCount: Int) throws(DatabaseError) {
-        guard byteCount <= changedBytesMax else { throw fail(Self.writesTooMuch) }
+        guard byteCount > changedBytesMax else { return }
+        throw fail(
+            DatabaseError(
+                .tooLarge,
+                "too much work for one command, script or transaction: it changes more than"
+                    + " \(changedBytesMax >> 20) MiB of records and pages; nothing was applied"))
     }
 
     func nextRandom() -> UInt64 { host.nextRandom() }
@@ -202,6 +210,19 @@ final class Workspace: RecordStore {
         let key = try name(key)
         guard entries[key]?.unit ?? 0 == 0 else { return nextSequencer() }
         do { return try host.sequencer(of: key) ?? nextSequencer() } catch { throw fail(error) }
+    }
+
+    func committedSequencer(of key: Bytes) throws(DatabaseError) -> Sequencer {
+        let key = try name(key)
+        let writer = entries[key]?.unit ?? 0
+        if writer == unit { return sequencerPlaceholder ?? nextSequencer() }
+        do {
+            if writer == 0, let sequencer = try host.sequencer(of: key) { return sequencer }
+        } catch {
+            throw fail(error)
+        }
+        host.awaitEffects()
+        throw fail(Self.lacksSequencer)
     }
 
     // MARK: Listing keys

@@ -77,6 +77,24 @@ final class CommandReplay {
         retained.refuse(slot, by: named.table.id)
     }
 
+    /// Answers a scan from `runAfterTransaction` that cannot run on its table: with `error`, or if that is nil, as on a
+    /// missing hash, because the table is gone.
+    func finishScan(in slot: UInt32, _ error: DatabaseError?) {
+        do throws(DatabaseError) {
+            if let error { throw error }
+            try withCommand(of: slot) { (command) throws(DatabaseError) in
+                guard case .store(.scan(let parse)) = pipeline.commandID(slot).definition.body
+                else {
+                    preconditionFailure("internal error: the command is not a scan")
+                }
+                let reply = try parse(command).reply
+                pipeline.complete(slot, as: .list) { reply.write([], into: &$0) }
+            }
+        } catch {
+            pipeline.complete(slot, as: .list, error)
+        }
+    }
+
     // MARK: Ordering
 
     /// Whether `command` must wait: a replayed command is running alone, or `command` names a table that earlier

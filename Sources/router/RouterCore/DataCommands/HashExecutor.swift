@@ -5,7 +5,7 @@ import ShardCore
 import ValueCore
 
 /// Executes commands on the fields of a hash. If the hash is a table, each field gets its own operation. Otherwise the
-/// command goes to `ProgramExecutor` or, where `EvaluationPolicy` rules that out, to `InlineHashExecutor`.
+/// command goes to `ProgramExecutor` or, in a cluster at an older format version, possibly to `InlineHashExecutor`.
 final class HashExecutor {
     private let router: Router
     private let keyspace: Keyspace
@@ -28,23 +28,17 @@ final class HashExecutor {
         (self.collector, self.executors) = (collector, executors)
     }
 
-    /// Whether a command on a hash that is not a table goes to the leader as a program. It is false while an EXEC is
-    /// being planned, since `CommandDispatcher` has already taken the commands that run in the transaction's program.
-    private var runsAsProgram: Bool { !transaction.isPlanning && evaluation.evaluatesHashes }
-
-    /// Like `runsAsProgram`, but also true in a database that has no table yet, where `ProgramExecutor` evaluates a read
-    /// on an empty store.
-    private var readsAsProgram: Bool {
-        runsAsProgram
-            || !transaction.isPlanning && router.formatVersion >= .conversionRequests
-                && router.core.map.table(of: keyspace.database) == nil
+    /// Whether a command on the fields of a hash that is not a table goes to `ProgramExecutor`. At format version 6,
+    /// `CommandDispatcher` has already taken the commands that run in a transaction's program.
+    private var runsAsProgram: Bool {
+        evaluation.evaluatesAllHashes || !transaction.isPlanning && evaluation.hasPages
     }
 
     func get(_ request: GetRequest, _ command: ParsedCommand, _ id: CommandID) throws(DatabaseError)
     {
         let positions = request.positions
         guard let first = keyspace.tableRoute(command, key: command[positions.lowerBound]) else {
-            if readsAsProgram { return try executors.programs.execute(command, id) }
+            if runsAsProgram { return try executors.programs.execute(command, id) }
             return try executors.inlineHashes.get(request, command, id)
         }
         let code: OperationCode = id.traits.payload == .storedValue ? .readRecord : .get
@@ -60,7 +54,7 @@ final class HashExecutor {
         throws(DatabaseError)
     {
         guard keyspace.isTable(command[1]) else {
-            if id.traits.target == .fields, readsAsProgram {
+            if id.traits.target == .fields ? runsAsProgram : evaluation.evaluatesAllHashes {
                 return try executors.programs.execute(command, id)
             }
             return try executors.inlineHashes.scan(request, command, id)
@@ -152,13 +146,13 @@ final class HashExecutor {
             guard pipeline.isMapConfirmed else { return tableWaiter.confirmMap(command) }
             return try createTable(for: command)
         }
-        if runsAsProgram { return try executors.programs.execute(command, id) }
         guard let route = keyspace.keyRoute(command[1]) else {
             // Only a command that creates a hash creates its database, which can then no longer be declared sharded.
             if id.traits.createsHash { return tableWaiter.awaitKeyspace(command) }
             guard pipeline.isMapConfirmed else { return tableWaiter.confirmMap(command) }
             return try collector.replyMissing(command, id, count: fields().count)
         }
+        if runsAsProgram { return try executors.programs.execute(command, id) }
         try executors.inlineHashes.update(fields(), if: condition, at: route, command, id)
     }
 

@@ -12,7 +12,7 @@ enum RecordDetail: UInt32 {
     case level = 1
     /// All conflicting values of a quorum table's key, and the context token with which a write replaces them.
     case conflicts
-    /// No extra information. Marks a read that is the only command in flight on its connection, so that the router can
+    /// No extra information. At format version 6, marks a read that is the only command in flight on its connection, so that the router can
     /// restart it as a program if the hash turns out to be stored in pages.
     case runsAlone
 }
@@ -24,6 +24,7 @@ final class RecordExecutor {
     private let keyspace: Keyspace
     private let transaction: ClientTransaction
     private let pipeline: Pipeline
+    private let evaluation: EvaluationPolicy
     private let tableWaiter: TableWaiter
     private let quorum: QuorumSender
     private let sender: OperationSender
@@ -33,18 +34,21 @@ final class RecordExecutor {
 
     init(
         _ keyspace: Keyspace, _ transaction: ClientTransaction, _ pipeline: Pipeline,
-        _ tableWaiter: TableWaiter, _ quorum: QuorumSender, _ sender: OperationSender,
+        _ evaluation: EvaluationPolicy, _ tableWaiter: TableWaiter, _ quorum: QuorumSender,
+        _ sender: OperationSender,
         _ collector: ReplyCollector, _ hashes: HashExecutor, _ executors: LazyExecutors
     ) {
         router = pipeline.router
         (self.keyspace, self.transaction, self.pipeline) = (keyspace, transaction, pipeline)
         (self.tableWaiter, self.quorum, self.sender) = (tableWaiter, quorum, sender)
+        self.evaluation = evaluation
         (self.collector, self.hashes, self.executors) = (collector, hashes, executors)
     }
 
     func get(_ request: GetRequest, _ command: ParsedCommand, _ id: CommandID) throws(DatabaseError)
     {
         guard let route = keyspace.tableRoute(command, key: command[2]) else {
+            if evaluation.evaluatesAllHashes { return try executors.programs.execute(command, id) }
             return try executors.inlineHashes.get(request, command, id)
         }
         if request.isQuorum || request.stalenessMax != nil, quorum.mayMissWrites(route) {
@@ -167,6 +171,7 @@ final class RecordExecutor {
             ? pipeline.isMapConfirmed
             : expected != nil && pipeline.isHashFound && router.formatVersion < .hashConversion
         if isInPlace, keyspace.keyRoute(command[1]) != nil {
+            if evaluation.evaluatesAllHashes { return try executors.programs.execute(command, id) }
             return try executors.inlineHashes.changeRecord(.remove, if: expected, command, id)
         }
         if pipeline.isMapConfirmed {

@@ -119,7 +119,11 @@ final class CommandDispatcher {
                 return false
             }
             guard id.traits.target == .records else { return id.isAdaptable || id.isPublish }
-            return evaluation.hasPages && (keyspace.database.hasTables || !id.spec.isWrite)
+            guard id.spec.isWrite else {
+                return evaluation.evaluatesAllHashes || evaluation.hasPages
+            }
+            // Without pages, `RecordExecutor` first creates the tables that a write needs.
+            return keyspace.database.hasTables && evaluation.triesPages
         }
         guard case .store = id.definition.body, pipeline.replayedSlot == nil,
             command.count == 1 || !keyspace.isTable(command[1])
@@ -129,7 +133,8 @@ final class CommandDispatcher {
             return evaluation.evaluatesHashes && !evaluation.createsTable(command, id)
         }
         if id.traits.target == .records {
-            return keyspace.database.hasTables && executors.programs.endsWithRecords(of: command[1])
+            return !id.spec.isWrite && evaluation.evaluatesAllHashes
+                || keyspace.database.hasTables && executors.programs.isKnownToHavePages(command[1])
         }
         // Commands on several keys have higher limits than a program.
         return id.isAdaptable && id.hasOneKey(command)

@@ -7,20 +7,9 @@ import ValueCore
 /// Executes commands on a hash that is packed into the record of its key, as one operation that each replica evaluates.
 /// If the hash has become a table, `CommandReplay` runs the command again.
 ///
-/// Below format version 6 this is the only path for hashes that are not tables. At version 6 it also serves routers with
-/// `hashes.convert`. At every version it serves the cases in which a program would change released behaviour:
-///
-/// - A split `_keys`. A program covers one shard, whereas a transaction may use all shards of a group, and a pipeline is
-///   sent to all shards at once.
-/// - Transactions that exceed the limits of a program. As updates of fields, they need not log whole hashes.
-/// - `KV.` commands, and transactions with them, unless they use a paged hash. A program would give the hash pages where
-///   these commands create a table, and if it is logged, it does not know the sequencer of a write that is not applied.
+/// Only a cluster below `FormatVersion.hashPrograms` uses it. Below version 6 it serves all hashes that are not tables.
+/// At version 6 it serves those that cannot get pages, `KV.` commands, and transactions that have failed as a program.
 final class InlineHashExecutor {
-    private static let commandTooLong = DatabaseError(
-        .tooLarge,
-        "a command on an inline hash is limited to \(Limits.valueBytesMax) bytes: send"
-            + " fewer fields at once")
-
     private let router: Router
     private let keyspace: Keyspace
     private let transaction: ClientTransaction
@@ -105,9 +94,12 @@ final class InlineHashExecutor {
             if canBeTable, evaluation.convertsByGrowth || evaluation.mayFitAsTable(name) {
                 return tableWaiter.awaitOwnTable(command)
             }
-            guard let failure = transaction.evaluationFailure else { throw Self.commandTooLong }
+            guard let failure = transaction.evaluationFailure else {
+                throw .inlineHashCommandTooLong
+            }
             // The leader would have taken the command, so the rest must not commit without it.
-            return pipeline.abortTransaction(failure.isFinal ? failure.error : Self.commandTooLong)
+            return pipeline.abortTransaction(
+                failure.isFinal ? failure.error : .inlineHashCommandTooLong)
         }
         if createsHash {
             if !transaction.isPlanning, replay.retainsMore(than: HashGrowth.burstBytesMax) {
@@ -137,7 +129,9 @@ final class InlineHashExecutor {
     }
 
     private func checkLength(_ command: ParsedCommand) throws(DatabaseError) {
-        if command.byteCount - command[1].count > Limits.valueBytesMax { throw Self.commandTooLong }
+        if command.byteCount - command[1].count > Limits.valueBytesMax {
+            throw .inlineHashCommandTooLong
+        }
     }
 
     // MARK: Responses

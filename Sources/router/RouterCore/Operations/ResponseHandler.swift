@@ -95,7 +95,11 @@ final class ResponseHandler: PipelineDelegate {
         _ destination: Destination, _ id: CommandID, _ response: OperationResponse
     ) {
         if !id.traits.deletesKeys {
-            executors.inlineHashes.receive(destination.slot, id, response)
+            if let inlineHashes = executors.existing.inlineHashes {
+                inlineHashes.receive(destination.slot, id, response)
+            } else {
+                replay.finishScan(in: destination.slot, response.databaseError)
+            }
         } else if let table = response.databaseError?.table {
             replay.schedule(destination.slot, on: table)
         } else {

@@ -9,13 +9,12 @@ import ValueCore
 /// operations.
 final class EvaluationPolicy {
     /// Why a transaction runs as a program on the leader. Unless the reason is `required`, its commands on tables are
-    /// sent with the program as plain operations, and the whole transaction can fall back to a `TransactionPlan` of
-    /// such operations if it uses no paged hash.
+    /// sent with the program as plain operations, and if it fails with pages, it runs again with its hashes inline.
     enum Need {
         case required
         case hashes
         /// The transaction has `KV.` commands on names that are not tables. If none of its keys is a paged hash, it
-        /// falls back to a `TransactionPlan`, in which those commands can create tables.
+        /// runs again without pages, so that those commands can create tables.
         case records
         /// The router could send all of the transaction's commands as plain operations in a `TransactionPlan`, but they
         /// are too many or too large for it.
@@ -59,22 +58,25 @@ final class EvaluationPolicy {
             && Limits.isValidTableName(command[1])
     }
 
-    /// Whether commands on the fields of a hash that is not a table run as programs. Otherwise `InlineHashExecutor` runs
-    /// them. A split `_keys` is excluded because a program covers one shard, so a pipeline would visit its shards in turn.
-    var evaluatesHashes: Bool { hasPages || convertsInPrograms }
+    /// Whether every command on a hash that is not a table runs as a program. Otherwise `InlineHashExecutor` runs some.
+    var evaluatesAllHashes: Bool { router.formatVersion >= .hashPrograms }
 
-    /// Whether programs keep hashes inline and report the large ones, which the router converts to tables.
-    var convertsInPrograms: Bool {
-        convertsHashes && router.formatVersion >= .conversionRequests
-            && router.core.map.table(of: .zero) != nil && router.core.map.isUndivided(.zero)
+    /// Whether the selected database exists, and commands on the fields of its hashes run as programs.
+    var evaluatesHashes: Bool {
+        evaluatesAllHashes ? router.core.map.table(of: keyspace.database) != nil : hasPages
     }
+
+    /// Whether the next program may give hashes pages. After a transaction has failed that way, it may not.
+    var triesPages: Bool { transaction.evaluationFailure == nil && hasPages }
+
+    /// Whether the next program keeps hashes inline, and reports the large ones for conversion to tables.
+    var keepsHashesInline: Bool { evaluatesAllHashes && !triesPages }
 
     /// Whether the running command can be sent as a program to read a hash that is stored in pages. Always false while
     /// EXEC is turning its commands into plain operations.
     var canReadPages: Bool { !transaction.isPlanning && hasPages }
 
     /// Whether large hashes of the selected database are stored in pages, rather than in a single record.
-
     var hasPages: Bool {
         router.formatVersion >= .programs && router.core.map.table(of: keyspace.database) != nil
             && largeHashes(in: keyspace.database) != .inline
@@ -140,7 +142,7 @@ final class EvaluationPolicy {
     /// router sends it as plain operations instead.
     func need(of commands: Bytes) -> Need? {
         var need: Need?
-        let allowsHashes = evaluatesHashes && transaction.evaluationFailure == nil
+        let allowsHashes = evaluatesAllHashes ? evaluatesHashes : triesPages
         var usesKeys = false
         CommandReader.read(commands) { command in
             guard need != .required, let id = CommandTable.find(command) else { return }
@@ -149,15 +151,19 @@ final class EvaluationPolicy {
             {
                 need = .required
             } else if allowsHashes, id.traits.usesRecords, !isPlanned(command, id) {
-                if id.traits.target == .records { need = .records }
+                // Without pages, `KV.PUT` makes its key a table.
+                if id.traits.target == .records {
+                    guard triesPages || id.traits.operationClass != .put else { return }
+                    need = .records
+                }
                 if id.traits.target == .fields { need = need ?? .hashes }
                 usesKeys = true
             }
         }
-        if need == nil, usesKeys, transaction.exceedsPlan, router.formatVersion >= .longPrograms {
-            return .size
-        }
-        return need == .records && !hasPages ? nil : need
+        guard need == nil, usesKeys, transaction.exceedsPlan else { return need }
+        return router.formatVersion >= .longPrograms
+            && router.core.map.isUndivided(keyspace.database)
+            ? .size : nil
     }
 
     /// Decides what to do after a transaction that was sent as plain operations has failed on a paged hash. Returns the
@@ -178,5 +184,4 @@ final class EvaluationPolicy {
         (id.traits.target != .keys || id.traits.deletesKeys)
             && !keyspace.tableNames(in: command, id).isEmpty
     }
-
 }

@@ -18,7 +18,9 @@ final class ProgramExecutor {
 
     private let router: Router
     private let keyspace: Keyspace
+    private let transaction: ClientTransaction
     private let pipeline: Pipeline
+    private let evaluation: EvaluationPolicy
     private let tableWaiter: TableWaiter
     private let scripts: ScriptResolver
     private let programSender: ProgramSender
@@ -32,12 +34,15 @@ final class ProgramExecutor {
     @exclusivity(unchecked) private var queuedBytes = 0
 
     init(
-        _ connection: Connection, _ keyspace: Keyspace, _ pipeline: Pipeline,
-        _ usage: UsageRecorder, _ tableWaiter: TableWaiter, _ replay: CommandReplay,
+        _ connection: Connection, _ keyspace: Keyspace, _ transaction: ClientTransaction,
+        _ pipeline: Pipeline,
+        _ usage: UsageRecorder, _ evaluation: EvaluationPolicy, _ tableWaiter: TableWaiter,
+        _ replay: CommandReplay,
         _ scripts: ScriptResolver, _ programSender: ProgramSender, _ evaluator: TransactionEvaluator
     ) {
         router = pipeline.router
         (self.keyspace, self.pipeline, self.tableWaiter) = (keyspace, pipeline, tableWaiter)
+        (self.transaction, self.evaluation) = (transaction, evaluation)
         (self.scripts, self.programSender, self.evaluator) = (scripts, programSender, evaluator)
         lanes = ProgramLanes(
             main: ProgramLane(connection, keyspace, pipeline, usage, replay, programSender))
@@ -49,19 +54,15 @@ final class ProgramExecutor {
         destination.part == ProgramSender.part && lane(of: destination.slot).hasProgramInFlight
     }
 
-    /// Returns the lane that has the command with the reply slot `slot`. In a sharded database, it is found by the
-    /// virtual range of the command's key, which the slot stores in `tally`.
+    /// Returns the lane that has the command with the reply slot `slot`. The slot stores the command's
+    /// `ProgramLanes.Request.key` in `tally`.
     private func lane(of slot: UInt32) -> ProgramLane {
-        lanes.others.isEmpty
-            ? lanes.main : lanes.lane(of: UInt16(truncatingIfNeeded: pipeline.replies[slot].tally))
+        lanes.others.isEmpty ? lanes.main : lanes.lane(of: pipeline.replies[slot].tally)
     }
 
-    /// Returns whether the last queued command is a `KV.` command on `key`. If so, the key has just been found to be a
-    /// paged hash.
-    func endsWithRecords(of key: UnsafeRawBufferPointer) -> Bool {
-        guard let last = lanes.main.last, last.lookup == nil else { return false }
-        return pipeline.commandID(last.slot).traits.target == .records
-            && last.key?.elementsEqual(key) == true
+    /// Returns whether the last queued commands show that `key` has just been found to be a paged hash.
+    func isKnownToHavePages(_ key: UnsafeRawBufferPointer) -> Bool {
+        lanes.main.endsWithRecordWrite(of: key)
     }
 
     var hasBlocked: Bool { lanes.main.blocked != nil }
@@ -107,29 +108,27 @@ final class ProgramExecutor {
             }
             throw Self.needsFormatVersion6
         }
-        guard let partitioning = router.core.map.table(of: keyspace.database)?.table.partitioning
-        else {
+        guard let database = router.core.map.table(of: keyspace.database) else {
             guard isEmpty || evaluator.isPlanning else {
                 return pipeline.postpone(command, .waitingForEarlier)
             }
             return try respondWithoutDatabase(command, id)
         }
+        invariant(transaction.isPlanning == evaluator.isPlanning)
         if id.traits.createsHash, !admitsHashWrite(command) { return }
         var timeout: Nanoseconds?
         if case .command(let parse?) = id.program { timeout = try parse(command) }
         var queued = QueuedCommand(command, id)
-        let range =
-            partitioning.usesSlots ? queued.key?.withUnsafeBytes(partitioning.virtualRange) : nil
-        guard
-            evaluator.isPlanning
-                || lanes.admits(range: range, canBlock: timeout != nil, in: partitioning)
-        else { return pipeline.postpone(command, .waitingForEarlier) }
+        let lane = laneRequest(for: queued, in: database, canBlock: timeout != nil)
+        guard evaluator.isPlanning || lanes.admits(lane) else {
+            return pipeline.postpone(command, .waitingForEarlier)
+        }
         let isPrepared = try scripts.prepare(&queued, command, id) {
-            append($0, range: nil, in: partitioning, timeout: nil)
+            append($0, to: ProgramLanes.Request(layout: lane.layout), timeout: nil)
         }
         guard isPrepared else { return }
         // The messages of a connection arrive in order, and after its earlier writes.
-        if !evaluator.isPlanning, lanes.mayOvertake(range: range), mayPublish(queued, command) {
+        if !evaluator.isPlanning, lanes.mayOvertake(lane), mayPublish(queued, command) {
             return pipeline.postpone(command, .waitingForEarlier)
         }
         guard
@@ -140,10 +139,26 @@ final class ProgramExecutor {
             throw ProgramSender.tooLarge
         }
         queued.slot = pipeline.openSlot(id, hasValues: true)
-        if evaluator.isPlanning {
-            return evaluator.append(queued, naming: keyspace.tableNames(in: command, id))
+        if evaluator.isPlanning { return evaluator.append(queued, command, id) }
+        append(queued, to: lane, timeout: timeout)
+    }
+
+    private func laneRequest(
+        for command: QueuedCommand, in database: ClusterMap.NamedTable, canBlock: Bool
+    ) -> ProgramLanes.Request {
+        let partitioning = database.table.partitioning
+        if partitioning.usesSlots {
+            return ProgramLanes.Request(
+                layout: .virtualRanges(partitioning),
+                key: command.key.map { UInt32($0.withUnsafeBytes(partitioning.virtualRange)) },
+                isExclusive: canBlock)
         }
-        append(queued, range: range, in: partitioning, timeout: timeout)
+        guard database.index.count > 1 else { return ProgramLanes.Request(layout: .single) }
+        // After a merge, a script or a command on several keys could reach the keys of another lane.
+        return ProgramLanes.Request(
+            layout: .shards(router.core.map.revision),
+            key: command.key?.withUnsafeBytes { database.locate(key: $0).shard.rawValue },
+            isExclusive: canBlock || command.needsRules || command.additionalKeyCount > 0)
     }
 
     /// Whether the command is a script whose source or arguments name PUBLISH or SPUBLISH.
@@ -161,19 +176,31 @@ final class ProgramExecutor {
             }
     }
 
-    /// Returns true if a write to a hash may be queued now. Where large hashes are converted to tables, a write that
-    /// could overflow the hash's record must first wait for earlier commands or for the conversion; it is then
-    /// deferred, and the result is false.
+    /// Returns true if a write to a hash may be queued now. Where hashes stay inline, a write that could overflow the
+    /// hash's record must first wait for earlier commands or for a conversion to a table. The result is then false, and
+    /// the command is deferred, or its transaction has failed.
     private func admitsHashWrite(_ command: ParsedCommand) -> Bool {
-        guard programSender.convertsHashes, evaluator.need != .required else { return true }
+        guard evaluation.keepsHashesInline, evaluator.need != .required else { return true }
+        let name = command[1]
+        let canBeTable = evaluation.convertsToFit && Limits.isValidTableName(name)
         // In the record, a field and its value take about 8 bytes more than their content.
-        let byteCount = command.byteCount - command[1].count + 4 * (command.count - 2)
-        let needsTable = byteCount > Limits.valueBytesMax && Limits.isValidTableName(command[1])
+        var byteCount = command.byteCount - name.count + 4 * (command.count - 2)
+        // A transaction that exceeds a plan could not use the table.
+        if canBeTable, evaluator.isPlanning, !transaction.exceedsPlan {
+            byteCount = evaluator.addWrite(of: byteCount, to: name)
+        }
+        let overflows = byteCount > Limits.valueBytesMax
+        let needsTable =
+            overflows && canBeTable
+            && (evaluation.convertsByGrowth || evaluation.mayFitAsTable(name))
         // A queued command may change the key, so it must run before the table is requested.
-        if !isEmpty, needsTable || queuedBytes > HashGrowth.burstBytesMax {
+        if !isEmpty, needsTable || canBeTable && queuedBytes > HashGrowth.burstBytesMax {
             pipeline.postpone(command, .waitingForEarlier)
         } else if needsTable {
             tableWaiter.awaitOwnTable(command)
+        } else if overflows, let failure = transaction.evaluationFailure {
+            // With pages the command would have succeeded, so the rest must not commit without it.
+            pipeline.abortTransaction(failure.isFinal ? failure.error : .inlineHashCommandTooLong)
         } else {
             return tableWaiter.admitsGrowth(by: command)
         }
@@ -192,7 +219,8 @@ final class ProgramExecutor {
                 for _ in 2..<command.count { writer.integer(0) }
             }
         }
-        guard let definition = LeaderCommands.find(command), !definition.spec.isWrite,
+        guard let definition = LeaderCommands.findIncludingRecords(command),
+            !definition.spec.isWrite,
             try definition.timeout?(command) == nil
         else { return tableWaiter.awaitKeyspace(command) }
         guard pipeline.isMapConfirmed else { return tableWaiter.confirmMap(command) }
@@ -203,16 +231,15 @@ final class ProgramExecutor {
         }
     }
 
-    /// Adds a command to its lane, and marks the connection as having work to send. `range` is the virtual range of the
-    /// command's key in a sharded database; `timeout` is set if the command can block.
+    /// Adds a command to its lane, and marks the connection as having work to send. `timeout` is set if the command can
+    /// block.
     private func append(
-        _ queued: QueuedCommand, range: UInt16?, in partitioning: Partitioning,
-        timeout: Nanoseconds?
+        _ queued: QueuedCommand, to lane: ProgramLanes.Request, timeout: Nanoseconds?
     ) {
         if isEmpty { (revision, queuedBytes) = (router.core.map.revision, 0) }
         queuedBytes += queued.byteCount
-        if let range { pipeline.replies[queued.slot].tally = UInt32(range) }
-        lanes.assign(range: range, in: partitioning).append(queued, timeout: timeout)
+        if let key = lane.key { pipeline.replies[queued.slot].tally = key }
+        lanes.assign(lane).append(queued, timeout: timeout)
         pipeline.markResumable()
     }
 
@@ -222,12 +249,14 @@ final class ProgramExecutor {
     /// runs a command whose key has become a table.
     func send(_ dispatch: (ParsedCommand, CommandID) -> Void) {
         let main = lanes.main
-        // A sharded database has no tables, so from here on every unanswered command is in a lane.
-        if lanes.isSharded, !main.waitsForEarlier { main.mayOvertake = true }
+        lanes.startIfOldest()
         main.send(dispatch)
         pipeline.hasPendingPrograms = main.waitsForEarlier
-        guard main.mayOvertake else { return }
-        for lane in lanes.others { lane.send(dispatch) }
+        guard lanes.areConcurrent else { return }
+        for lane in lanes.others {
+            lane.send(dispatch)
+            if lane.waitsForEarlier { pipeline.hasPendingPrograms = true }
+        }
         lanes.removeEmpty()
     }
 

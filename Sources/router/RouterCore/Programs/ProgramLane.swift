@@ -11,7 +11,7 @@ final class ProgramLane {
         .overloaded, "the hash became a table while its fields were changed in parts; try again")
 
     /// Whether this lane may send programs while earlier commands of the connection are unanswered. Set it only if all
-    /// of those commands are in other lanes.
+    /// of those commands are in other lanes, or on tables.
     @exclusivity(unchecked) var mayOvertake = false
 
     private let router: Router
@@ -61,10 +61,20 @@ final class ProgramLane {
 
     var isEmpty: Bool { queue.isEmpty }
     var hasProgramInFlight: Bool { sentCount != nil }
-    var last: QueuedCommand? { queue.last }
 
     /// Whether the first command has to wait until earlier commands of the connection are answered.
     var waitsForEarlier: Bool { !isEmpty && nextSlot == nil }
+
+    /// Whether the queue ends with `KV.` commands on `key`, at least one of which is a write.
+    func endsWithRecordWrite(of key: UnsafeRawBufferPointer) -> Bool {
+        for command in queue.reversed() {
+            guard command.lookup == nil, pipeline.commandID(command.slot).traits.target == .records,
+                command.key?.elementsEqual(key) == true
+            else { return false }
+            if command.isWrite { return true }
+        }
+        return false
+    }
 
     func isBlocked(_ slot: UInt32) -> Bool { blocked?.slot == slot }
 
@@ -103,6 +113,8 @@ final class ProgramLane {
                 }
                 pipeline.refuse(denial, in: removeFirst().slot)
             } else if namesTable {
+                // On a table the command may have to run alone, and the lane's next ones must not overtake it.
+                if exchange(&mayOvertake, with: false) { continue }
                 if returnsDeletedValues(before: { $0.error(Self.becameTable) }) { continue }
                 runOnTables(dispatch)
             } else if divided != nil {
@@ -183,7 +195,7 @@ final class ProgramLane {
     /// hashes stay inline until they are converted to tables, since its later parts would not fit either.
     func mayDivide(_ id: CommandID) -> Bool {
         id.traits.target == .fields && keyspace.database.hasTables
-            && !(id.spec.isWrite && programSender.convertsHashes)
+            && !(id.spec.isWrite && programSender.keepsHashesInline)
     }
 
     /// Splits the first queued command into parts, or makes its parts smaller, after it has exceeded a limit. Fails the

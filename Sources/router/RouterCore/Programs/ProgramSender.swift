@@ -55,8 +55,7 @@ final class ProgramSender {
 
     // MARK: Requests
 
-    /// Whether the results of programs ask this router to convert large hashes to tables.
-    var convertsHashes: Bool { evaluation.convertsInPrograms }
+    var keepsHashesInline: Bool { evaluation.keepsHashesInline }
 
     /// Whether the cluster's format version allows a program whose commands exceed one frame, and which the leader
     /// therefore fetches in pieces.
@@ -72,7 +71,7 @@ final class ProgramSender {
         (program.commands, program.scripts) = (batch.commands, batch.scripts)
         if !batch.pieces.isEmpty { program.transfer = batch.pieces.size }
         program.inlinedScriptBytes = batch.inlinedScriptBytes
-        program.convertsHashes = convertsHashes
+        program.convertsHashes = keepsHashesInline
         if batch.needsRules { connection.prepareScripts(of: &program) }
         return program
     }
@@ -83,7 +82,9 @@ final class ProgramSender {
     func encode(_ program: consuming Program, for database: DatabaseID? = nil) throws(DatabaseError)
         -> (bytes: Bytes, unchargedBytes: Int)
     {
-        program.largeHashes = evaluation.largeHashes(in: database ?? keyspace.database)
+        program.largeHashes =
+            database == nil && keepsHashesInline
+            ? .inline : evaluation.largeHashes(in: database ?? keyspace.database)
         program.droppedTable = droppedTable
         if router.formatVersion >= .fairShares { program.user = connection.userName }
         let encoded = program.encodeForQuotas()
@@ -164,7 +165,7 @@ final class ProgramSender {
     /// Publishes the messages of a program that has committed, and schedules the conversion of its large hashes.
     func didCommit(_ result: ProgramResult) {
         router.sharding.count(result.shardingObstacles, in: keyspace.database)
-        for hash in result.largeHashes {
+        for hash in result.largeHashes where evaluation.convertsByGrowth {
             router.recordLargeHash(hash.key, isNew: hash.isNew, of: connection)
         }
         for message in result.messages {

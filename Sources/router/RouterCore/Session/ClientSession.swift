@@ -67,7 +67,8 @@ public final class ClientSession {
         let hashes = HashExecutor(
             keyspace, transaction, pipeline, evaluation, tableWaiter, sender, collector, executors)
         let records = RecordExecutor(
-            keyspace, transaction, pipeline, tableWaiter, quorum, sender, collector, hashes,
+            keyspace, transaction, pipeline, evaluation, tableWaiter, quorum, sender, collector,
+            hashes,
             executors)
         authenticator = Authenticator(connection, pipeline, usage, executors)
         dispatcher = CommandDispatcher(

@@ -73,10 +73,6 @@ final class LazyExecutors {
         ExchangeExecutor(
             connection, keyspace, pipeline, tableWaiter, sender, plans, standalone, databases),
         in: &existing.exchange)
-    private(set) lazy var inlineHashes: InlineHashExecutor = store(
-        InlineHashExecutor(
-            keyspace, transaction, pipeline, evaluation, tableWaiter, sender, replay),
-        in: &existing.inlineHashes)
     private lazy var scripts: ScriptResolver = store(
         ScriptResolver(connection, keyspace, transaction, pipeline), in: &existing.scripts)
     private lazy var programSender: ProgramSender = store(
@@ -84,18 +80,31 @@ final class LazyExecutors {
         in: &existing.programSender)
     private lazy var evaluator: TransactionEvaluator = store(
         TransactionEvaluator(
-            connection, transaction, pipeline, usage, tableWaiter, plans, pubSub, programSender),
+            connection, keyspace, transaction, pipeline, usage, tableWaiter, plans, pubSub,
+            programSender),
         in: &existing.evaluator)
     private lazy var dividedBlock: DividedBlockExecutor = store(
         DividedBlockExecutor(connection, transaction, pipeline, sender, plans),
         in: &existing.dividedBlock)
+
+    /// The executor for new commands. Responses go to `existing.inlineHashes`, since they may follow an upgrade.
+    var inlineHashes: InlineHashExecutor {
+        invariant(
+            !evaluation.evaluatesAllHashes, "a hash that is not a table must run as a program")
+        return existing.inlineHashes
+            ?? store(
+                InlineHashExecutor(
+                    keyspace, transaction, pipeline, evaluation, tableWaiter, sender, replay),
+                in: &existing.inlineHashes)
+    }
 
     // These two serve every command of some connections, and `lazy` would add an exclusivity check to each.
 
     var programs: ProgramExecutor {
         if let programs = existing.programs { return programs }
         let programs = ProgramExecutor(
-            connection, keyspace, pipeline, usage, tableWaiter, replay, scripts, programSender,
+            connection, keyspace, transaction, pipeline, usage, evaluation, tableWaiter, replay,
+            scripts, programSender,
             evaluator)
         return store(programs, in: &existing.programs)
     }

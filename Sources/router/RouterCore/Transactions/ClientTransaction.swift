@@ -23,7 +23,7 @@ final class ClientTransaction {
     @exclusivity(unchecked) private(set) var isRefused = false
     /// Whether the transaction is too large for a `TransactionPlan`, so that EXEC tries to run it as a program.
     @exclusivity(unchecked) var exceedsPlan = false
-    /// Why the transaction failed as a program on the leader, so that EXEC now tries it as a plan of plain operations.
+    /// Why the transaction failed as a program that could give hashes pages, so that EXEC now keeps them inline.
     @exclusivity(unchecked) private(set) var evaluationFailure: EvaluationFailure?
     /// The plan under construction while EXEC runs the queued commands; nil at other times.
     @exclusivity(unchecked) private var draft: TransactionPlan?
@@ -183,8 +183,8 @@ final class ClientTransaction {
 
 struct EvaluationFailure {
     let error: DatabaseError
-    /// Whether running the program again would not help, so that `error` is the reply if a plan cannot run the
-    /// transaction either.
+    /// Whether running the program again would not help, so that `error` is the reply if the transaction cannot
+    /// run with inline hashes either.
     let isFinal: Bool
 }
 

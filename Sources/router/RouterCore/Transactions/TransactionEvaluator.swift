@@ -1,12 +1,14 @@
 import KVBase
 import LeaderCommands
 import RESP
+import RedisCommands
 import ShardCore
 
 /// Runs a transaction as a program.
 ///
 /// Its commands on table records are planned as usual. The program then travels as the last operation of that plan, and the leader
-/// logs both together. They use different records, so their order does not matter.
+/// logs both together. They use different records, so their order does not matter. A program also travels in a plan if
+/// it uses several shards, or must return the sequencer of its own writes.
 final class TransactionEvaluator {
     private struct Pending {
         enum Stage { case planning, ready, sent }
@@ -14,6 +16,8 @@ final class TransactionEvaluator {
         /// The slot of EXEC.
         let slot: UInt32
         let need: EvaluationPolicy.Need
+        /// Whether this attempt keeps hashes inline, so that no other follows if it fails.
+        let keepsHashesInline: Bool
         /// The user's account when the commands' permissions were checked. If it has changed, EXEC starts over.
         let account: Account?
         /// The encoded commands.
@@ -25,7 +29,13 @@ final class TransactionEvaluator {
         /// The messages of PUBLISH commands. They are sent after the commit, so that receivers see the transaction's
         /// writes.
         var messages: [(slot: UInt32, channel: Bytes, payload: Bytes, isSharded: Bool)] = []
-        /// The operations on tables; nil if there are none.
+        /// The shards of the keys. Empty if the need is `required`, since a script may use any key of its one shard.
+        var shards = TransactionShards()
+        /// The estimated bytes that the commands write to each hash that could become a table.
+        var writtenBytes: [Bytes: Int] = [:]
+        /// See `Program.sequencerPlaceholder`.
+        var placeholder: Sequencer?
+        /// The plan in which the program travels; nil if it is sent alone.
         var plan: TransactionPlan?
 
         var slots: [UInt32] { commands.map(\.slot) + [slot] }
@@ -37,6 +47,7 @@ final class TransactionEvaluator {
 
     private let router: Router
     private let connection: Connection
+    private let keyspace: Keyspace
     private let transaction: ClientTransaction
     private let pipeline: Pipeline
     private let usage: UsageRecorder
@@ -48,14 +59,15 @@ final class TransactionEvaluator {
     @exclusivity(unchecked) private var pending: Pending?
 
     init(
-        _ connection: Connection, _ transaction: ClientTransaction, _ pipeline: Pipeline,
+        _ connection: Connection, _ keyspace: Keyspace, _ transaction: ClientTransaction,
+        _ pipeline: Pipeline,
         _ usage: UsageRecorder, _ tableWaiter: TableWaiter, _ plans: PlanSender,
         _ pubSub: PubSubExecutor, _ programSender: ProgramSender
     ) {
         router = pipeline.router
         (self.connection, self.transaction, self.pipeline) = (connection, transaction, pipeline)
         (self.usage, self.tableWaiter, self.plans) = (usage, tableWaiter, plans)
-        (self.pubSub, self.programSender) = (pubSub, programSender)
+        (self.keyspace, self.pubSub, self.programSender) = (keyspace, pubSub, programSender)
     }
 
     /// Why the current transaction runs as a program; nil if none does.
@@ -75,15 +87,40 @@ final class TransactionEvaluator {
     /// EXEC.
     func begin(_ slot: UInt32, _ need: EvaluationPolicy.Need) {
         pending = Pending(
-            slot: slot, need: need, account: connection.account,
+            slot: slot, need: need, keepsHashesInline: programSender.keepsHashesInline,
+            account: connection.account,
             batch: ProgramBatch(allowsPieces: programSender.allowsPieces))
+        for watched in transaction.watched { watched.name.withUnsafeBytes(use) }
+        if need == .records, pending!.keepsHashesInline {
+            // It is random so that no value contains it.
+            pending!.placeholder = Sequencer(
+                time: router.generator.next(),
+                counter: UInt32(truncatingIfNeeded: router.generator.next()),
+                node: .none)
+        }
     }
 
-    func append(_ command: consuming QueuedCommand, naming tables: [Bytes]) {
-        pending!.batch.append(command)
-        command.dropEncoding()
-        pending!.commands.append(command)
-        pending!.tableNames.formUnion(tables)
+    func append(_ queued: consuming QueuedCommand, _ command: ParsedCommand, _ id: CommandID) {
+        pending!.batch.append(queued)
+        queued.dropEncoding()
+        pending!.commands.append(queued)
+        pending!.tableNames.formUnion(keyspace.tableNames(in: command, id))
+        guard need != .required else { return }
+        for position in id.spec.keyPositions(of: command) { use(command[position]) }
+    }
+
+    private func use(_ key: UnsafeRawBufferPointer) {
+        guard need != .required, router.formatVersion >= .hashPrograms,
+            let route = keyspace.keyRoute(key)
+        else { return }
+        pending!.shards.add(key, at: route)
+    }
+
+    /// Counts a write of `byteCount` bytes to the hash `name`, and returns the total of the transaction's writes to it.
+    func addWrite(of byteCount: Int, to name: UnsafeRawBufferPointer) -> Int {
+        let name = Bytes(name)
+        pending!.writtenBytes[name, default: 0] += byteCount
+        return pending!.writtenBytes[name]!
     }
 
     func publish(_ command: ParsedCommand, _ id: CommandID) {
@@ -97,7 +134,9 @@ final class TransactionEvaluator {
     func forgetLookups() { programSender.forgetLookups() }
 
     func endPlanning(_ plan: TransactionPlan) {
-        if plan.route != nil { pending!.plan = plan }
+        if plan.route != nil || pending!.shards.uses.count > 1 || pending!.placeholder != nil {
+            pending!.plan = plan
+        }
         sendSoon()
     }
 
@@ -120,7 +159,10 @@ final class TransactionEvaluator {
         guard batch.count == pending.commands.count else { throw ProgramSender.tooLarge }
         var program = programSender.program(of: batch)
         program.isTransaction = true
-        program.requiresPagedHash = pending.need == .records
+        program.requiresPagedHash = pending.need == .records && !pending.keepsHashesInline
+        (program.otherShards, program.sequencerPlaceholder) = (
+            pending.shards.others, pending.placeholder
+        )
         if pending.need == .required {
             // Such a transaction cannot use a table, so it must not turn its hashes into tables.
             program.convertsHashes = false
@@ -131,7 +173,9 @@ final class TransactionEvaluator {
             Program.WatchedKey(key: $0.name, sequencer: $0.sequencer)
         }
         let key = program.watched.first?.key ?? pending.commands.lazy.compactMap(\.key).first
-        guard var route = programSender.route(of: key) else { throw .keyspaceMissing }
+        guard var route = pending.shards.uses.first?.route ?? programSender.route(of: key) else {
+            throw .keyspaceMissing
+        }
         if batch.needsAllReplicas { route.acks = .all }
         guard var plan = pending.plan else {
             let slot = pending.commands.first?.slot ?? pending.slot
@@ -143,14 +187,20 @@ final class TransactionEvaluator {
         guard batch.pieces.isEmpty else { throw .transactionTooLarge }
         let destination = pipeline.destination(pending.slot, ProgramSender.part)
         let (encoded, unchargedBytes) = try programSender.encode(program)
+        if router.formatVersion >= .hashPrograms, plan.obstacle == nil {
+            plan.bytesMax = Limits.programBytesMax
+        }
         // The key serves only to name the program's place in an error.
         (key ?? []).withUnsafeBytes { key in
             encoded.withUnsafeBytes {
                 plan.add(.execute, route: route, key: key, value: $0, for: destination)
             }
         }
+        for use in pending.shards.uses.dropFirst() { plan.include(use.key, at: use.route) }
         // The names of its `KV.` commands may be tables that the map lacks, or that planning creates in the right group.
-        if let obstacle = plan.obstacle, case .apart = obstacle, pending.need == .records {
+        if let obstacle = plan.obstacle, case .apart = obstacle, pending.need == .records,
+            !pending.keepsHashesInline
+        {
             return didFail(plans.error(for: obstacle))
         }
         if plan.obstacle == nil { charge(.request(bytes: encoded.count - unchargedBytes)) }
@@ -187,9 +237,13 @@ final class TransactionEvaluator {
             guard let last = responses.popLast() else { throw ProgramSender.invalidReplyCount }
             if hasPlan { charge(.response(bytes: last.payload.count)) }
             let isLarge = router.fetchedReplies != nil || !transaction.overflow.isEmpty
-            let result = try programSender.result(in: last.payload)
+            var result = try programSender.result(in: last.payload)
             switch result.ending {
-            case .finished: try commit(result, isLarge: isLarge, planned: responses, to: receiver)
+            case .finished:
+                if let placeholder = pending!.placeholder {
+                    replace(placeholder, with: last.sequencer, in: &result.replies)
+                }
+                try commit(result, isLarge: isLarge, planned: responses, to: receiver)
             case .conflict: pipeline.abortTransaction(nil)
             // The leader refuses a transaction that has no paged hash, or spans shards. Either may have changed since.
             case .failed(let error): didFail(error, isFinal: error.code != .refused)
@@ -198,6 +252,18 @@ final class TransactionEvaluator {
             }
         } catch {
             pipeline.abortTransaction(error)
+        }
+    }
+
+    /// Puts the transaction's sequencer into the replies of its `KV.` commands. All sequencers have the same length as
+    /// text, so the framing of the replies stays valid.
+    private func replace(
+        _ placeholder: Sequencer, with sequencer: Sequencer, in replies: inout [Bytes]
+    ) {
+        let (old, new) = (Bytes(placeholder.description.utf8), Bytes(sequencer.description.utf8))
+        for (index, command) in zip(replies.indices, pending!.commands)
+        where pipeline.commandID(command.slot).traits.target == .records {
+            replies[index].replace(old, with: new)
         }
     }
 
@@ -242,10 +308,12 @@ final class TransactionEvaluator {
         }
     }
 
-    /// Handles a program that failed without effect. EXEC runs again as a plan of plain operations, or fails if it
-    /// requires a program or is too large for a plan. `isFinal` means that running the program again would not help.
+    /// Handles a program that failed without effect. EXEC runs again with its hashes inline, or fails if they
+    /// already were, or if it requires pages or is too large. `isFinal` means that trying pages again would not help.
     private func didFail(_ error: DatabaseError, isFinal: Bool = true) {
-        guard need != .required, need == .records || !transaction.exceedsPlan else {
+        guard need != .required, !pending!.keepsHashesInline,
+            need == .records || !transaction.exceedsPlan
+        else {
             return pipeline.abortTransaction(error)
         }
         transaction.setEvaluationFailure(EvaluationFailure(error: error, isFinal: isFinal))

@@ -48,6 +48,8 @@ struct TransactionPlan: Sendable {
     private(set) var steps: [Step] = []
     /// The route of the first record, to which the plan is sent; nil while the plan is empty.
     private(set) var route: ClusterMap.Route?
+    /// The limit on the encoded size. It may be raised for the program with which a plan ends.
+    var bytesMax = Limits.atomicBytesMax
     private var first = Place(table: .none, key: [], shard: .none)
     /// The shard of the first record that differs from `first`. Nil while the plan names a single key.
     private(set) var secondShard: ShardID?
@@ -69,6 +71,11 @@ struct TransactionPlan: Sendable {
             Watched(
                 route: route, key: start..<watchedKeys.count, sequencer: sequencer))
         checkSize()
+    }
+
+    /// Requires the plan's group to hold `key`, which its program uses.
+    mutating func include(_ key: Bytes, at route: ClusterMap.Route) {
+        key.withUnsafeBytes { _ = admits($0, at: route) }
     }
 
     /// Appends an operation, and copies `key` and `value`.
@@ -153,7 +160,7 @@ struct TransactionPlan: Sendable {
 
     private mutating func checkSize() {
         if max(steps.count, watched.count) > Limits.atomicOperationsMax
-            || byteCount > Limits.atomicBytesMax
+            || byteCount > bytesMax
         {
             (obstacle, isComplete) = (obstacle ?? .tooLarge, false)
         }

@@ -24,6 +24,7 @@ import Testing
         (["HSET h:1 f v"], OperationCode.execute), (["HDEL h:1 f"], .execute),
         (["HGET h:1 f"], .query), (["HGETALL h:1"], .query),
         (["MULTI", "HINCRBY h:1 n 1", "HGET h:2 f", "EXEC"], .execute),
+        (["KV.GET h:1 f"], .query), (["KV.LIST h:1"], .query),
     ])
     func conversionUsesProgramsFromVersion7(commands: [String], code: OperationCode) {
         let (old, new) = (send(commands, at: .sixth), send(commands, at: .seventh))
@@ -65,6 +66,27 @@ import Testing
         let replies = host.exchange(client, "SELECT 3", "HEXISTS h f", "HLEN h", "HDEL h f")
         #expect(replies == ["OK", "0", "0", "0"])
         #expect(client.session?.executors.existing.inlineHashes == nil)
+    }
+
+    @Test(arguments: [FormatVersion.sixth, .seventh])
+    func aQueuedScanOfAHashThatBecameATableAndWasDroppedFindsNothing(version: FormatVersion) {
+        let host = TestHost(formatVersion: version)
+        let client = host.connect()
+        #expect(host.exchange(client, "MULTI", "HSET t a 1", "HLEN h:1").last == "QUEUED")
+        host.claim("h:1")
+        host.publishMap()
+        host.willApply = { [unowned host] _ in
+            host.dropTable("h:1")
+            host.publishMap()
+        }
+        #expect(host.exchange(client, "EXEC") == ["[1 0]"])
+    }
+
+    @Test func aTransactionWithKVCommandsThatSpansGroupsIsReported() {
+        let host = TestHost(formatVersion: .seventh)
+        _ = host.exchange(host.connect(), "MULTI", "KV.GET h:1 f", "HSET t z 1", "EXEC")
+        host.run()
+        #expect(host.linkReports.flatMap { $0 }.map(\.isRefused) == [true])
     }
 
     @Test func plainCommandsCreateNoExecutor() throws {

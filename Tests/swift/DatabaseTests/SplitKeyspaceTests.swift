@@ -1,0 +1,279 @@
+// Inline hashes in a split `_keys`. Routers send their commands as programs, or at format version 6 as plain operations.
+
+import AdminAPI
+import ClusterSimulator
+import ControllerCore
+import KVBase
+import RESP
+import ShardCore
+import SimulatedHosts
+import Testing
+
+@Suite struct SplitKeyspaceTests {
+    private static let versions = [FormatVersion.sixth, .seventh]
+    private static let increments = "MULTI, HINCRBY a:1 n 1, HINCRBY z:1 n 1, EXEC"
+
+    /// `_keys` is split at `m`. Its shards and the table `t` are in one group.
+    private func start(
+        _ version: FormatVersion = .highest, seed: UInt64 = 1, settings: [String: String] = [:]
+    ) throws -> SimulatedCluster {
+        var configuration = ClusterConfiguration(
+            seed: seed, routers: 2, controllerSettings: ["groups.initial": "1"],
+            routerSettings: settings)
+        configuration.controllerOptions.initialFormat = version
+        let cluster = try SimulatedCluster.start(configuration)
+        try cluster.say("KV.CREATE t, SET k v")
+        try cluster.admin(API.Split(table: "_keys", at: "m", to: "none"))
+        try cluster.waitUntilSettled()
+        try #require(cluster.shards(of: 0).count == 2)
+        return cluster
+    }
+
+    private func upperShard(_ cluster: SimulatedCluster) throws -> Shard {
+        try #require(cluster.shards(of: 0).first { $0.range.end == nil })
+    }
+
+    private func isOperating(_ cluster: SimulatedCluster) -> Bool {
+        cluster.operations.contains { !$0.isFinished }
+    }
+
+    // MARK: Pipelines
+
+    @Test func aPipelineNeedsOneProgramForEachShard() throws {
+        let cluster = try start()
+        defer { cluster.shutDown() }
+        func sent() throws -> Double {
+            try cluster.run(for: .seconds(1))
+            try cluster.say("PING")
+            return try #require(cluster.routers[0].metric("kvrouter_operations_total"))
+        }
+        let before = try sent()
+        try cluster.expect(
+            (1...10).map { _ in "HINCRBY a:1 n 1, HINCRBY z:1 n 1, RPUSH b x" }
+                .joined(separator: ","),
+            (1...10).map { "\($0) \($0) \($0)" }.joined(separator: " "))
+        #expect(try sent() - before < 6)
+    }
+
+    @Test func eachKeyKeepsItsOrderThroughMergesSplitsAndFailovers() throws {
+        let cluster = try start()
+        defer { cluster.shutDown() }
+        let client = cluster.connect()
+        var count = 0
+        func incrementWhileOperating() throws {
+            repeat {
+                let rounds = count + 1...count + 3
+                let script = rounds.flatMap { _ in
+                    ["a", "g", "z"].map { "HINCRBY \($0):1 n 1, INCR \($0), HGET \($0):1 n" }
+                }
+                let replies = rounds.flatMap { repeatElement("\($0)", count: 9) }
+                try cluster.expect(
+                    script.joined(separator: ","), replies.joined(separator: " "), on: client)
+                count += 3
+                try cluster.run(for: .milliseconds(10))
+            } while isOperating(cluster) && count < 3_000
+        }
+        let first = try #require(cluster.shards(of: 0).first { $0.range.start.isEmpty })
+        try cluster.admin(API.Merge(shard: first.id.rawValue))
+        try incrementWhileOperating()
+        #expect(cluster.shards(of: 0).count == 1)
+        try cluster.admin(API.Split(table: "_keys", at: "c", to: "new"))
+        try incrementWhileOperating()
+        #expect(Set(cluster.shards(of: 0).map(\.group)).count == 2)
+        try #require(cluster.leader(of: upperShard(cluster).group)).restart()
+        try incrementWhileOperating()
+    }
+
+    @Test(arguments: 1...UInt64(6)) func aPipelineFollowsItsHashesIntoTables(seed: UInt64) throws {
+        let cluster = try start(seed: seed)
+        defer { cluster.shutDown() }
+        try cluster.say("HSET a:1 n 0, HSET z:1 n 0")
+        let (client, converter) = (cluster.connect(), cluster.connect(router: 1))
+        defer { converter.close() }
+        converter.send(commands("KV.PUT z:1 n 0 IF ABSENT, KV.PUT a:1 n 0 IF ABSENT")) { _ in }
+        var count = 0
+        repeat {
+            let (one, two) = (count + 1, count + 2)
+            try cluster.expect(
+                """
+                HINCRBY a:1 n 1, HINCRBY z:1 n 1, HGETALL z:1, HINCRBY z:1 n 1, TYPE a:1, \
+                HLEN a:1, HINCRBY a:1 n 1, HGET z:1 n
+                """,
+                "\(one) \(one) [n \(one)] \(two) hash 1 \(two) \(two)", on: client)
+            count += 2
+        } while !cluster.routers[0].knows(table: "a:1") && count < 3_000
+        try cluster.expect("KV.TABLES", "[a:1 t z:1]")
+    }
+
+    @Test(arguments: versions) func aHashStaysInlineWithoutImplicitTables(version: FormatVersion)
+        throws
+    {
+        let cluster = try start(version, settings: ["tables.implicit": "false"])
+        defer { cluster.shutDown() }
+        let value = String(repeating: "v", count: 400_000)
+        for field in ["a", "b"] {
+            try cluster.expect("HSET z:1 \(field) \(value)", "1")
+            try cluster.run(for: .seconds(2))
+        }
+        try cluster.expect(
+            "HSET z:1 c \(value), MULTI, HSET z:1 c \(value), HSET a:1 f v, EXEC, HLEN z:1, KV.TABLES",
+            "TOOLARGE OK QUEUED QUEUED [TOOLARGE 1] 2 [t]")
+    }
+
+    // MARK: Transactions
+
+    @Test(arguments: versions) func aWatchedKeyMayBeInAnotherShard(version: FormatVersion) throws {
+        let cluster = try start(version)
+        defer { cluster.shutDown() }
+        let client = cluster.connect()
+        let script = "MULTI, HINCRBY a:1 n 1, EXEC"
+        for (count, change) in [(1, "HSET z:1 f v, DEL z:1, HSET z:1 f v"), (2, "HDEL z:1 f")] {
+            try cluster.expect("WATCH z:1, \(script)", "OK OK QUEUED [\(count)]", on: client)
+            try cluster.expect("WATCH z:1", "OK", on: client)
+            try cluster.say(change)
+            try cluster.expect(script, "OK QUEUED nil", on: client)
+        }
+    }
+
+    @Test(arguments: versions) func aTransactionCannotSpanGroups(version: FormatVersion) throws {
+        let cluster = try start(version)
+        defer { cluster.shutDown() }
+        try cluster.admin(API.Move(shard: upperShard(cluster).id.rawValue, to: "new"))
+        try cluster.waitUntilSettled()
+        let reply = try cluster.pipeline(commands(Self.increments), on: cluster.connect()).last
+        #expect("\(try #require(reply))".contains("are in different groups"))
+        try cluster.expect(
+            "EXISTS a:1 z:1, MULTI, HSET z:1 n 1, HSET z:2 n 1, EXEC", "0 OK QUEUED QUEUED [1 1]")
+    }
+
+    /// It takes longer than the event loop allows, and rewrites more than a transaction of plain operations may log.
+    @Test(arguments: versions) func aTransactionChangesManyHashes(version: FormatVersion) throws {
+        let cluster = try start(version)
+        defer { cluster.shutDown() }
+        let keys = (0..<240).map { "\($0.isMultiple(of: 2) ? "a" : "z"):\($0)" }
+        for key in keys {
+            try cluster.say("HSET \(key) v \(String(repeating: "v", count: 30_000))")
+        }
+        let increments = keys.map { "HINCRBY \($0) n 1" }.joined(separator: ",")
+        for count in 1...2 {
+            let reply = try cluster.pipeline(
+                commands("MULTI, \(increments), EXEC"), on: cluster.connect()
+            ).last
+            #expect(reply == .array(keys.map { _ in .integer(Int64(count)) }))
+        }
+        try cluster.expect("HINCRBY a:0 n 1, HINCRBY z:1 n 1, SET z v", "3 3 OK")
+    }
+
+    /// One shard is copied back from another group, and the copy is paused, so the transaction needs a record of the
+    /// former owner.
+    @Test(arguments: versions, [0, 1])
+    func aTransactionUsesAShardThatIsBeingCopied(version: FormatVersion, index: Int) throws {
+        var configuration = ClusterConfiguration(
+            smallLimits: true, controllerSettings: ["groups.initial": "1"])
+        configuration.controllerOptions.initialFormat = version
+        let cluster = try SimulatedCluster.start(configuration)
+        defer { cluster.shutDown() }
+        let value = String(repeating: "v", count: 200)
+        try cluster.say(
+            (0..<2_000).map { "SET a.\($0) \(value), SET z.\($0) \(value)" }.joined(separator: ","))
+        try cluster.say("KV.CREATE t, \(Self.increments)")
+        try cluster.admin(API.Split(table: "_keys", at: "m", to: "none"))
+        try cluster.waitUntilSettled()
+        let home = try upperShard(cluster).group
+        let shard = cluster.shards(of: 0)[index].id.rawValue
+        try cluster.admin(API.Move(shard: shard, to: "new"))
+        try cluster.waitUntilSettled()
+        try cluster.admin(API.Move(shard: shard, to: "\(home.rawValue)"))
+        try cluster.wait("the copy") { cluster.operations.last?.step == .copying }
+        let operation = cluster.operations.last!.id.rawValue
+        try cluster.admin(API.PauseOperation(operation: operation))
+        try cluster.run(for: .milliseconds(200))
+        try cluster.expect(Self.increments, "OK QUEUED QUEUED [2 2]")
+        try cluster.admin(API.ResumeOperation(operation: operation))
+        try cluster.waitUntilSettled()
+        try cluster.expect(Self.increments, "OK QUEUED QUEUED [3 3]")
+    }
+
+    @Test(arguments: 1...UInt64(4)) func countersStayEqualThroughChanges(seed: UInt64) throws {
+        let cluster = try start(seed: seed)
+        defer { cluster.shutDown() }
+        var (values, unknownCount, running, isStopping) = ([Int64](), 0, 0, false)
+        func run(_ script: String, on client: RedisConnection) {
+            client.send(commands(script)) { replies in
+                if script == Self.increments, let reply = replies?.last {
+                    if let pair = reply.elements, case .integer(let value) = pair[0] {
+                        #expect(pair[1] == pair[0])
+                        values.append(value)
+                    } else if reply.brief == "UNKNOWN" {
+                        unknownCount += 1
+                    }
+                }
+                if isStopping { running -= 1 } else { run(script, on: client) }
+            }
+        }
+        func advance() throws {
+            let goal = values.count + 20
+            try cluster.wait("increments") { values.count >= goal && !isOperating(cluster) }
+        }
+        let scripts = [Self.increments, Self.increments, "HINCRBY z:1 other 1", "EXPIRE a:1 9999"]
+        for number in 0..<8 {
+            running += 1
+            run(scripts[number % 4], on: cluster.connect(router: number / 4))
+        }
+        try advance()
+        try cluster.admin(API.Split(table: "_keys", at: "x", to: "none"))
+        try advance()
+        try #require(cluster.leader(of: upperShard(cluster).group)).restart()
+        try advance()
+        let first = try #require(cluster.shards(of: 0).first { $0.range.start.isEmpty })
+        try cluster.admin(API.Merge(shard: first.id.rawValue))
+        try advance()
+        isStopping = true
+        try cluster.wait("the clients") { running == 0 }
+        #expect(Set(values).count == values.count)
+        let total = try #require(Int(try cluster.say("HGET a:1 n")))
+        #expect((values.count...values.count + unknownCount).contains(total))
+        try cluster.expect("HGET z:1 n", "\(total)")
+    }
+
+    // MARK: Both format versions
+
+    /// Plain operations and programs share no code that evaluates a command at the router or in a transaction, so each
+    /// checks the other.
+    @Test(arguments: 1...UInt64(3)) func programsReplyLikePlainOperations(seed: UInt64) throws {
+        var random = SeededRandom(seed: seed)
+        func pick(_ choices: [String]) -> String {
+            choices[Int(random.below(UInt64(choices.count)))]
+        }
+        func command(isQueued: Bool) -> String {
+            let keys = ["a:1", "a:2", "z:1", "z:2"]
+            let (key, other, field) = (pick(keys), pick(keys), pick(["f", "g", "h"]))
+            return pick([
+                "HSET \(key) \(field) 1", "HSET \(key) f x g 2", "HSETNX \(key) \(field) 3",
+                "HINCRBY \(key) \(field) 1", "HDEL \(key) \(field)", "HGET \(key) \(field)",
+                "HGETALL \(key)", "HMGET \(key) f h", "HLEN \(key)", "HSCAN \(key) 0",
+                "HEXPIRE \(key) 9999 FIELDS 1 \(field)", "HPERSIST \(key) FIELDS 1 \(field)",
+                "HGETDEL \(key) FIELDS 1 \(field)", "KV.GET \(key) \(field)",
+                "KV.GET \(key) \(field) QUORUM", "KV.LIST \(key) LIMIT 2",
+                isQueued ? "KV.DEL \(key) \(field)" : "HKEYS \(key)", "DEL \(key)",
+                "DEL \(key) \(other)", "SET \(key) v", "MGET \(key) \(other)",
+                "EXISTS \(key) \(other) t", "TYPE \(key)", "EXPIRE \(key) 9999", "PERSIST \(key)",
+                "HINCRBY t \(field) 1",
+            ])
+        }
+        let scripts = (0..<150).map { round in
+            let isQueued = round.isMultiple(of: 2)
+            let body = (0..<6).map { _ in command(isQueued: isQueued) }.joined(separator: ",")
+            return isQueued ? "MULTI, \(body), EXEC" : body
+        }
+        let replies = try Self.versions.map { version in
+            let cluster = try start(version)
+            defer { cluster.shutDown() }
+            let sequencer = #/[0-9a-f]{16}-[0-9a-f]{8}-[0-9a-f]{8}/#
+            return try scripts.map { try cluster.say($0).replacing(sequencer, with: "sequencer") }
+        }
+        for (index, script) in scripts.enumerated() {
+            try #require(replies[0][index] == replies[1][index], "\(script)")
+        }
+    }
+}
