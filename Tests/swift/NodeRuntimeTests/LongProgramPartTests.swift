@@ -68,6 +68,56 @@ import Testing
     }
 }
 
+@Suite struct HoldOrderTests {
+    private let (one, two) = (ShardID(1), ShardID(2))
+
+    @Test func aWaitingLongProgramCountsUntilTheRoundEnds() {
+        var order = HoldOrder()
+        order.longProgramDidWait(for: [one])
+        #expect(order.isAwaited(one) && !order.isAwaited(two))
+        let isDue = order.endRound()
+        #expect(!isDue && !order.isAwaited(one))
+    }
+
+    @Test func delayedProgramsCountInTheNextRound() {
+        var order = HoldOrder()
+        order.shortProgramWasDelayed(on: [one, two])
+        var areDue = [order.endRound()]
+        #expect(order.hasDelayedPrograms(one) && order.hasDelayedPrograms(two))
+        order.shortProgramWasDelayed(on: [two])
+        areDue.append(order.endRound())
+        #expect(!order.hasDelayedPrograms(one) && order.hasDelayedPrograms(two))
+        #expect(areDue == [false, true])
+    }
+}
+
+@Suite struct ProgramShardsTests {
+    private func shard(_ id: UInt32, from start: Bytes, to end: Bytes?, table: UInt32 = 1)
+        -> OwnedShard
+    {
+        OwnedShard(
+            shard: Shard(
+                id: ShardID(id), table: TableID(table), range: KeyRange(start: start, end: end),
+                group: GroupID(1), epoch: Epoch(1), state: .active),
+            partitioning: .range, phase: .owned)
+    }
+
+    @Test func aKeyBelongsToTheShardThatHoldsItOrElseToTheMainOne() throws {
+        let shards = try ProgramShards(
+            main: shard(1, from: [2], to: [4]),
+            others: [shard(2, from: [6], to: nil), shard(3, from: [], to: [2])])
+        let keys: [Bytes] = [[], [1], [2], [5], [6], [9]]
+        #expect(keys.map { shards.shard(of: $0).shard.id.rawValue } == [3, 3, 1, 1, 2, 2])
+    }
+
+    @Test func shardsOfAnotherTableAreRefused() {
+        #expect(throws: DatabaseError.self) {
+            try ProgramShards(
+                main: shard(1, from: [], to: [2]), others: [shard(2, from: [2], to: nil, table: 2)])
+        }
+    }
+}
+
 @Suite struct EnclosingTransactionTests {
     private func write(
         _ code: OperationCode, shard: UInt32, value: Bytes, to writer: inout ByteWriter

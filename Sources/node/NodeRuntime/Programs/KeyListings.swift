@@ -54,8 +54,8 @@ final class KeyListings {
     }
 
     /// Delays the shard's new requests until the writes queued so far are applied, so that a program can list its keys
-    /// or read their sequencers. Does nothing while the shard is held or requests that waited for it have yet to be admitted, so that listings
-    /// cannot starve those requests.
+    /// or read their sequencers. Does nothing while the shard is held or requests that waited for it have yet to be
+    /// admitted, so that such programs cannot starve those requests.
     func drain(_ shard: ShardID) {
         guard !writes.holds.delays(shard) else { return }
         writes.holds.begin(shard)

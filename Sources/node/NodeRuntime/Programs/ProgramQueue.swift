@@ -38,9 +38,7 @@ final class ProgramQueue {
     @exclusivity(unchecked) private var timer: EvaluationTimer
     private var jobs: [ProgramJob] = []
     private var jobBytes = 0
-    /// The shards with short programs that were delayed because another program held the shard. Those programs run
-    /// before a long program may hold the shard again.
-    private var behindHolds: Set<ShardID> = []
+    @exclusivity(unchecked) private var order = HoldOrder()
     private var isPolling = false
     private var nextKeepAlive = Instant.origin
 
@@ -219,8 +217,6 @@ final class ProgramQueue {
         let end = context.shares.programs.end(from: context.now)
         var (isOutOfTime, isPostponed) = (false, false)
         var waiting: [ProgramJob] = []
-        // The shards on which an earlier job waits to start a run that will hold the shard.
-        var awaited: Set<ShardID> = []
         writes.reservations.beginRound()
         listings.beginRound()
         for var job in exchange(&jobs, with: []) {
@@ -228,13 +224,15 @@ final class ProgramQueue {
             isOutOfTime = isOutOfTime || context.now > end || raft.isFailed
             let mustWait = isOutOfTime || job.size == .short && !workers.shares.mayRun(job.flow)
             isPostponed = isPostponed || mustWait
-            let isBehind = job.transaction == nil && awaited.contains(job.shard)
-            if mustWait
-                || !attempt(
-                    &job, wallClock: wallClock, isStateKnown: isStateKnown, isBehind: isBehind)
-            {
+            if mustWait || !attempt(&job, wallClock: wallClock, isStateKnown: isStateKnown) {
                 waiting.append(job)
-                if job.run?.hasStarted == false, job.mustBeLogged { awaited.formUnion(job.shards) }
+                if job.isDelayed, job.size == .short {
+                    order.shortProgramWasDelayed(on: job.shards)
+                    order.shortProgramWasDelayed(on: job.transaction?.otherShards ?? [])
+                }
+                if job.run?.hasStarted == false, job.mustBeLogged {
+                    order.longProgramDidWait(for: job.shards)
+                }
                 writes.reservations.reserve(job.reservation)
             } else {
                 long.endRun(of: &job)
@@ -245,22 +243,13 @@ final class ProgramQueue {
         jobs = waiting
         guard !raft.isFailed else { return abandon() }
         jobBytes = waiting.reduce(0) { $0 + $1.byteCount }
-        var behind: Set<ShardID> = []
-        for job in waiting where job.isDelayed && job.size == .short {
-            behind.formUnion(job.shards)
-            behind.formUnion(job.transaction?.otherShards ?? [])
-        }
-        if !behindHolds.isSubset(of: behind) { raft.markDirty() }
-        behindHolds = behind
+        if order.endRound() { raft.markDirty() }
         if isPostponed { raft.postpone() }
         if hasWaiting || !writes.holds.isEmpty { pollSoon() }
     }
 
     /// Tries to run the job. Returns false if it must wait, and true if it is done, refused or its router is gone.
-    /// With `isBehind`, an earlier long program waits for the shard, and a large commit must queue behind it.
-    private func attempt(
-        _ job: inout ProgramJob, wallClock: UInt64, isStateKnown: Bool, isBehind: Bool
-    ) -> Bool {
+    private func attempt(_ job: inout ProgramJob, wallClock: UInt64, isStateKnown: Bool) -> Bool {
         guard let session = intake.sessions[job.waiter] else { return true }
         if job.code == .wait, waits.endIfCancelled(job) { return true }
         do throws(DatabaseError) {
@@ -303,7 +292,7 @@ final class ProgramQueue {
                     return wait(&job)
                 }
                 guard long.hasWorker(for: &job),
-                    job.run!.holdsShard || !job.usesShard(where: behindHolds.contains)
+                    job.run!.holdsShard || !job.usesShard(where: order.hasDelayedPrograms)
                 else { return false }
                 log.logStaged()
                 if long.hasQuietShard(for: job), isStateKnown {
@@ -313,6 +302,7 @@ final class ProgramQueue {
             }
             guard isStateKnown, !log.isFull else { return false }
             let attempt = try evaluateOnLoop(&job, in: shards, .logged, wallClock: wallClock)
+            let isBehind = job.transaction == nil && order.isAwaited(job.shard)
             if isBehind || yieldsToCommand(job), job.code != .wait,
                 log.commits.isNeeded(for: attempt.output?.effects ?? [])
             {
