@@ -14,6 +14,7 @@ final class SnapshotSpace {
     private let otherClaims: () -> [UInt64]
     private var admission = SnapshotAdmission()
     private var measurement: StoreMeasurement?
+    private var unusablePages = UnusablePages()
     /// The number of incoming snapshots that have reserved space on this disk, including this one.
     private(set) var snapshotCount = 1
     /// Whether the old records are being dropped to make room. The replica must not take entries or vote meanwhile.
@@ -32,12 +33,14 @@ final class SnapshotSpace {
     /// Whether the snapshot has reserved space, and some will be left after `bufferedBytes` are written. The disk's other
     /// incoming snapshots are assumed to buffer as much.
     func allowsPull(after bufferedBytes: Int) -> Bool {
-        admission.allowsPull(room: room, bufferedBytes: bufferedBytes * snapshotCount)
+        admission.allowsPull(room: measureRoom(), bufferedBytes: bufferedBytes * snapshotCount)
     }
 
     var claimedBytes: UInt64 { admission.claimedBytes }
 
-    func release() { (admission, measurement) = (SnapshotAdmission(), nil) }
+    func release() {
+        (admission, measurement, unusablePages) = (SnapshotAdmission(), nil, UnusablePages())
+    }
 
     /// Decides whether the snapshot copy has enough disk space. If not, it may free some, even by dropping the
     /// replica's old records. Call it for each received lease, so that `lease.hasMajority` is current.
@@ -46,7 +49,7 @@ final class SnapshotSpace {
         let claims = otherClaims().filter { $0 > 0 }
         snapshotCount = claims.count + 1
         let wasShort = shortage != nil
-        var room = room
+        var room = measureRoom()
         if wasShort { room.oldBytes = measureOldRecords() } else { measurement = nil }
         let stored = replica.store.engine.estimatedBytes(in: [StorageLayout.records(copy.store)])
         admission.review(
@@ -65,7 +68,7 @@ final class SnapshotSpace {
         if admission.shouldDropRecords { dropRecords() }
     }
 
-    private var room: SnapshotCapacity {
+    private func measureRoom() -> SnapshotCapacity {
         let disk = replica.disk
         var room = SnapshotCapacity()
         room.freeBytes = disk.size.freeBytes
@@ -75,6 +78,7 @@ final class SnapshotSpace {
             let statistics = replica.store.engine.statistics
             room.engineKeepsSpace = true
             room.reusableBytes = statistics.diskBytes - statistics.liveBytesOnDisk
+            room = unusablePages.subtracting(from: room, fileBytes: statistics.diskBytes)
         }
         return room
     }
