@@ -24,9 +24,9 @@ public enum Limits {
     /// write if its effects must fit into one log entry.
     public static let programWriteBytesMax = 6 << 20
     /// The most bytes of a transaction in the log, where the replies and effects of its program have replaced that
-    /// program. It fits a frame, and the inline hashes that a transaction without a program can rewrite. Below
+    /// program. It is as near to the 16 MiB that a transaction without a program can write as a frame allows. Below
     /// `FormatVersion.hashPrograms`, the limit is `atomicBytesMax`.
-    public static let evaluatedTransactionBytesMax = 14 << 20
+    public static let evaluatedTransactionBytesMax = frameBytesMax - (256 << 10)
     /// The most bytes of a hash in database 0 that is stored inline, in a single record. A larger hash is stored in
     /// pages or converted to a table.
     public static let smallHashBytes = 32 << 10

@@ -39,6 +39,15 @@ import Testing
         try cluster.expect("KV.TABLES, OBJECT ENCODING h:1", "[] listpack")
     }
 
+    @Test(arguments: ["RPUSH list x", "PUBLISH news x", "HSET h:2 f LARGE"])
+    func aTransactionThatNeedsPagesOrAProgramReturnsItsSequencer(command: String) throws {
+        let cluster = try start(.highest)
+        defer { cluster.shutDown() }
+        let command = command.replacing("LARGE", with: String(repeating: "v", count: 40_000))
+        let reply = try cluster.say("MULTI, HINCRBY h:1 n 1, \(command), KV.GET h:1 n, EXEC")
+        #expect(reply.hasSuffix(try cluster.say("KV.GET h:1 n") + "]"))
+    }
+
     /// A quorum read is logged, and so meets the unapplied writes of other clients. Each value has one sequencer.
     @Test func quorumReadsOfABusyHashAgreeWithLeasedReads() throws {
         let cluster = try start(.highest)

@@ -164,6 +164,61 @@ import Testing
         try cluster.expect("HINCRBY a:0 n 1, HINCRBY z:1 n 1, SET z v", "3 3 OK")
     }
 
+    /// A follower then gets the large entry behind other entries, in one turn.
+    @Test(arguments: versions) func aTransactionWritesNearlyAFrame(version: FormatVersion) throws {
+        let cluster = try start(version)
+        defer { cluster.shutDown() }
+        let leader = try cluster.leader(of: upperShard(cluster).group)
+        let follower = try #require(cluster.nodes.first { $0 !== leader })
+        follower.crash()
+        for number in 0..<4 {
+            try cluster.say("SET b\(number) \(String(repeating: "v", count: 900_000))")
+        }
+        let writes = (0..<16).map { "SETRANGE a\($0) 999999 x" }.joined(separator: ",")
+        let reply = try cluster.say("MULTI, \(writes), HSET z:1 f v, EXEC")
+        #expect(reply.hasSuffix("1000000 1]"))
+        follower.restart()
+        try cluster.run(for: .seconds(3))
+        try #require(leader).crash()
+        try cluster.expect("HINCRBY z:1 n 1, STRLEN a15", "1 1000000")
+    }
+
+    /// Its effects fit no log entry, but its commands do.
+    @Test(arguments: versions) func aTransactionWritesAlmost16MiB(version: FormatVersion) throws {
+        let cluster = try start(version)
+        defer { cluster.shutDown() }
+        let writes = (0..<16).map { "SETRANGE a\($0) 1044999 x" }.joined(separator: ",")
+        let reply = try cluster.say("MULTI, \(writes), HINCRBY z:1 n 1, EXEC, HINCRBY z:1 n 1")
+        #expect(reply.hasSuffix("1045000 1] 2"))
+        try cluster.expect("STRLEN a0, STRLEN a15", "1045000 1045000")
+    }
+
+    /// The reply has 9 MB, which the router can build from one field.
+    @Test(arguments: versions, ["a:1", "z:2", "t"])
+    func aTransactionRepeatsALargeField(version: FormatVersion, counter: String) throws {
+        let cluster = try start(version)
+        defer { cluster.shutDown() }
+        let value = String(repeating: "v", count: 30_000)
+        try cluster.say("HSET z:1 f \(value)")
+        let fields = Array(repeating: "f", count: 300).joined(separator: " ")
+        let script = "MULTI, HINCRBY \(counter) n 1, HMGET z:1 \(fields), EXEC, HGET \(counter) n"
+        let replies = try cluster.pipeline(commands(script), on: cluster.connect())
+        let results = try #require(replies[3].elements)
+        #expect(results[0] == .integer(1) && replies[4].brief == "1")
+        #expect(results[1].elements?.count == 300)
+    }
+
+    @Test(arguments: versions) func writesThatFitNoHashOrTableFailTogether(version: FormatVersion)
+        throws
+    {
+        let cluster = try start(version)
+        defer { cluster.shutDown() }
+        let value = String(repeating: "v", count: 1_000_000)
+        let writes = (0..<5).map { "HSET a:1 f\($0) \(value)" }.joined(separator: ",")
+        try cluster.say("MULTI, \(writes), EXEC")
+        try cluster.expect("HLEN a:1, KV.TABLES", "0 [t]")
+    }
+
     /// One shard is copied back from another group, and the copy is paused, so the transaction needs a record of the
     /// former owner.
     @Test(arguments: versions, [0, 1])

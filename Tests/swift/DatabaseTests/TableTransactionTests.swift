@@ -227,7 +227,7 @@ import Testing
             "OK QUEUED QUEUED TOOLARGE [t] 1")
     }
 
-    @Test(arguments: [(FormatVersion.sixth, 6), (.seventh, 17)])
+    @Test(arguments: [(FormatVersion.sixth, 6), (.seventh, 19)])
     func aTransactionThatIsTooLargeFailsWhole(version: FormatVersion, fieldCount: Int) throws {
         let cluster = try start(isPaged: true, at: version)
         defer { cluster.shutDown() }

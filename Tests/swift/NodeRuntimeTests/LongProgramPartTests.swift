@@ -69,7 +69,8 @@ import Testing
 }
 
 @Suite struct HoldOrderTests {
-    private let (one, two) = (ShardID(1), ShardID(2))
+    private let one = ShardID(1)
+    private let two = ShardID(2)
 
     @Test func aWaitingLongProgramCountsUntilTheRoundEnds() {
         var order = HoldOrder()

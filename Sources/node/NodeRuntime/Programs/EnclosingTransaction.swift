@@ -42,8 +42,8 @@ struct EnclosingTransaction {
         guard output.effects.count <= Self.effectsMax else {
             throw DatabaseError(
                 .tooLarge,
-                "transaction too large: with a table, KV. commands or several shards, it can change"
-                    + " at most \(Self.effectsMax) records; nothing was applied")
+                "transaction too large: with a table, several shards or a KV. read after a write, it"
+                    + " can change at most \(Self.effectsMax) records; nothing was applied")
         }
         let replaced = try replacingProgram(with: output, in: shards)
         // The program has checked the room for its effects. Their size only limits the reads that wait for them.
@@ -85,17 +85,16 @@ struct EnclosingTransaction {
             guard value.count <= bytesMax else {
                 throw DatabaseError(
                     .tooLarge,
-                    "transaction too large: with a table, KV. commands or several shards, its replies"
-                        + " and changed records can have at most \(bytesMax >> 20) MiB; nothing was"
-                        + " applied")
+                    "transaction too large: with a table, several shards or a KV. read after a"
+                        + " write, its replies and changed records can have at most \(bytesMax) bytes;"
+                        + " nothing was applied")
             }
             var writer = ByteWriter(reserving: value.count + 64)
             value.bytes.withUnsafeBytes {
                 writer.writeOperation(
                     group: whole.group, shard: whole.shard, epoch: whole.epoch, code: .transact,
                     flags: whole.flags.subtracting(.conditional).union(addedFlags),
-                    number: whole.number,
-                    key: whole.key, value: $0)
+                    number: whole.number, key: whole.key, value: $0)
             }
             return writer.take()
         }

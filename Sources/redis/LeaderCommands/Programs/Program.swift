@@ -47,6 +47,7 @@ public struct Program: Sendable {
         case user = 2
         case otherShards = 3
         case sequencerPlaceholder = 4
+        case abortsOnOverflow = 5
         case scripts = 20
         case channelRules = 30
         case reportsShardingObstacles = 31
@@ -65,6 +66,9 @@ public struct Program: Sendable {
     /// Whether the result must list the large inline hashes, which the router may convert to tables. A command that
     /// exceeds a size limit then ends a pipeline. Needs `FormatVersion.hashPrograms`.
     public var convertsHashes = false
+    /// Whether a write that is too large for its hash fails the whole transaction, instead of only that command. Needs
+    /// `FormatVersion.hashPrograms`.
+    public var abortsOnOverflow = false
     /// The further shards of a split `_keys` that the program uses, all in the group of its own shard. Only a program
     /// within a `transact` operation may have any. Needs `FormatVersion.hashPrograms`.
     public var otherShards: [Shard] = []
@@ -150,6 +154,7 @@ public struct Program: Sendable {
             scripts.encode(into: &writer)
         }
         if convertsHashes { writer.write(Field.convertsHashes.rawValue) }
+        if abortsOnOverflow { writer.write(Field.abortsOnOverflow.rawValue) }
         if !otherShards.isEmpty {
             writer.write(Field.otherShards.rawValue)
             writer.write(list: otherShards) { writer, shard in
@@ -200,6 +205,7 @@ public struct Program: Sendable {
             case .transfer: transfer = try TransferSize(from: &reader)
             case .scripts: scripts = try ProgramScripts(from: &reader)
             case .convertsHashes: convertsHashes = true
+            case .abortsOnOverflow: abortsOnOverflow = true
             case .otherShards:
                 otherShards = try reader.readList(elementBytesMin: 8) {
                     (reader) throws(DatabaseError) in

@@ -125,7 +125,11 @@ public struct ProgramRunner {
                 return
             }
             try CommandReader.forEach(in: program) { command in
-                append(evaluate(command).reply, to: command)
+                let (reply, error) = evaluate(command)
+                if let error, error.code == .tooLarge, abortsTransaction(tooLarge: command) {
+                    workspace.fail(error)
+                }
+                append(reply, to: command)
                 checkSize(replyBytes: replyBytes)
                 // A command with invalid arguments reaches no record, and would never look at the clock.
                 try? workspace.budget.reserve(0)
@@ -146,6 +150,15 @@ public struct ProgramRunner {
         if let error = workspace.failure, !stops(after: error) {
             output.result.ending = .failed(error)
         }
+    }
+
+    /// Whether a command that has exceeded a size limit fails its whole transaction. A read of a hash does where hashes
+    /// stay inline, because the router can then build the reply itself.
+    private func abortsTransaction(tooLarge command: ParsedCommand) -> Bool {
+        guard let spec = LeaderCommands.find(command)?.spec, spec.group == .hash else {
+            return false
+        }
+        return spec.isWrite ? program.abortsOnOverflow : program.convertsHashes
     }
 
     private func checkSize(replyBytes: Int) {

@@ -62,11 +62,6 @@ extension DatabaseError {
         .refused,
         "a table cannot be dropped within a transaction: send DEL before MULTI or after EXEC")
 
-    static let inlineHashCommandTooLong = DatabaseError(
-        .tooLarge,
-        "a command on an inline hash is limited to \(Limits.valueBytesMax) bytes: send"
-            + " fewer fields at once")
-
     static let transactionTooLarge = DatabaseError(
         .tooLarge,
         "transaction too large: at most \(Limits.atomicOperationsMax) requests and"

@@ -7,9 +7,15 @@ import ValueCore
 /// Executes commands on a hash that is packed into the record of its key, as one operation that each replica evaluates.
 /// If the hash has become a table, `CommandReplay` runs the command again.
 ///
-/// Only a cluster below `FormatVersion.hashPrograms` uses it. Below version 6 it serves all hashes that are not tables.
-/// At version 6 it serves those that cannot get pages, `KV.` commands, and transactions that have failed as a program.
+/// Below format version 6 it serves all hashes that are not tables. At version 6 it serves those that cannot get pages,
+/// `KV.` commands, and transactions that have failed as a program. From `FormatVersion.hashPrograms` it serves only a
+/// transaction that is too large for every kind of program, because releases up to 0.4 accepted some of those.
 final class InlineHashExecutor {
+    private static let commandTooLong = DatabaseError(
+        .tooLarge,
+        "a command on an inline hash is limited to \(Limits.valueBytesMax) bytes: send"
+            + " fewer fields at once")
+
     private let router: Router
     private let keyspace: Keyspace
     private let transaction: ClientTransaction
@@ -94,12 +100,9 @@ final class InlineHashExecutor {
             if canBeTable, evaluation.convertsByGrowth || evaluation.mayFitAsTable(name) {
                 return tableWaiter.awaitOwnTable(command)
             }
-            guard let failure = transaction.evaluationFailure else {
-                throw .inlineHashCommandTooLong
-            }
+            guard let failure = transaction.evaluationFailure else { throw Self.commandTooLong }
             // The leader would have taken the command, so the rest must not commit without it.
-            return pipeline.abortTransaction(
-                failure.isFinal ? failure.error : .inlineHashCommandTooLong)
+            return pipeline.abortTransaction(failure.isFinal ? failure.error : Self.commandTooLong)
         }
         if createsHash {
             if !transaction.isPlanning, replay.retainsMore(than: HashGrowth.burstBytesMax) {
@@ -129,9 +132,7 @@ final class InlineHashExecutor {
     }
 
     private func checkLength(_ command: ParsedCommand) throws(DatabaseError) {
-        if command.byteCount - command[1].count > Limits.valueBytesMax {
-            throw .inlineHashCommandTooLong
-        }
+        if command.byteCount - command[1].count > Limits.valueBytesMax { throw Self.commandTooLong }
     }
 
     // MARK: Responses

@@ -59,7 +59,9 @@ final class EvaluationPolicy {
     }
 
     /// Whether every command on a hash that is not a table runs as a program. Otherwise `InlineHashExecutor` runs some.
-    var evaluatesAllHashes: Bool { router.formatVersion >= .hashPrograms }
+    var evaluatesAllHashes: Bool {
+        router.formatVersion >= .hashPrograms && transaction.programOverflow == nil
+    }
 
     /// Whether the selected database exists, and commands on the fields of its hashes run as programs.
     var evaluatesHashes: Bool {
@@ -67,7 +69,9 @@ final class EvaluationPolicy {
     }
 
     /// Whether the next program may give hashes pages. After a transaction has failed that way, it may not.
-    var triesPages: Bool { transaction.evaluationFailure == nil && hasPages }
+    var triesPages: Bool {
+        transaction.evaluationFailure == nil && transaction.programOverflow == nil && hasPages
+    }
 
     /// Whether the next program keeps hashes inline, and reports the large ones for conversion to tables.
     var keepsHashesInline: Bool { evaluatesAllHashes && !triesPages }
@@ -171,6 +175,7 @@ final class EvaluationPolicy {
     /// `evaluationFailure` unless it is final.
     func planDidMeetPagedHash() -> DatabaseError? {
         if let failure = transaction.evaluationFailure, failure.isFinal { return failure.error }
+        if let error = transaction.programOverflow { return error }
         // The hash may have got its pages since the leader was asked, or since the map was read.
         transaction.setEvaluationFailure(nil)
         guard need(of: transaction.commands) == nil else { return nil }

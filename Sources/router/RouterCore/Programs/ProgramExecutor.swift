@@ -35,10 +35,9 @@ final class ProgramExecutor {
 
     init(
         _ connection: Connection, _ keyspace: Keyspace, _ transaction: ClientTransaction,
-        _ pipeline: Pipeline,
-        _ usage: UsageRecorder, _ evaluation: EvaluationPolicy, _ tableWaiter: TableWaiter,
-        _ replay: CommandReplay,
-        _ scripts: ScriptResolver, _ programSender: ProgramSender, _ evaluator: TransactionEvaluator
+        _ pipeline: Pipeline, _ usage: UsageRecorder, _ evaluation: EvaluationPolicy,
+        _ tableWaiter: TableWaiter, _ replay: CommandReplay, _ scripts: ScriptResolver,
+        _ programSender: ProgramSender, _ evaluator: TransactionEvaluator
     ) {
         router = pipeline.router
         (self.keyspace, self.pipeline, self.tableWaiter) = (keyspace, pipeline, tableWaiter)
@@ -177,8 +176,8 @@ final class ProgramExecutor {
     }
 
     /// Returns true if a write to a hash may be queued now. Where hashes stay inline, a write that could overflow the
-    /// hash's record must first wait for earlier commands or for a conversion to a table. The result is then false, and
-    /// the command is deferred, or its transaction has failed.
+    /// hash's record must first wait for earlier commands or for a conversion to a table. It is then deferred, and the
+    /// result is false.
     private func admitsHashWrite(_ command: ParsedCommand) -> Bool {
         guard evaluation.keepsHashesInline, evaluator.need != .required else { return true }
         let name = command[1]
@@ -189,18 +188,14 @@ final class ProgramExecutor {
         if canBeTable, evaluator.isPlanning, !transaction.exceedsPlan {
             byteCount = evaluator.addWrite(of: byteCount, to: name)
         }
-        let overflows = byteCount > Limits.valueBytesMax
         let needsTable =
-            overflows && canBeTable
+            canBeTable && byteCount > Limits.valueBytesMax
             && (evaluation.convertsByGrowth || evaluation.mayFitAsTable(name))
         // A queued command may change the key, so it must run before the table is requested.
         if !isEmpty, needsTable || canBeTable && queuedBytes > HashGrowth.burstBytesMax {
             pipeline.postpone(command, .waitingForEarlier)
         } else if needsTable {
             tableWaiter.awaitOwnTable(command)
-        } else if overflows, let failure = transaction.evaluationFailure {
-            // With pages the command would have succeeded, so the rest must not commit without it.
-            pipeline.abortTransaction(failure.isFinal ? failure.error : .inlineHashCommandTooLong)
         } else {
             return tableWaiter.admitsGrowth(by: command)
         }

@@ -25,6 +25,9 @@ final class ClientTransaction {
     @exclusivity(unchecked) var exceedsPlan = false
     /// Why the transaction failed as a program that could give hashes pages, so that EXEC now keeps them inline.
     @exclusivity(unchecked) private(set) var evaluationFailure: EvaluationFailure?
+    /// The size limit that the transaction has exceeded as a program with inline hashes. EXEC then sends plain
+    /// operations, whose limits count neither the log entry of the effects nor the encoded replies.
+    @exclusivity(unchecked) var programOverflow: DatabaseError?
     /// The plan under construction while EXEC runs the queued commands; nil at other times.
     @exclusivity(unchecked) private var draft: TransactionPlan?
     /// The operations of the last plan, which say where their responses belong.
@@ -47,7 +50,7 @@ final class ClientTransaction {
         (isOpen, commands, count, isRefused, evaluationFailure) = (false, [], 0, false, nil)
         (steps, tables, charges) = ([], TableRequests(), TransactionCharges())
         (watched, failedWatches, exceedsPlan) = ([], FailedWatches(), false)
-        (headByteCount, overflow) = (0, TransactionOverflow())
+        (headByteCount, overflow, programOverflow) = (0, TransactionOverflow(), nil)
     }
 
     // MARK: Queueing

@@ -33,13 +33,18 @@ final class TransactionEvaluator {
         var shards = TransactionShards()
         /// The estimated bytes that the commands write to each hash that could become a table.
         var writtenBytes: [Bytes: Int] = [:]
-        /// See `Program.sequencerPlaceholder`.
+        /// See `Program.sequencerPlaceholder`. It is set once a `KV.` read follows a write.
         var placeholder: Sequencer?
         /// The plan in which the program travels; nil if it is sent alone.
         var plan: TransactionPlan?
 
         var slots: [UInt32] { commands.map(\.slot) + [slot] }
     }
+
+    private static let commandsTooLarge = DatabaseError(
+        .tooLarge,
+        "transaction too large: with a table, several shards or a KV. read after a write, its commands"
+            + " can have at most \(Limits.programBytesMax >> 20) MiB; nothing was applied")
 
     /// How much of the replies to a large transaction is written in one turn.
     private static let turnReplyBytes = 512 << 10
@@ -91,16 +96,17 @@ final class TransactionEvaluator {
             account: connection.account,
             batch: ProgramBatch(allowsPieces: programSender.allowsPieces))
         for watched in transaction.watched { watched.name.withUnsafeBytes(use) }
-        if need == .records, pending!.keepsHashesInline {
-            // It is random so that no value contains it.
-            pending!.placeholder = Sequencer(
-                time: router.generator.next(),
-                counter: UInt32(truncatingIfNeeded: router.generator.next()),
-                node: .none)
-        }
     }
 
     func append(_ queued: consuming QueuedCommand, _ command: ParsedCommand, _ id: CommandID) {
+        if id.traits.target == .records, !queued.isWrite, pending!.batch.isLogged,
+            pending!.placeholder == nil, router.formatVersion >= .hashPrograms
+        {
+            // It is random so that no value contains it.
+            let (time, counter) = (router.generator.next(), router.generator.next())
+            pending!.placeholder = Sequencer(
+                time: time, counter: UInt32(truncatingIfNeeded: counter), node: .none)
+        }
         pending!.batch.append(queued)
         queued.dropEncoding()
         pending!.commands.append(queued)
@@ -168,6 +174,10 @@ final class TransactionEvaluator {
             program.convertsHashes = false
         } else {
             program.tableNames = pending.tableNames
+            // Such a write has failed only for lack of pages or of a table, so the rest must not commit without it.
+            program.abortsOnOverflow =
+                pending.keepsHashesInline
+                && (transaction.exceedsPlan || transaction.evaluationFailure != nil)
         }
         program.watched = transaction.watched.map {
             Program.WatchedKey(key: $0.name, sequencer: $0.sequencer)
@@ -184,17 +194,19 @@ final class TransactionEvaluator {
                 isLogged: batch.isLogged || !program.watched.isEmpty, to: route,
                 pipeline.destination(slot, ProgramSender.part))
         }
-        guard batch.pieces.isEmpty else { throw .transactionTooLarge }
+        guard batch.pieces.isEmpty else { throw Self.commandsTooLarge }
         let destination = pipeline.destination(pending.slot, ProgramSender.part)
         let (encoded, unchargedBytes) = try programSender.encode(program)
-        if router.formatVersion >= .hashPrograms, plan.obstacle == nil {
-            plan.bytesMax = Limits.programBytesMax
-        }
+        let hasOwnLimit = router.formatVersion >= .hashPrograms && plan.obstacle == nil
+        if hasOwnLimit { plan.bytesMax = Limits.programBytesMax }
         // The key serves only to name the program's place in an error.
         (key ?? []).withUnsafeBytes { key in
             encoded.withUnsafeBytes {
                 plan.add(.execute, route: route, key: key, value: $0, for: destination)
             }
+        }
+        if hasOwnLimit, plan.obstacle == .tooLarge, plan.steps.count <= Limits.atomicOperationsMax {
+            return didFail(Self.commandsTooLarge)
         }
         for use in pending.shards.uses.dropFirst() { plan.include(use.key, at: use.route) }
         // The names of its `KV.` commands may be tables that the map lacks, or that planning creates in the right group.
@@ -308,15 +320,18 @@ final class TransactionEvaluator {
         }
     }
 
-    /// Handles a program that failed without effect. EXEC runs again with its hashes inline, or fails if they
-    /// already were, or if it requires pages or is too large. `isFinal` means that trying pages again would not help.
+    /// Handles a program that failed without effect. Unless the transaction requires a program, EXEC runs again with
+    /// its hashes inline, or as plain operations if they already were and it exceeded a size limit. `isFinal` means that
+    /// trying pages again would not help.
     private func didFail(_ error: DatabaseError, isFinal: Bool = true) {
-        guard need != .required, !pending!.keepsHashesInline,
-            need == .records || !transaction.exceedsPlan
-        else {
+        guard need != .required else { return pipeline.abortTransaction(error) }
+        if !pending!.keepsHashesInline, need == .records || !transaction.exceedsPlan {
+            transaction.setEvaluationFailure(EvaluationFailure(error: error, isFinal: isFinal))
+        } else if error.code == .tooLarge, !transaction.exceedsPlan {
+            transaction.programOverflow = error
+        } else {
             return pipeline.abortTransaction(error)
         }
-        transaction.setEvaluationFailure(EvaluationFailure(error: error, isFinal: isFinal))
         pipeline.dropSlots()
         pipeline.proceed()
     }

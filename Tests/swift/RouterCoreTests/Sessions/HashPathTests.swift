@@ -52,6 +52,32 @@ import Testing
         #expect(tablesBeforePop == 0 && host.tableRequests.count == 1)
     }
 
+    @Test func aKeyThatChangesItsShardWaitsForItsEarlierProgram() {
+        let host = TestHost(formatVersion: .seventh)
+        var programCount = 0
+        host.willApply = { if $0.code == .execute { programCount += 1 } }
+        host.isHolding = true
+        let client = host.connect()
+        func send(_ command: String, splitAt key: Unicode.Scalar?) {
+            if let key { host.keyspaceSplit = UInt8(ascii: key) }
+            host.publishMap()
+            client.send([command])
+            host.run()
+        }
+        send("HINCRBY g:1 n 1", splitAt: "m")
+        send("HINCRBY g:1 n 1", splitAt: "c")
+        #expect(programCount == 1)
+        host.isHolding = false
+        host.run()
+        #expect(programCount == 2)
+
+        // While the map stays the same, the shards do not wait for each other.
+        host.isHolding = true
+        send("HINCRBY a:1 n 1", splitAt: nil)
+        send("HINCRBY g:1 n 1", splitAt: nil)
+        #expect(programCount == 4)
+    }
+
     @Test(arguments: [FormatVersion.fifth, .sixth, .seventh])
     func deletingOneKeyNeedsNoHashExecutor(version: FormatVersion) {
         let host = TestHost(formatVersion: version)

@@ -44,6 +44,8 @@ final class TestHost: RouterHost {
     private(set) var linkReports: [[TransactionLink]] = []
     /// Applied to each table of the next map.
     var configureTable: (inout Table) -> Void = { _ in } { didSet { revision += 1 } }
+    /// The one-byte key at which `_keys` is split between the two groups; nil if it has one shard.
+    var keyspaceSplit: UInt8? { didSet { revision += 1 } }
     private var clients: [TestClient] = []
     private var timers: [(at: Instant, body: () -> Void)] = []
     /// The controller's tables, in order of their IDs. Nil once dropped.
@@ -92,10 +94,10 @@ final class TestHost: RouterHost {
                 state: name == creatingTable ? .creating : .active)
             configureTable(&table)
             changes.append(.table(table))
+            let split = id == 1 ? 0x6D : name == Table.keyspace ? keyspaceSplit : nil
             let ranges =
-                id == 1
-                ? [KeyRange(start: [], end: [0x6D]), KeyRange(start: [0x6D], end: nil)]
-                : [KeyRange(start: [], end: nil)]
+                split.map { [KeyRange(start: [], end: [$0]), KeyRange(start: [$0], end: nil)] }
+                ?? [KeyRange(start: [], end: nil)]
             for (group, range) in zip(UInt32(1)..., ranges) {
                 let shard = Shard(
                     id: ShardID(2 * id + group), table: table.id, range: range,
