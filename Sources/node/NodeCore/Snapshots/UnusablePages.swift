@@ -1,34 +1,61 @@
 /// Measures how many of a B+ tree's free pages a snapshot copy cannot use, because a reader still sees them or they are
 /// too scattered. The tree takes a free page whenever it can, so pages that stay free while its file grows are unusable.
 ///
-/// A measurement is outdated once the reader ends, so it applies only on a nearly full file system. There a sweep turns
-/// the pages into free space, and the copy continues.
+/// A measurement holds until the oldest reader ends. It applies only on a nearly full file system, since elsewhere a
+/// copy loses nothing by trying.
 public struct UnusablePages: Sendable {
-    /// The growth of the file over which the free pages are observed. It exceeds the growth by one transaction, which
-    /// can never use the pages that its predecessor has freed.
-    private static let growthBytes: UInt64 = 8 << 20
+    private struct Observation {
+        let fileBytes: UInt64
+        let reusableBytes: UInt64
+        var reusableBytesMin: UInt64
 
+        init(fileBytes: UInt64, reusableBytes: UInt64) {
+            (self.fileBytes, self.reusableBytes) = (fileBytes, reusableBytes)
+            reusableBytesMin = reusableBytes
+        }
+    }
+
+    /// An observation ends when the file has grown by this much. A transaction cannot use the pages that its
+    /// predecessor has freed, so this is more than one transaction of a copy writes.
+    private static let growthBytes: UInt64 = 8 << 20
+    /// If the tree takes this many bytes of free pages during an observation, they are usable. The file then grows only
+    /// because some of them are holes.
+    private static let reusedBytesMin: UInt64 = 1 << 20
+
+    /// Whether the last result lacked pages that an open reader may hold. Dropping records then frees nothing either.
+    public private(set) var awaitsReader = false
     private var unusableBytes: UInt64 = 0
-    /// The least size of the file and of its free pages since the current observation began.
-    private var least: (fileBytes: UInt64, reusableBytes: UInt64)?
+    private var observation: Observation?
+    private var oldestReader: UInt64?
 
     public init() {}
 
-    /// Records that the tree's file takes `fileBytes` of the disk, and returns `room` without the unusable pages.
-    public mutating func subtracting(from room: SnapshotCapacity, fileBytes: UInt64)
-        -> SnapshotCapacity
-    {
-        let current = (fileBytes: fileBytes, reusableBytes: room.reusableBytes)
-        var least = least ?? current
-        least = (min(least.fileBytes, fileBytes), min(least.reusableBytes, room.reusableBytes))
-        if fileBytes - least.fileBytes >= Self.growthBytes {
-            (unusableBytes, least) = (least.reusableBytes, current)
-        }
-        self.least = least
-        unusableBytes = min(unusableBytes, room.reusableBytes)
-        guard room.freeBytes < 2 * room.reservedBytes else { return room }
+    /// Returns `room` without the unusable pages. `fileBytes` is the disk space of the tree's file, and `oldestReader`
+    /// identifies its oldest open view.
+    public mutating func subtracting(
+        from room: SnapshotCapacity, fileBytes: UInt64, oldestReader: UInt64?
+    ) -> SnapshotCapacity {
+        if self.oldestReader != nil, self.oldestReader != oldestReader { self = UnusablePages() }
+        self.oldestReader = oldestReader
+        observe(Observation(fileBytes: fileBytes, reusableBytes: room.reusableBytes))
+        let withheldBytes = room.freeBytes < 2 * room.reservedBytes ? unusableBytes : 0
+        awaitsReader = withheldBytes > 0 && oldestReader != nil
         var room = room
-        room.reusableBytes -= unusableBytes
+        room.reusableBytes -= withheldBytes
         return room
+    }
+
+    private mutating func observe(_ now: Observation) {
+        unusableBytes = min(unusableBytes, now.reusableBytes)
+        guard var current = observation, now.fileBytes >= current.fileBytes else {
+            observation = now
+            return
+        }
+        current.reusableBytesMin = min(current.reusableBytesMin, now.reusableBytes)
+        if now.fileBytes - current.fileBytes >= Self.growthBytes {
+            let isReusing = current.reusableBytes - current.reusableBytesMin >= Self.reusedBytesMin
+            (unusableBytes, current) = (isReusing ? 0 : current.reusableBytesMin, now)
+        }
+        observation = current
     }
 }

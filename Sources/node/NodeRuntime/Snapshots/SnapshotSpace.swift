@@ -50,7 +50,8 @@ final class SnapshotSpace {
         snapshotCount = claims.count + 1
         let wasShort = shortage != nil
         var room = measureRoom()
-        if wasShort { room.oldBytes = measureOldRecords() } else { measurement = nil }
+        if !wasShort { measurement = nil }
+        if wasShort, !unusablePages.awaitsReader { room.oldBytes = measureOldRecords() }
         let stored = replica.store.engine.estimatedBytes(in: [StorageLayout.records(copy.store)])
         admission.review(
             lease, room: room, copiedBytes: stored?.first ?? copy.plan.pulled.bytes,
@@ -78,7 +79,8 @@ final class SnapshotSpace {
             let statistics = replica.store.engine.statistics
             room.engineKeepsSpace = true
             room.reusableBytes = statistics.diskBytes - statistics.liveBytesOnDisk
-            room = unusablePages.subtracting(from: room, fileBytes: statistics.diskBytes)
+            room = unusablePages.subtracting(
+                from: room, fileBytes: statistics.diskBytes, oldestReader: statistics.oldestView)
         }
         return room
     }
