@@ -23,10 +23,6 @@ public enum Limits {
     /// The most bytes of records and pages that one evaluated command, transaction or script may
     /// write if its effects must fit into one log entry.
     public static let programWriteBytesMax = 6 << 20
-    /// The most bytes of a transaction in the log, where the replies and effects of its program have replaced that
-    /// program. It is as near to the 16 MiB that a transaction without a program can write as a frame allows. Below
-    /// `FormatVersion.hashPrograms`, the limit is `atomicBytesMax`.
-    public static let evaluatedTransactionBytesMax = frameBytesMax - (256 << 10)
     /// The most bytes of a hash in database 0 that is stored inline, in a single record. A larger hash is stored in
     /// pages or converted to a table.
     public static let smallHashBytes = 32 << 10
@@ -52,6 +48,10 @@ public enum Limits {
 
     /// The size limit of a frame between daemons, which fits many records of the largest size.
     public static let frameBytesMax = 16 << 20
+    /// The most bytes of a transaction in the log, where the replies and effects of its program have replaced that
+    /// program. It is nearly a frame, because a transaction without a program can write 16 MiB. Below
+    /// `FormatVersion.hashPrograms`, the limit is `atomicBytesMax`.
+    public static let evaluatedTransactionBytesMax = frameBytesMax - (256 << 10)
     /// The approximate size in bytes of the pieces into which large messages are divided: node commands, shard reports,
     /// map updates and admin responses. No single element of these exceeds 3 MiB, so a piece always fits a frame.
     public static let pieceBytesMax = 4 << 20

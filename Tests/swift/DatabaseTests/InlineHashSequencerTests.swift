@@ -1,5 +1,6 @@
 // `KV.` commands must return the sequencer that an inline hash has once its writes are applied.
 
+import AdminAPI
 import ClusterSimulator
 import KVBase
 import RESP
@@ -46,6 +47,23 @@ import Testing
         let command = command.replacing("LARGE", with: String(repeating: "v", count: 40_000))
         let reply = try cluster.say("MULTI, HINCRBY h:1 n 1, \(command), KV.GET h:1 n, EXEC")
         #expect(reply.hasSuffix(try cluster.say("KV.GET h:1 n") + "]"))
+    }
+
+    /// The name is not valid for a table, so the condition cannot convert the hash.
+    @Test func aFailedConditionNamesTheSequencerOfItsTransaction() throws {
+        let cluster = try start(.highest)
+        defer { cluster.shutDown() }
+        try cluster.admin(API.Split(table: "_keys", at: "m", to: "none"))
+        try cluster.waitUntilSettled()
+        try cluster.say("HSET é:1 n 0")
+        func stored() throws -> Substring {
+            try #require(cluster.say("KV.GET é:1 n").firstMatch(of: #/[0-9a-f]{16}-[0-9a-f-]{17}/#))
+                .output
+        }
+        let script = "MULTI, HSET é:1 n 1, KV.DEL é:1 n IF \(try stored()), EXEC"
+        let reply = try cluster.pipeline(commands(script), on: cluster.connect()).last
+        let failure = try #require(reply?.elements?.last)
+        #expect(try "\(failure)".contains(stored()))
     }
 
     /// A quorum read is logged, and so meets the unapplied writes of other clients. Each value has one sequencer.

@@ -153,7 +153,7 @@ public struct ProgramRunner {
     }
 
     /// Whether a command that has exceeded a size limit fails its whole transaction. A read of a hash does where hashes
-    /// stay inline, because the router can then build the reply itself.
+    /// stay inline, so that a transaction that fits a plan can be sent as one, whose replies the router builds.
     private func abortsTransaction(tooLarge command: ParsedCommand) -> Bool {
         guard let spec = LeaderCommands.find(command)?.spec, spec.group == .hash else {
             return false

@@ -16,7 +16,7 @@ final class TransactionEvaluator {
         /// The slot of EXEC.
         let slot: UInt32
         let need: EvaluationPolicy.Need
-        /// Whether this attempt keeps hashes inline, so that no other follows if it fails.
+        /// Whether this attempt keeps hashes inline, which makes it the last attempt as a program.
         let keepsHashesInline: Bool
         /// The user's account when the commands' permissions were checked. If it has changed, EXEC starts over.
         let account: Account?
@@ -33,7 +33,7 @@ final class TransactionEvaluator {
         var shards = TransactionShards()
         /// The estimated bytes that the commands write to each hash that could become a table.
         var writtenBytes: [Bytes: Int] = [:]
-        /// See `Program.sequencerPlaceholder`. It is set once a `KV.` read follows a write.
+        /// See `Program.sequencerPlaceholder`. It is set once a `KV.` command that needs it follows a logged command.
         var placeholder: Sequencer?
         /// The plan in which the program travels; nil if it is sent alone.
         var plan: TransactionPlan?
@@ -99,7 +99,8 @@ final class TransactionEvaluator {
     }
 
     func append(_ queued: consuming QueuedCommand, _ command: ParsedCommand, _ id: CommandID) {
-        if id.traits.target == .records, !queued.isWrite, pending!.batch.isLogged,
+        if id.traits.target == .records, !queued.isWrite || pending!.keepsHashesInline,
+            pending!.batch.isLogged,
             pending!.placeholder == nil, router.formatVersion >= .hashPrograms
         {
             // It is random so that no value contains it.
@@ -174,7 +175,8 @@ final class TransactionEvaluator {
             program.convertsHashes = false
         } else {
             program.tableNames = pending.tableNames
-            // Such a write has failed only for lack of pages or of a table, so the rest must not commit without it.
+            // A write that overflows its hash here lacks only pages or a table, so the program must not commit without
+            // it. If the transaction fits a plan, it is then sent as one.
             program.abortsOnOverflow =
                 pending.keepsHashesInline
                 && (transaction.exceedsPlan || transaction.evaluationFailure != nil)
