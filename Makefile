@@ -72,6 +72,13 @@ debug: deps-build ## build programs and tests with assertions and debug informat
 CHECKED = $(sort $(patsubst Tests/swift/%Tests,%,$(wildcard Tests/swift/*Tests)))
 CHECK = RANGEKEEPER_TARGETS="$(addsuffix Tests,$(T:Tests=))" RANGEKEEPER_UNOPTIMIZED=1
 CHECK_FLAGS = --scratch-path .build/check $(SWIFT_FLAGS)
+
+# Shares its object files with `make check`.
+.PHONY: dev
+dev: deps-build ## build the shipped programs, incrementally and unoptimized, into .build/dev
+	RANGEKEEPER_TARGETS="$(PROGRAMS)" RANGEKEEPER_UNOPTIMIZED=1 $(ALLOCATOR) $(SWIFT) build $(CHECK_FLAGS)
+	@ln -sfn check/debug .build/dev
+
 .PHONY: check
 check: deps-build ## build and run one module's tests, incrementally and unoptimized; T=RouterCore ARGS="--filter DoubtTests"
 	@[[ -n "$(T)" && -z "$(filter-out $(CHECKED),$(T:Tests=))" ]] || \

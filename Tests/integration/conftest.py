@@ -1,7 +1,7 @@
 """Clusters for the integration tests: real processes, started and stopped by `kvctl playground`.
 
-The binaries are those of RANGEKEEPER_BIN, or else of .build/release or .build/debug, whichever
-kvctl is newer.
+The binaries are those of RANGEKEEPER_BIN, or else of .build/release, .build/dev or .build/debug,
+whichever kvctl is newest.
 """
 
 import contextlib
@@ -48,7 +48,7 @@ def find_binaries():
     named = os.environ.get("RANGEKEEPER_BIN")
     if named:
         return Path(named).resolve()
-    built = [REPOSITORY / ".build" / kind for kind in ("release", "debug")]
+    built = [REPOSITORY / ".build" / kind for kind in ("release", "dev", "debug")]
     built = [path for path in built if (path / "kvctl").exists()]
     return max(built, key=lambda path: (path / "kvctl").stat().st_mtime, default=REPOSITORY / ".build/release").resolve()
 

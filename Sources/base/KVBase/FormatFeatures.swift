@@ -138,4 +138,20 @@ extension FormatVersion {
     @inlinable public static var consumerGroups: Self { .seventh }
     /// The first format version that allows `KEYS`, `SCAN` and `DBSIZE` in scripts and transactions.
     @inlinable public static var keyspacePrograms: Self { .seventh }
+
+    // MARK: Version 8
+
+    /// The first format version in which a failed `IF` aborts the whole transaction that contains it.
+    @inlinable public static var abortingConditions: Self { .eighth }
+    /// The first format version in which `KV.PUT` creates an ordinary hash for a missing name.
+    @inlinable public static var recordsInHashes: Self { .eighth }
+    /// The first format version in which the write that removes a collection queues its pages for deletion.
+    @inlinable public static var pageQueue: Self { .eighth }
+    /// The first format version in which nodes report how many keys have a TTL.
+    @inlinable public static var expiryCounts: Self { .eighth }
+    /// The first format version in which a stream's consumers have both the time of their last attempt and that of
+    /// their last delivery.
+    @inlinable public static var consumerActivity: Self { .eighth }
+    /// The first format version in which a key can be read whole from one view of its shard.
+    @inlinable public static var keyViews: Self { .eighth }
 }

@@ -11,10 +11,12 @@ public enum FormatVersion: UInt8, Comparable, CaseIterable, Sendable {
     case fifth = 5
     /// The highest format version of release 0.4.
     case sixth = 6
+    /// The highest format version of release 0.5.
     case seventh = 7
+    case eighth = 8
 
     /// The highest format version that this program supports.
-    public static let highest = FormatVersion.seventh
+    public static let highest = FormatVersion.eighth
 
     public static func < (a: FormatVersion, b: FormatVersion) -> Bool { a.rawValue < b.rawValue }
 }

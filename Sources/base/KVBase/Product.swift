@@ -2,5 +2,5 @@
 
 public enum Product {
     /// The release version of all programs in this repository.
-    public static let version = "0.5.0"
+    public static let version = "0.6.0"
 }

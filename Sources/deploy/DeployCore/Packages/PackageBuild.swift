@@ -116,7 +116,7 @@ public struct PackageBuild: Hashable, Sendable, CustomStringConvertible {
     /// on installation.
     public var formatVersion: FormatVersion? {
         let releases: [([Int], FormatVersion)] = [
-            ([0, 3], .fifth), ([0, 4], .sixth), ([0, 5], .seventh),
+            ([0, 3], .fifth), ([0, 4], .sixth), ([0, 5], .seventh), ([0, 6], .eighth),
         ]
         return releases.last { !release.lexicographicallyPrecedes($0.0) }?.1
     }
