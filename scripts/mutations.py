@@ -171,7 +171,7 @@ def environment(fault: int) -> dict[str, str]:
 def failure(test: str, seed: int, fault: int, root: Path = ROOT) -> str | None:
     """What the test says first when it fails."""
     command: list[str | Path] = [
-        ROOT / ".build/venv/bin/python", "-m", "pytest", "--exitfirst", "--untuned", "-m", "",
+        ROOT / ".build/venv/bin/python", "-m", "pytest", "--exitfirst", "--untuned", "--copies", "-m", "",
         root / f"Tests/integration/{test}.py"]
     if is_swift(test):
         command = ["swift", "test", *SWIFT_FLAGS, "--skip-build", "--filter", test]

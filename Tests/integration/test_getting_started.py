@@ -47,9 +47,7 @@ class Terminal:
         return True
 
 
-@pytest.mark.rules
-@pytest.mark.real_timers
-@pytest.mark.handovers
+@pytest.mark.shipped_defaults
 def test_the_readme_and_the_next_page_work_in_sequence(tmp_path):
     cluster = Cluster(tmp_path / "playground")
     try:

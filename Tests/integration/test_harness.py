@@ -113,10 +113,12 @@ def test_a_fixture_is_tuned_by_the_markers_of_its_scope(run_pytest):
             assert shared == Tuning(("rebalance",), real_timers=False, real_syncs=False, gray_detection=False, traffic_detection=False,
                                     handovers=False)
             assert own == current() == Tuning(("repair", "rebalance"), real_timers=True, real_syncs=False)
+        @pytest.mark.shipped_defaults
+        def test_shipped(own): assert own == Tuning() and set(own.environment) == {"KVCONTROLLERD_DISK_NOTICE_PERCENT"}
         @pytest.mark.long
         def test_long(own): assert own == Tuning(gray_detection=False, traffic_detection=False, handovers=False)
     """, "-m", "")
-    assert outcomes(result) == {"marked": "PASSED", "long": "PASSED"}, result.stdout
+    assert outcomes(result) == {"marked": "PASSED", "shipped": "PASSED", "long": "PASSED"}, result.stdout
 
 
 def test_a_playground_starts_without_automation(fresh_cluster):

@@ -2,8 +2,9 @@
 
 import contextlib
 import os
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 
+import pytest
 import redis
 from conftest import wait_for
 
@@ -52,18 +53,30 @@ def test_a_large_commit_is_atomic_when_its_leader_is_killed(fresh_cluster):
                     total += os.stat(os.path.join(folder, name)).st_blocks * 512
         return total
 
-    before = stored_bytes()
+    def pause_during_a_commit(pool):
+        """Returns the generation that the paused leader is writing, and its pending reply."""
+        for generation in range(2, 10):
+            before = stored_bytes()
+            pending = pool.submit(write, cluster.redis(timeout=120, db=1), generation)
+            while not pending.done() and stored_bytes() <= before + (4 << 20):
+                wait([pending], 0.001)
+            cluster.pause(leader)
+            if wait([pending], 0.2).not_done:
+                return generation, pending
+            cluster.resume(leader)
+            assert pending.result() == generation
+        pytest.fail("every commit ended before its leader could be paused")
+
     with ThreadPoolExecutor() as pool:
-        second = pool.submit(write, cluster.redis(timeout=120, db=1), 2)
-        wait_for(lambda: second.done() or stored_bytes() > before + (4 << 20), 120, what="the first parts")
-        cluster.keep_away(leader)
+        generation, pending = pause_during_a_commit(pool)
+        cluster.kill(leader)
+        allowed = [{b"%d" % generation}]
         try:
-            assert second.result() == 2
-            allowed = [{b"2"}]
+            assert pending.result() == generation
         except redis.ResponseError as error:
             # The election may outlast the router's deadline.
             assert str(error).split()[0] in ("UNKNOWN", "UNAVAILABLE"), error
-            allowed = [{b"1"}, {b"2"}]
+            allowed.append({b"%d" % (generation - 1)})
     cluster.start(leader)
     cluster.wait_until_equal(120)
     assert wait_for(lambda: generations(client), 120, what="the database") in allowed

@@ -114,7 +114,8 @@ def assert_tiled(cluster):
         assert left[1] == right[0], bounds
 
 
-def test_split_and_move_under_load_costs_clients_nothing(fresh_cluster):
+@pytest.mark.parametrize("settings", ["copies", pytest.param("shipped", marks=pytest.mark.shipped_defaults)])
+def test_split_and_move_under_load_costs_clients_nothing(fresh_cluster, settings):
     cluster = fresh_cluster
     with Traffic(cluster, table=("ENGINE", "BTREE")) as traffic:
         result = cluster.kvctl("split", "table", "--at", "k012", "--wait")

@@ -41,6 +41,7 @@ def start_move(cluster, table):
 
 @pytest.mark.parametrize("order, stops", [
     pytest.param("controllers-first", ["node-2"], id="controllers-first"),
+    pytest.param("nodes-first", ["node-4"], id="shipped-defaults", marks=pytest.mark.shipped_defaults),
     pytest.param("nodes-first", ["node-1", "node-4", "controller-2", "router-2"], id="nodes-first", marks=pytest.mark.extended)])
 def test_split_and_replace_during_a_rolling_upgrade(mixed, order, stops):  # noqa: F811
     cluster, old, cuts = mixed, mixed.binaries, iter(range(RECORDS - 200, 0, -200))

@@ -114,8 +114,7 @@ public struct SimulatedFleet {
         do throws(DatabaseError) {
             return try Controller(
                 settings: settings, snapshot: MetadataSnapshot(revision: .none, records: []),
-                lease: LeaseID(1), clusterCandidate: 1,
-                newCluster: NewCluster(formatVersion: .first), now: now)
+                lease: LeaseID(1), clusterCandidate: 1, now: now)
         } catch {
             preconditionFailure("internal error: cannot start the simulated controller: \(error)")
         }

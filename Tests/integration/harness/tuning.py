@@ -75,13 +75,16 @@ def current() -> Tuning:
 
 
 def pytest_addoption(parser):
-    parser.addoption("--untuned", action="store_true", help="give all clusters production timers, syncs and rules")
+    parser.addoption("--untuned", action="store_true", help="treat every test as if it were marked shipped_defaults")
+    parser.addoption("--copies", action="store_true", help="with --untuned: only tests marked handovers get those")
 
 
 def _of(node) -> Tuning:
     handovers = node.get_closest_marker("handovers") is not None
+    if node.get_closest_marker("shipped_defaults"):
+        return Tuning()
     if node.config.getoption("untuned"):
-        return Tuning(handovers=handovers)
+        return Tuning(handovers=handovers or not node.config.getoption("copies"))
     gray_detection = node.get_closest_marker("gray_detection") is not None
     traffic_detection = node.get_closest_marker("traffic_detection") is not None
     if node.get_closest_marker("long"):

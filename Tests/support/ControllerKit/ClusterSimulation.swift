@@ -23,7 +23,6 @@ final class ClusterSimulation {
         var settings = {
             var settings = ControllerSettings(name: "controller-1")
             settings.releaseAfter = .milliseconds(100)
-            settings.allowsHandovers = false
             return settings
         }()
         /// Of 1,000 frames between node and controller.
@@ -38,7 +37,7 @@ final class ClusterSimulation {
         var tickInterval: Nanoseconds = .milliseconds(20)
         var beatInterval: Nanoseconds = .milliseconds(150)
         /// A new cluster starts at the highest format version, and an older one upgrades. Otherwise it stays at 1.
-        var raisesLevels = false
+        var raisesLevels = true
         /// Nodes have a place for backups of the data.
         var backsUpData = false
     }
@@ -140,7 +139,7 @@ final class ClusterSimulation {
     var connectionsIssued: UInt64 = 0
     var termsWon: [GroupID: Set<Term>] = [:]
 
-    init(seed: UInt64, _ options: Options) {
+    init(seed: UInt64, _ options: Options = Options()) {
         self.options = options
         lostPerMille = options.lostPerMille
         latePerMille = options.latePerMille

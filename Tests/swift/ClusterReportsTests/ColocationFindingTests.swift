@@ -13,7 +13,6 @@ import Testing
     @Test(arguments: [false, true])
     func aRestoredSetIsReportedOnlyIfItIsApart(isTooLarge: Bool) throws {
         var options = ClusterSimulation.Options()
-        options.raisesLevels = true
         options.settings.groupsInitial = 2
         let cluster = ClusterSimulation(seed: 7, options)
         cluster.run(for: .seconds(6))

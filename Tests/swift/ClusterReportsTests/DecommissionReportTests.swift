@@ -9,7 +9,7 @@ import Testing
 @Suite struct DecommissionReportTests {
     @Test func aDecommissionWhoseDrainRunsIsNotBlocked() throws {
         var options = ClusterSimulation.Options()
-        (options.spares, options.raisesLevels) = (1, true)
+        options.spares = 1
         let cluster = ClusterSimulation(seed: 10, options)
         cluster.run(for: .seconds(10))
         cluster.operate(1, .decommission(nodes: ["node-1"]))
@@ -26,7 +26,7 @@ import Testing
 
     @Test func aFailedDecommissionIsReportedWhileItsNodeHasNoWeight() throws {
         var options = ClusterSimulation.Options()
-        (options.spares, options.raisesLevels) = (2, true)
+        options.spares = 2
         let cluster = ClusterSimulation(seed: 10, options)
         cluster.run(for: .seconds(10))
         cluster.operate(1, .decommission(nodes: ["node-1", "node-2"]))

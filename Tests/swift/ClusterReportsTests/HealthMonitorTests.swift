@@ -49,9 +49,7 @@ import Testing
     }
 
     @Test func aGracePeriodIsReportedWithItsEnd() throws {
-        var options = ClusterSimulation.Options()
-        options.raisesLevels = true
-        let cluster = ClusterSimulation(seed: 1, options)
+        let cluster = ClusterSimulation(seed: 1)
         cluster.run(for: .seconds(6))
         cluster.stop(node: 0)
         cluster.run(for: .seconds(7))

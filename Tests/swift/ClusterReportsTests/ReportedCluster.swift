@@ -13,7 +13,7 @@ extension ClusterSimulation {
     /// Three nodes, with the tables `orders` (three shards) and `carts` (one).
     static func withTables(backsUpData: Bool = false) -> ClusterSimulation {
         var options = Options()
-        (options.raisesLevels, options.backsUpData) = (backsUpData, backsUpData)
+        options.backsUpData = backsUpData
         let cluster = ClusterSimulation(seed: 1, options)
         cluster.run(for: .seconds(6))
         cluster.create("orders", splitPoints: [[0x67], [0x70]])

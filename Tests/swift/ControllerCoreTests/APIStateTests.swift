@@ -12,7 +12,7 @@ private func token(_ name: String, hash: Bytes = [1], expiresAt: UInt64? = nil) 
 }
 
 @Suite struct APIStateTests {
-    private func bench(_ formatVersion: FormatVersion = .sixth) throws -> ControllerBench {
+    private func bench(_ formatVersion: FormatVersion = .highest) throws -> ControllerBench {
         let bench = try ControllerBench()
         bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: formatVersion)
         return bench

@@ -15,7 +15,6 @@ import Testing
         let simulation = HotShardTests.cluster(
             seed: 91, .even(96, bytes: 1 << 20), nodes: 6, rate: nil
         ) {
-            $0.raisesLevels = true
             $0.tickInterval = .milliseconds(100)
             $0.beatInterval = .milliseconds(500)
             $0.settings.nodeSuspectAfter = .seconds(2)

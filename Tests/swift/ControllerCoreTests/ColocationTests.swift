@@ -13,9 +13,7 @@ import Testing
 
     /// The tables `t` and `u`, each with 40 MiB and no load, are in the first of two groups.
     init() throws {
-        let simulation = HotShardTests.cluster(seed: 7, .even(40, bytes: 1 << 20), rate: nil) {
-            $0.raisesLevels = true
-        }
+        let simulation = HotShardTests.cluster(seed: 7, .even(40, bytes: 1 << 20), rate: nil)
         self.simulation = simulation
         simulation.request(1_001, ControllerSimulationTests.create("u"))
         simulation.run(for: .seconds(1))

@@ -18,7 +18,7 @@ final class ControllerBench {
     init(
         _ settings: ControllerSettings = ControllerSettings(name: "controller-1"),
         store: SimulatedStore = SimulatedStore(),
-        newCluster: NewCluster = NewCluster(formatVersion: .first)
+        newCluster: NewCluster = NewCluster()
     ) throws {
         self.store = store
         var settings = settings

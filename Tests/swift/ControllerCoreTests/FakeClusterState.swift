@@ -11,7 +11,7 @@ struct FakeClusterState {
 
     let settings = ControllerSettings(name: "test")
     var runtime = RuntimeSettings(ControllerSettings(name: "test"))
-    var formatVersion = FormatVersion.sixth
+    var formatVersion = FormatVersion.highest
     var nodes = Nodes()
     var groups = Groups()
     var tables: Tables

@@ -20,7 +20,6 @@ import Testing
     ) throws -> ClusterSimulation {
         var options = Base.options(nodes: nodes, spares: spares)
         options.disks = disks
-        options.raisesLevels = true
         options.settings.allowsHandovers = allowsHandovers
         options.settings.releaseAfter = .seconds(60)
         let simulation = Base.cluster(seed: seed, options)

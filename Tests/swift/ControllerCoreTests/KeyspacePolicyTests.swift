@@ -23,7 +23,6 @@ import Testing
     /// Two groups, of which one has all shards of `_keys`.
     private func cluster(cuts: [String] = []) -> ClusterSimulation {
         var options = ClusterSimulation.Options()
-        options.raisesLevels = true
         options.settings.groupsInitial = 2
         let simulation = ClusterSimulation(seed: 7, options)
         simulation.run(for: .seconds(5))
@@ -107,7 +106,6 @@ import Testing
 
     @Test func aRestorePlacesAllShardsInOneGroup() {
         var options = ClusterSimulation.Options()
-        options.raisesLevels = true
         options.settings.groupsInitial = 2
         let simulation = ClusterSimulation(seed: 7, options)
         simulation.run(for: ClusterSimulation.upgradeTime)

@@ -107,10 +107,9 @@ import Testing
 
     // MARK: In a cluster
 
-    private func cluster(groups: Int, raisesLevels: Bool = false) -> ClusterSimulation {
+    private func cluster(groups: Int) -> ClusterSimulation {
         var options = ClusterSimulation.Options()
         options.settings.groupsInitial = groups
-        options.raisesLevels = raisesLevels
         let simulation = ClusterSimulation(seed: 5, options)
         simulation.run(for: .seconds(15))
         return simulation
@@ -162,7 +161,7 @@ import Testing
     }
 
     @Test func aProposedTransferWaitsUntilItIsApplied() throws {
-        let simulation = cluster(groups: 1, raisesLevels: true)
+        let simulation = cluster(groups: 1)
         try #require(simulation.controller?.formatVersion == .highest)
         let followers = propose(in: simulation, mode: "propose")
         #expect(simulation.store.durable.operations.map(\.step) == [.proposed])
@@ -174,7 +173,7 @@ import Testing
     }
 
     @Test func aProposedTransferIsWithdrawnWhenAnotherNodeLeads() {
-        let simulation = cluster(groups: 1, raisesLevels: true)
+        let simulation = cluster(groups: 1)
         let other = propose(in: simulation, mode: "propose")[1].name
         simulation.operate(2, .transfer(group, node: other))
         simulation.run(for: .seconds(3))

@@ -19,7 +19,6 @@ import Testing
         var options = ClusterSimulation.Options()
         options.nodes = nodes
         options.spares = 0
-        options.raisesLevels = true
         options.backsUpData = true
         let simulation = ClusterSimulation(seed: seed, options)
         simulation.run(for: .seconds(12))

@@ -335,9 +335,7 @@ import Testing
     @Test(arguments: [false, true])
     func controllersMayDieWhileANewClusterBegins(isFromRelease: Bool) {
         func founded() -> ClusterSimulation {
-            var options = ClusterSimulation.Options()
-            options.raisesLevels = true
-            let simulation = ClusterSimulation(seed: 7, options)
+            let simulation = ClusterSimulation(seed: 7)
             if isFromRelease { simulation.store = .inInitialUpgrade() }
             return simulation
         }
@@ -359,7 +357,6 @@ import Testing
     private static func cluster() -> ClusterSimulation {
         var options = ClusterSimulation.Options()
         options.nodes = 4
-        options.raisesLevels = true
         let simulation = ClusterSimulation(seed: 7, options)
         var founding = MetadataTransaction()
         founding.put(StoreKey.cluster) { $0.write(UInt64(0xC1)) }

@@ -25,10 +25,7 @@ import Testing
     ) -> ClusterSimulation {
         var idle = traffic
         idle.setRate(0)
-        let simulation = HotShardTests.cluster(seed: 87, idle, rate: nil) {
-            $0.raisesLevels = true
-            change(&$0)
-        }
+        let simulation = HotShardTests.cluster(seed: 87, idle, rate: nil) { change(&$0) }
         simulation.traffic = traffic
         return simulation
     }

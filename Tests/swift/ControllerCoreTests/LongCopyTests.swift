@@ -20,7 +20,8 @@ private final class CopyBench {
     var slowDisks: Set<UInt32> = []
     private let nodes: ClosedRange<UInt32>
 
-    init(spares: UInt32 = 1, formatVersion: FormatVersion = .sixth, replaces: Bool = true) throws {
+    init(spares: UInt32 = 1, formatVersion: FormatVersion = .highest, replaces: Bool = true) throws
+    {
         bench = try ControllerBench.threeNodes { $0.repairs = false }
         nodes = 1...3 + spares
         for node in nodes.dropFirst(3) {

@@ -259,9 +259,7 @@ extension MetadataRecovery.Request {
 
     /// Its shard is there, and its name is still that of the hash, which an active table would hide.
     @Test func aTableThatHasNotTakenItsHashYetHidesNothing() throws {
-        var options = ClusterSimulation.Options()
-        options.raisesLevels = true
-        let simulation = ClusterSimulation(seed: 9, options)
+        let simulation = ClusterSimulation(seed: 9)
         simulation.run(for: .seconds(3))
         simulation.request(1, ControllerSimulationTests.create(Table.keyspace))
         simulation.run(for: .seconds(1))

@@ -13,9 +13,7 @@ import ValueCore
 
     /// Which is at the highest level within a second or two.
     private static func cluster(_ seed: UInt64) -> ClusterSimulation {
-        var options = ClusterSimulation.Options()
-        options.raisesLevels = true
-        return ClusterSimulation(seed: seed, options)
+        return ClusterSimulation(seed: seed)
     }
 
     private func workload(_ simulation: ClusterSimulation) {
@@ -105,7 +103,6 @@ import ValueCore
     /// The fields are in the table, and the controller has not heard of it: to give that up would lose them.
     @Test func aTableKeepsTheHashThatItTookWhenTheNameMovesOn() throws {
         var options = ClusterSimulation.Options()
-        options.raisesLevels = true
         options.settings.commandTimeout = .seconds(5)
         let simulation = ClusterSimulation(seed: 6, options)
         simulation.run(for: .seconds(3))
@@ -131,7 +128,6 @@ import ValueCore
     /// A newer table has claimed the name by the time that the older one's turn comes.
     @Test func aTableThatIsMadeAnewDoesNotHoldUpTheTableOfNames() {
         var options = ClusterSimulation.Options()
-        options.raisesLevels = true
         options.settings.shardCommandsMax = 1
         let simulation = ClusterSimulation(seed: 7, options)
         simulation.run(for: .seconds(3))

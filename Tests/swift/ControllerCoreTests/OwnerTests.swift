@@ -31,7 +31,6 @@ import Testing
         var options = ClusterSimulation.Options()
         options.nodes = nodes
         options.spares = spares
-        options.raisesLevels = true
         change(&options)
         let simulation = ClusterSimulation(seed: seed, options)
         if late { simulation.crash(node: nodes - 1) }

@@ -10,9 +10,7 @@ import Testing
 
 @Suite struct PausedVerificationTests {
     @Test func aPauseCancelsTheDigestsAndResumeRestartsThem() throws {
-        var options = ShardOperationTests.options()
-        options.raisesLevels = true
-        let simulation = ShardOperationTests.cluster(seed: 3, options)
+        let simulation = ShardOperationTests.cluster(seed: 3, ShardOperationTests.options())
         try #require(simulation.controller?.formatVersion == FormatVersion.highest)
         simulation.digestTime = .seconds(3)
         let split = SplitRequest(table: "t", at: Bytes("f".utf8), to: .group(GroupID(2)))

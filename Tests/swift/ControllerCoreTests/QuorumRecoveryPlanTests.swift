@@ -12,7 +12,7 @@ import Testing
 @Suite(.simulation) struct QuorumRecoveryPlanTests {
     /// Group 1 lost two of its three replicas, or three of five; with `isCutOff` only the controller did.
     private func cluster(
-        seed: UInt64, replicas: Int = 3, formatVersion: FormatVersion = .second,
+        seed: UInt64, replicas: Int = 3, formatVersion: FormatVersion = .highest,
         isCutOff: Bool = false
     ) -> (ClusterSimulation, lost: [Int]) {
         var options = ClusterSimulation.Options()

@@ -13,7 +13,7 @@ private let shop = QuotaSubject(.user, "shop")
 private let quota = Quota(shop, QuotaAmounts(requests: 1_000))
 
 @Suite struct QuotaTests {
-    private func bench(_ formatVersion: FormatVersion = .sixth) throws -> ControllerBench {
+    private func bench(_ formatVersion: FormatVersion = .highest) throws -> ControllerBench {
         let bench = try ControllerBench()
         bench.controller.records.formatUpgrade = FormatUpgrade(formatVersion: formatVersion)
         return bench

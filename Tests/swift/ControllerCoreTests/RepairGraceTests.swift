@@ -16,7 +16,6 @@ import Testing
     ) throws -> ClusterSimulation {
         var options = ClusterSimulation.Options()
         (options.nodes, options.spares, options.zones) = (nodes, spares, zones)
-        options.raisesLevels = true
         options.tickInterval = .milliseconds(100)
         options.settings.groupsInitial = 1
         options.settings.repairGrace = .seconds(60)

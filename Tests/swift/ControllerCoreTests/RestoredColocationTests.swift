@@ -13,7 +13,6 @@ import Testing
 
     init() {
         var options = ClusterSimulation.Options()
-        options.raisesLevels = true
         options.settings.groupsInitial = 2
         simulation = ClusterSimulation(seed: 7, options)
         simulation.run(for: ClusterSimulation.upgradeTime)

@@ -10,9 +10,7 @@ import Testing
 
 @Suite struct RestoredNumberTests {
     private static func cluster(seed: UInt64) -> ClusterSimulation {
-        var options = ClusterSimulation.Options()
-        options.raisesLevels = true
-        let simulation = ClusterSimulation(seed: seed, options)
+        let simulation = ClusterSimulation(seed: seed)
         simulation.run(for: ClusterSimulation.upgradeTime)
         return simulation
     }

@@ -8,7 +8,7 @@ import Testing
 /// `RouterMembers` with a clock and a store.
 private struct Membership {
     var members = RouterMembers([])
-    var formatVersion = FormatVersion.sixth
+    var formatVersion = FormatVersion.highest
     private(set) var store: [Bytes: Bytes] = [:]
     private(set) var writes = 0
     private var seconds: UInt64 = 100

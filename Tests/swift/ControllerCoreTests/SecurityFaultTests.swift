@@ -13,9 +13,7 @@ import Testing
 
     /// Three nodes at the highest level, where nobody asked for security yet.
     private static func cluster() -> ClusterSimulation {
-        var options = ClusterSimulation.Options()
-        options.raisesLevels = true
-        let simulation = ClusterSimulation(seed: 11, options)
+        let simulation = ClusterSimulation(seed: 11)
         simulation.run(for: ClusterSimulation.upgradeTime)
         return simulation
     }

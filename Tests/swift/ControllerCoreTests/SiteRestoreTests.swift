@@ -10,9 +10,7 @@ import Testing
 
 @Suite struct SiteRestoreTests {
     private static func cluster() -> ClusterSimulation {
-        var options = ClusterSimulation.Options()
-        options.raisesLevels = true
-        let simulation = ClusterSimulation(seed: 1, options)
+        let simulation = ClusterSimulation(seed: 1)
         simulation.run(for: ClusterSimulation.upgradeTime)
         return simulation
     }

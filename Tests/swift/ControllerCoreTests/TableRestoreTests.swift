@@ -18,7 +18,6 @@ import ValueCore
         seed: UInt64, backsUpData: Bool = false, names: Bool = false
     ) -> ClusterSimulation {
         var options = ClusterSimulation.Options()
-        options.raisesLevels = true
         options.backsUpData = backsUpData
         let simulation = ClusterSimulation(seed: seed, options)
         simulation.run(for: ClusterSimulation.upgradeTime)

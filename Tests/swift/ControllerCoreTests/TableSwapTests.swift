@@ -24,9 +24,7 @@ import ValueCore
     }
 
     private static func cluster(isQuorum: Bool = false) -> ClusterSimulation {
-        var options = ClusterSimulation.Options()
-        options.raisesLevels = true
-        let simulation = ClusterSimulation(seed: 1, options)
+        let simulation = ClusterSimulation(seed: 1)
         simulation.run(for: .seconds(8))
         let requests = ["live", "copy"].map { create($0, isQuorum: isQuorum) }
         for (number, request) in (requests + [Tests.create(Table.keyspace, ifMissing: true)])

@@ -11,7 +11,6 @@ import Testing
 @Suite struct BackupDutyTests {
     private static func cluster(seed: UInt64) -> ClusterSimulation {
         var options = ClusterSimulation.Options()
-        options.raisesLevels = true
         options.backsUpData = true
         let simulation = ClusterSimulation(seed: seed, options)
         simulation.run(for: .seconds(12))

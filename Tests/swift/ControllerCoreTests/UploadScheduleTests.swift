@@ -25,7 +25,6 @@ import Testing
 
     @Test func anUploaderIsReplacedOnlyBeyondTheInterval() throws {
         var options = ClusterSimulation.Options()
-        options.raisesLevels = true
         options.backsUpData = true
         let simulation = ClusterSimulation(seed: 3, options)
         simulation.run(for: .seconds(12))

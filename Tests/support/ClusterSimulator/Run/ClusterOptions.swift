@@ -28,7 +28,7 @@ public struct ClusterOptions: Codable, Sendable {
     public let restores: Bool
     /// Clients publish and subscribe at every router.
     public var publishes = false
-    /// The groups start on the same disks, so that moves can be handovers. Otherwise all moves copy.
+    /// The groups start on the same disks, so that most moves are handovers, and faults aim at them.
     public let handsOver: Bool
 
     /// Without `kinds`, the seed selects them.

@@ -60,7 +60,6 @@ struct RunPlan {
             cluster.routerSettings["hashes.convert"] = nil
         }
         if handsOver {
-            cluster.hasHandovers = true
             (cluster.nodes, cluster.spares) = (3, cluster.nodes + cluster.spares - 3)
             cluster.disksPerNode = 1
             if seed % 4 != 0 { cluster.controllerOptions.initialFormat = .highest }
@@ -89,6 +88,7 @@ struct RunPlan {
             seed: seed, nodes: random.pick([4, 5, 6]), spares: random.pick([0, 1]), controllers: 3,
             routers: 2, disksPerNode: random.pick([1, 1, 2]), zones: random.pick([0, 0, 3]),
             smallLimits: random.coin())
+        cluster.hasHandovers = true
         cluster.nodeSettings["read.threads"] = random.pick(["1", "4"])
         cluster.nodeSettings["copy.rate"] = random.pick([nil, nil, "4KiB", "64KiB"])
         if seed % 5 == 0 { cluster.routerSettings["hashes.convert"] = "true" }
@@ -106,8 +106,10 @@ struct RunPlan {
         cluster.controllerOptions.shortDelays = true
         cluster.controllerOptions.smallLimits = random.coin()
         if random.chance(1, in: 3) {
-            cluster.controllerOptions.initialFormat = random.pick(
-                FormatVersion.allCases.filter { $0 < .highest })
+            // Half of these have the format version of the latest release, from which users upgrade.
+            let released = FormatVersion.allCases.filter { $0 < .highest }
+            let index = Int(random.below(UInt64(2 * released.count - 2)))
+            cluster.controllerOptions.initialFormat = released[min(index, released.count - 1)]
         }
         return cluster
     }
