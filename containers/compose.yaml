@@ -23,6 +23,11 @@ x-daemon: &daemon
     KVROUTER_LISTEN_ADMIN: ":7501"
     KVROUTER_SECURITY_DIR: /var/lib/rangekeeper/security
     KVCTL_CONTROLLERS: *controllers
+    # No authentication within this project's network, which only this host can reach. Require it before you publish
+    # a port on another address or attach other containers.
+    KVCONTROLLERD_SECURITY_MODE: open
+    KVNODE_SECURITY_MODE: open
+    KVROUTER_SECURITY_MODE: open
 
 # Whether a process makes progress, not whether the cluster does: no restart brings a majority back.
 x-controller: &controller

@@ -26,6 +26,9 @@ from typing import Any, NamedTuple, NoReturn
 REPOSITORY = Path(__file__).resolve().parents[1]
 #: The first three parts of IPv4 addresses.
 NETWORK = "10.0.0"
+#: The environment of daemons that reach each other across machines without certificates. Releases that lack the
+#: setting ignore it.
+OPEN_CLUSTER = {f"{program}_SECURITY_MODE": "open" for program in ("KVCONTROLLERD", "KVNODE", "KVROUTER")}
 
 #: /etc/hosts as Debian's installer writes it, but for the other machines.
 OWN_HOSTS = """\

@@ -43,6 +43,10 @@ def verifier(password):
         password.encode(), salt=salt, n=1 << 14, r=8, p=1, maxmem=64 << 20, dklen=32)
 
 
+#: The organizational unit of certificates, and the daemons' `security.cluster`.
+CLUSTER = "production"
+
+
 def openssl(*arguments):
     return subprocess.run(["openssl", *map(str, arguments)], check=True, capture_output=True).stdout
 
@@ -59,7 +63,7 @@ class Authority:
         openssl("req", "-x509", "-newkey", *P256, "-nodes", *signer,
                 "-days", days, "-subj", f"/CN={directory.name}", "-keyout", directory / "ca.key", "-out", self.certificate)
 
-    def issue(self, identity, hosts="", serial=None, days=2, usage="serverAuth,clientAuth", kind=P256, subject="/O=x"):
+    def issue(self, identity, hosts="", serial=None, days=2, usage="serverAuth,clientAuth", kind=P256, subject=f"/O=x/OU={CLUSTER}"):
         """Paths of the certificate and the key of `user/anna`."""
         name = identity.replace("/", "-")
         paths = [self.directory / f"{name}{end}" for end in (".pem", ".key", ".csr", ".names")]
@@ -114,4 +118,4 @@ class Security:
         return Router(
             self.fake, log, "--name=router-1", f"--security-dir={self.directory}",
             f"--security-certificate={certificate}", f"--security-key={key}",
-            f"--security-authorities={self.authority.certificate}", *flags, **options)
+            f"--security-authorities={self.authority.certificate}", f"--security-cluster={CLUSTER}", *flags, **options)

@@ -26,7 +26,7 @@ JOINER = 5
 def closed(tmp_path_factory):
     top = tmp_path_factory.mktemp("access")
     cluster = Cluster(top / "cluster", "--secure", "--nodes", "1", "--replicas", "1", "--groups", "1",
-                      "--data-backup-to", top / "backup", environment={"KVCONTROLLERD_LOG_REDACT_KEYS": "true"})
+                      "--data-backup-to", top / "backup")
     try:
         cluster.up()
         cluster.wait_until_risen()
@@ -154,7 +154,7 @@ def test_a_bundle_is_private_and_can_omit_keys(closed, tmp_path):
 
     do(closed, "table", "create", "visits", "--split", "PRIVATE-1")
     do(closed, "split", "visits", "--at", "PRIVATE-2", "--to", "none", "--wait")
-    assert b"PRIVATE" in bundle("whole")
+    assert b"PRIVATE" in bundle("whole", "--with-keys")
     redacted = bundle("redacted", "--redact-keys")
     assert b"PRIVATE" not in redacted and b'"visits"' in redacted
     assert "PRIVATE" not in controller_log(closed)

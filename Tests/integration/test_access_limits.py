@@ -282,6 +282,7 @@ def test_keys_and_names_can_be_kept_out_of_diagnostics(fake, start):
     line = Line(router)
     assert line.say("SET", "session:TOKEN", 1) == b"OK" and line.say("HSET", "orders", "TOKEN", 1) == b"1"
     wait_for(lambda: "orders" in router.get("/debug/who")[1], what="the table's usage")
-    for text in (str(line.say("SLOWLOG", "GET")), router.get("/debug/slow")[1], router.log.read_text()):
+    for text in (str(line.say("SLOWLOG", "GET")), router.get("/debug/slow")[1]):
         assert "(redacted)" in text and "TOKEN" not in text
+    assert "slow_request" in router.log.read_text() and "TOKEN" not in router.log.read_text()
     assert "orders" not in router.get("/metrics")[1]

@@ -15,22 +15,21 @@ from fake_security import Authority
 from harness.releases import COMMITS, FIRST
 from test_own_authority import Site, address
 
-BOUND = ("--security-cluster", "production")
 BROWSER = {"User-Agent": "Mozilla/5.0"}
 
 
 @contextmanager
-def running(directory, flags=(), router_flags=()):
+def running(directory, router_flags=()):
     """One daemon of each kind. Only the router serves its admin pages by TLS."""
     site = Site(directory, subject="/O=x/OU=databases/OU=production")
     site.pages = {name: address() for name in ("c1", "n1", "r1")}
     site.redis = address()
     try:
-        site.start_controller("--listen-admin", site.pages["c1"], *flags)
-        site.start_node("--listen-admin", site.pages["n1"], "--security-hosts", "db.example", *flags)
+        site.start_controller("--listen-admin", site.pages["c1"])
+        site.start_node("--listen-admin", site.pages["n1"], "--security-hosts", "db.example")
         site.add_user("anna")
         site.start("kvrouter", "router/r1", "--listen-resp", site.redis, "--listen-admin", site.pages["r1"], "--admin-tls", "true",
-                   "--controllers", site.address, *flags, *router_flags)
+                   "--controllers", site.address, *router_flags)
         site.anna = site.certify("user/anna")
         wait_for(lambda: all(page(site, site.anna, name).returncode == 0 for name in site.pages), what="all admin pages")
         site.node = site.ask("nodes")["nodes"][0]["rpc"]
@@ -47,7 +46,7 @@ def default(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def configured(tmp_path_factory):
-    with running(tmp_path_factory.mktemp("configured"), BOUND, ("--clients-tls-min-version", "1.2")) as site:
+    with running(tmp_path_factory.mktemp("configured"), ("--clients-tls-min-version", "1.2")) as site:
         yield site
 
 
@@ -72,10 +71,11 @@ def whoami(site, identity, tls12_ciphers=None):
         return client.recv(200).decode()
 
 
-def test_doctor_asks_for_the_cluster_name_and_older_certificates_work_without_it(default, configured):
-    assert "anna" in whoami(default, default.certify("user/anna", subject="/O=x"))
-    assert "RK075" in default.kvctl(default.admin, "doctor").stdout
-    assert "RK075" not in configured.kvctl(configured.admin, "doctor").stdout
+def test_an_external_ca_needs_the_cluster_name(default):
+    files = default.certify("router/r5")
+    result = run("kvrouter", "--controllers", default.address, "--security-certificate", files / "certificate.pem",
+                 "--security-key", files / "key.pem", "--security-authorities", default.authorities, "--check-config")
+    assert result.returncode == 78 and "security.cluster is missing" in result.stderr
 
 
 @pytest.mark.parametrize("identity, subject", [

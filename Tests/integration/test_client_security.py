@@ -427,7 +427,7 @@ def test_tls_where_there_is_no_certificate(fake, tmp_path):
 
 
 def test_a_proxy_says_for_whom_it_speaks(authority, start):
-    router = start("--proxy-from=127.0.0.0/8", "--clients-tls-only")
+    router = start("--proxy-from=127.0.0.0/8", "--clients-tls-only", "--security-mode=open")
     header = b"PROXY TCP4 192.0.2.7 10.0.0.1 4711 6379\r\n"
     # It ends TLS for its clients.
     plain = router.raw()
@@ -447,6 +447,12 @@ def test_a_proxy_says_for_whom_it_speaks(authority, start):
     wrong = router.raw()
     wrong.sendall(b"PROXY TCP4 nobody\r\nPING\r\n")
     assert wrong.recv(100) == b""
+
+
+def test_a_local_proxy_does_not_make_its_clients_local(start):
+    plain = start("--proxy-from=127.0.0.1").raw()
+    plain.sendall(b"PROXY TCP4 192.0.2.7 10.0.0.1 4711 6379\r\nGET a\r\n")
+    assert read_until(plain, b"\r\n").startswith(b"-NOAUTH")
 
 
 def test_without_that_setting_no_proxy_is_believed(start):

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from conftest import BINARIES, REPOSITORY, wait_for
 from harness.skips import require_privileges
-from machines import Machines, MachinesError
+from machines import OPEN_CLUSTER, Machines, MachinesError
 
 CONTROLLER = """\
 name = {name}
@@ -48,6 +48,8 @@ class Site:
     def __init__(self, directory, names):
         os.environ.setdefault("RANGEKEEPER_BIN", str(BINARIES))
         self.machines = Machines(directory, names)
+        for machine in self.machines.machines.values():
+            machine.environment |= OPEN_CLUSTER
         self.daemons = {}
         self.controllers = "m1:7300"
         #: Where programs are that are not today's.
@@ -185,6 +187,8 @@ def test_three_machines_that_listen_on_every_interface(site, change, hosts):
 def test_daemons_join_a_closed_cluster_by_one_command_each(site):
     """Also the first ones: none of them is on a machine whose controller's files it may read."""
     site = site("m1", "m2", "m3")
+    for machine in site.machines.machines.values():
+        machine.environment.clear()
     site["m1"].environment["KVCTL_IDENTITY"] = "/var/lib/rangekeeper/controller/security"
     site.start("m1", "kvcontrollerd", CONTROLLER.format(name="controller-1") + "[security]\nmode = require\n")
 

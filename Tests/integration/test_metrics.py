@@ -403,7 +403,7 @@ def test_slow_requests_tell_where_the_time_went(tmp_path):
         for event in puts:
             assert event["result"] == "ok"
             assert int(event["took_ms"]) + 2 >= int(event["queue_ms"]) + int(event["upstream_ms"])
-            assert event["table"] == "slow" and event["key"].startswith("key-")
+            assert event["table"] == "slow" and "key" not in event
         assert log_events(cluster, "router-1", "messages_left_out")
         slow = cluster.json("slow", "--table", "slow")["requests"]
         assert len(slow) == 20 and slow[-1]["command"] == "hget" and slow[-1]["key"] == "key-1"

@@ -1,6 +1,7 @@
 """A closed cluster whose certificates come from an authority of the operator's own."""
 
 import json
+import os
 import shutil
 import socket
 import ssl
@@ -11,7 +12,7 @@ from pathlib import Path
 
 import pytest
 from conftest import BINARIES, free_port, run, wait_for
-from fake_security import Authority
+from fake_security import CLUSTER, Authority
 from test_metrics import value
 
 
@@ -22,7 +23,7 @@ def address():
 class Site:
     """Daemons and tools with their files, as docs/reference/security.md describes them."""
 
-    def __init__(self, directory, subject="/O=x"):
+    def __init__(self, directory, subject=f"/O=x/OU={CLUSTER}"):
         self.subject = subject
         self.directory, self.address, self.processes = directory, address(), []
         self.authorities = directory / "authorities.pem"
@@ -51,7 +52,9 @@ class Site:
             self.processes.append(subprocess.Popen(
                 [binaries / program, "--name", name, "--security-dir" if program == "kvrouter" else "--data", self.directory / name,
                  "--security-certificate", files / "certificate.pem", "--security-key", files / "key.pem",
-                 "--security-authorities", self.authorities, *flags], stderr=log))
+                 "--security-authorities", self.authorities, *flags], stderr=log,
+                # Releases that lack the setting ignore a variable.
+                env=os.environ | {f"{program.upper()}_SECURITY_CLUSTER": CLUSTER}))
         return self.processes[-1]
 
     def start_controller(self, *flags):

@@ -18,7 +18,7 @@ import redis
 from conftest import WORKER, BINARIES, Cluster, run, wait_for
 from harness.tuning import NO_DISK_NOTICE, NO_GRAY_DETECTION, NO_HANDOVERS, NO_TRAFFIC_DETECTION
 from harness.skips import require_privileges
-from machines import Machines, is_in_use
+from machines import OPEN_CLUSTER, Machines, is_in_use
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 from workload import Workload
@@ -42,7 +42,7 @@ class NetworkCluster(Cluster):
     SPARES = ()
 
     def __init__(self, directory, environment=None):
-        self.directory, self.environment = directory, environment or {}
+        self.directory, self.environment = directory, OPEN_CLUSTER | (environment or {})
         self.net = next(itertools.filterfalse(is_in_use, itertools.islice(NETWORKS, 256)))
         self.machines, self.processes = None, {}
         #: By receiver, the senders that it does not hear.

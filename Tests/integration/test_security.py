@@ -224,7 +224,7 @@ def test_who_would_be_cut_off_is_named(fresh_cluster, tmp_path):
     assert opened.returncode == REFUSED and "kvctl security accept" in opened.stderr, opened
     assert anna.kvctl("security", "accept").returncode == 0
     assert anna.kvctl("security", "open", "--yes").returncode == 0
-    notice = "anyone who can reach a port of the cluster has full access"
+    notice = "anyone on a daemon's host has full access"
     assert notice in run("kvctl", "status", "--controllers", anna.controllers).stdout
 
     # A router that nobody gave a directory.

@@ -208,7 +208,7 @@ def test_secrets_are_supplied_again_after_a_controller_restart(backup, tmp_path,
         store.objects = {f"prod/{path.relative_to(backup)}": path.read_bytes() for path in backup.glob("*/*")}
         # The store fails from the first restore on, so none can finish.
         log = new.directory / "logs/controller-1.log"
-        store.error = lambda _: (503, "SlowDown") if "restores table" in log.read_text() else None
+        store.error = lambda _: (503, "SlowDown") if "operationStarted" in log.read_text() else None
         restore = ("backup", "restore", "--from", store.place(), "--replicas", "1",
                    "--credentials", credentials(tmp_path / "keys", store))
         waiting = stack.enter_context(subprocess.Popen([BINARIES / "kvctl", *restore, "--dir", new.directory]))

@@ -25,6 +25,9 @@ extension MetadataRecovery {
     /// with a lower version than their own.
     static let securityJump: UInt64 = 1_000_000
 
+    /// Stands in for a password that is lost. It is not a valid verifier, so no password matches it.
+    static let lostPassword: Bytes = [0]
+
     /// Adopts the users and revocations that most nodes report, if they are newer than those in the saved metadata.
     /// Passwords come from the saved metadata, because nodes do not know them.
     mutating func findSecurity() {
@@ -44,6 +47,14 @@ extension MetadataRecovery {
                     older.user(named: found.users[index].name)?.passwords ?? []
             }
             let withoutPassword = found.users.filter(\.passwords.isEmpty).map(\.name)
+            // Nodes do not know whether a user had a password. Without one, `default` would admit everybody, whereas
+            // other users cannot log in with any.
+            for index in found.users.indices
+            where found.users[index].name == User.defaultName
+                && found.users[index].passwords.isEmpty
+            {
+                found.users[index].passwords = [Self.lostPassword]
+            }
             let operators = found.users.filter { $0.role != nil && $0.isEnabled }.map(\.name)
             observe(
                 "changed",

@@ -178,16 +178,21 @@ struct Outbox: Sendable {
     ///
     /// `groups` lists all affected groups if there are several. `cause` is the audit log entry that caused the
     /// decision, by default the entry set by `attributeDecisions`. `ago` is the event's age. `check` is stored as
-    /// fields, or as text below format version 6.
+    /// fields, or as text below format version 6. The daemon's log gets the text only if the event's type or
+    /// `isKeyless` rules out that it quotes a key.
     mutating func decide(
         _ text: String, event: ClusterEvent = .plain(.other),
         kind: Decision.Kind = .decision, nodes: [NodeID] = [],
         group: GroupID = .none, groups: [GroupID] = [], operation: OperationID = .none,
         shard: ShardID = .none, table: String? = nil, cause: UInt64 = 0, ago: Nanoseconds = .zero,
-        check: DecisionCheck? = nil, links: EventLinks? = nil, in cluster: ClusterRecords
+        check: DecisionCheck? = nil, links: EventLinks? = nil, isKeyless: Bool = false,
+        in cluster: ClusterRecords
     ) {
         let fullText = check?.appended(to: text) ?? text
-        emit(.decided(fullText))
+        emit(
+            .decided(
+                isKeyless || event.isKeyless
+                    ? fullText : event.outline(operation: operation, shard: shard, group: group)))
         let clock = cluster.wallClock(cluster.now)
         var decision = Decision(
             number: log.next, at: clock - min(clock, ago.count / 1_000_000), nodes: nodes,

@@ -29,7 +29,7 @@ public enum ControllerMain {
         Setting(
             "log.redact-keys", .boolean, default: "false",
             help:
-                "Omit the text of decisions, which may quote keys, from the log. `kvctl cluster why` still shows it."
+                "Omit the text of all decisions from the log, not only of those that may quote keys. `kvctl cluster why` still shows it."
         ),
         Setting(
             "peers", .list,

@@ -331,7 +331,6 @@ final class ControllerServer: LoopService {
             requests.respond(to: request, grant: result)
         case .heat(let count): heat.record(count)
         case .decided(let text):
-            // The text may quote a hot key or a shard boundary.
             log.info(
                 settings.redactsKeys ? "decision (redacted): see kvctl cluster why" : text,
                 event: .decision

@@ -80,7 +80,6 @@ public enum FindingCode: String, CaseIterable, Sendable {
     case proposalsPending = "RK043"
     case staleBackendSettings = "RK061"
     case authenticationOff = "RK070"
-    case foreignCertificates = "RK075"
     case noZones = "RK033"
     case noMetadataBackup = "RK067"
     case noDataBackup = "RK068"

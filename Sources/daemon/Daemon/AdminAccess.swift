@@ -3,6 +3,7 @@ import Configuration
 import Cryptography
 import EventLoop
 import KVBase
+import RPC
 import SecurityCore
 import SecurityFiles
 import Synchronization
@@ -22,6 +23,8 @@ struct AdminAccess: Sendable {
     private static let targets = "targets/"
 
     var state = SecurityState()
+    /// Whether the operator has declared the cluster open to anonymous peers on other hosts.
+    var isOpenToOtherHosts = false
     /// The CAs whose certificates are accepted.
     var issuers = Issuers()
     /// The pages of `openable` that need no authentication.
@@ -30,7 +33,7 @@ struct AdminAccess: Sendable {
     var token: Bytes?
 
     /// Returns the 401 or 403 response for a request that is not authorized, or nil if it is allowed. `/debug` and
-    /// posted alerts are checked only if the cluster requires authentication. `shown` is the path whose content would
+    /// posted alerts need no authentication where an anonymous peer has access to the cluster. `shown` is the path whose content would
     /// be served, if it differs from the requested one. `now` is in seconds since 1970.
     func refusal(of request: AdminRequest, showing shown: String? = nil, now: UInt64)
         -> AdminResponse?
@@ -38,9 +41,11 @@ struct AdminAccess: Sendable {
         let path = String((shown ?? request.path).dropFirst())
         let page = path.hasPrefix(Self.targets) || path == Self.heartbeat ? "metrics" : path
         let isOfDebug = page == "debug" || page.hasPrefix("debug/")
+        let isOptional = state.mode != .require
+        let admitsAnonymous = isOptional && (request.isLocal || isOpenToOtherHosts)
         guard
             isOfDebug || page == Self.alerts
-                ? state.mode == .require : Self.openable.contains(page) && !open.contains(page)
+                ? !admitsAnonymous : Self.openable.contains(page) && !open.contains(page)
         else { return nil }
         let field = request.field("Authorization") ?? ""
         if !isOfDebug, let token,
@@ -52,9 +57,11 @@ struct AdminAccess: Sendable {
         let isAction = request.method == "POST"
         let wanted = isAction ? OperatorRole.operator : .viewer
         guard field.hasPrefix("Rangekeeper ") else {
-            return .text(
-                "this page requires the role \(wanted.name): use kvctl debug page\n",
-                status: 401)
+            let reason =
+                isOptional && (isOfDebug || page == Self.alerts)
+                ? DatabaseError.closedToOtherHosts("this daemon").message
+                : "this page requires the role \(wanted.name): use kvctl debug page"
+            return .text(reason + "\n", status: 401)
         }
         do throws(DatabaseError) {
             let identity = try SignedAuthorization.read(
@@ -80,6 +87,7 @@ extension DaemonContext {
         }
         state.withLock {
             $0.security = credentials.state
+            $0.isOpenToOtherHosts = credentials.settings.isOpen
             $0.issuers = credentials.issuers
             $0.origins = OriginPolicy(hosts: credentials.settings.hosts)
             $0.adminCertificate = certificate ?? $0.adminCertificate
@@ -131,11 +139,12 @@ extension DaemonContext {
     /// Checks a request against the current access rules. Returns the error response, or nil if the request is allowed.
     /// `shown` is the path whose content would be served, if it differs from the requested one.
     func refusal(of request: AdminRequest, showing shown: String? = nil) -> AdminResponse? {
-        let (security, issuers, settings) = state.withLock {
-            ($0.security, $0.issuers, $0.settings)
+        let (security, isOpen, issuers, settings) = state.withLock {
+            ($0.security, $0.isOpenToOtherHosts, $0.issuers, $0.settings)
         }
         let access = AdminAccess(
-            state: security, issuers: issuers, open: Set(settings.list("admin.open")),
+            state: security, isOpenToOtherHosts: isOpen, issuers: issuers,
+            open: Set(settings.list("admin.open")),
             token: settings.optionalString("admin.token").map { Bytes($0.utf8) })
         let now = EventLoop.wallClockNanoseconds() / 1_000_000_000
         return access.refusal(of: request, showing: shown, now: now)

@@ -11,7 +11,7 @@ extension DaemonContext {
         guard refusal(of: request, showing: "/debug") != nil else { return page().response }
         var page = PlainPage("The console cannot be reached from here")
         page.paragraph(
-            "The active controller serves the console and checks passwords. This cluster requires authentication, so this daemon does not show its status here."
+            "The active controller serves the console and checks passwords. This daemon shows its status only to authenticated callers."
         )
         if refusal(of: request, showing: "/readyz") == nil {
             let reasons = health.reasonsNotReady()

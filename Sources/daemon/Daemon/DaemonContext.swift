@@ -46,6 +46,7 @@ public final class DaemonContext: Sendable {
         /// The handlers of POST requests, by path.
         var actions: [String: AdminServer.Handler] = [:]
         var security = SecurityState()
+        var isOpenToOtherHosts = false
         var issuers = Issuers()
         var origins = OriginPolicy(hosts: [])
         var adminCertificate: AdminCertificate?
@@ -160,6 +161,7 @@ public final class DaemonContext: Sendable {
         // Before any thread exists: all of them inherit the mask, and one waits for the signals.
         ProcessSignals.block()
         raiseFileLimit()
+        CoreDumps.omitMemory()
         registerMetrics()
         startSignalThread()
         do throws(DatabaseError) {

@@ -64,6 +64,9 @@ struct ConsistencyCheck {
         if ![1, 3, 5].contains(count), !controllers.contains(where: \.usesEtcd) {
             report(.invalid, "controllers", "list 1, 3 or 5 hosts, not \(count)")
         }
+        if controllers.contains(where: { $0.settings["security.mode"]?.lowercased() == "local" }) {
+            report(.invalid, "controllers", "security.mode must be require or open in this file")
+        }
         for name in ["security.mode", "metadata"]
         where Set(controllers.map { $0.settings[name] }).count > 1 {
             report(

@@ -15,6 +15,8 @@ public struct AdminRequest: Sendable {
     public let path: String
     /// The peer address, if known.
     public let client: SocketAddress?
+    /// Whether the peer is on this machine.
+    public let isLocal: Bool
     /// Whether the request came over TLS.
     public let isSecure: Bool
     /// The request body of a POST, or of any request to a handler whose path ends in `/`. It is empty for a GET or HEAD
@@ -24,13 +26,15 @@ public struct AdminRequest: Sendable {
     private let query: [(name: String, value: String)]
 
     init(
-        method: String = "GET", path: String, client: SocketAddress? = nil, isSecure: Bool = false,
+        method: String = "GET", path: String, client: SocketAddress? = nil, isLocal: Bool = false,
+        isSecure: Bool = false,
         fields: [(name: String, value: String)] = [], body: Bytes = [],
         query: [(name: String, value: String)] = []
     ) {
         self.method = method
         self.path = path
         self.client = client
+        self.isLocal = isLocal
         self.isSecure = isSecure
         self.fields = fields
         self.body = body
@@ -358,9 +362,11 @@ public final class AdminServer: @unchecked Sendable {
     private static func request(
         _ method: String, _ path: String, _ body: Bytes, on connection: OpaquePointer
     ) -> AdminRequest {
-        AdminRequest(
-            method: method, path: path,
-            client: rangekeeper_mhd_client(connection).flatMap { SocketAddress($0) },
+        let client = rangekeeper_mhd_client(connection).flatMap { SocketAddress($0) }
+        let socket = rangekeeper_mhd_socket(connection)
+        return AdminRequest(
+            method: method, path: path, client: client,
+            isLocal: client?.isOnThisHost(connectedTo: SocketAddress(of: socket)) == true,
             isSecure: rangekeeper_mhd_is_secure(connection),
             fields: values(of: connection, .HEADER_KIND), body: body,
             query: values(of: connection, .GET_ARGUMENT_KIND))

@@ -19,6 +19,12 @@ extension SocketAddress {
         return status == 0 ? storage : nil
     }
 
+    /// Whether a peer with this address is on this machine. `local` is this side of its connection. A connection to one
+    /// of the machine's own addresses comes from that same address, which the kernel accepts from no other host.
+    public func isOnThisHost(connectedTo local: @autoclosure () -> SocketAddress?) -> Bool {
+        isLoopback || host == local()?.host
+    }
+
     private func forms(_ hosts: String...) -> [sockaddr_storage] {
         hosts.compactMap { SocketAddress(host: $0, port: port).numeric }
     }

@@ -12,6 +12,8 @@ public protocol ConnectionSecurity: AnyObject {
     /// The TLS context for accepted connections, or nil while this side has no certificate.
     var accepting: TLSContext? { get }
     var acceptsPlaintext: Bool { get }
+    /// Whether a peer on another host may connect without a certificate wherever a peer on this host may.
+    var isOpenToOtherHosts: Bool { get }
     /// Returns the error with which to refuse a peer that sent `hello`, or nil to accept it. `certificate` is the
     /// peer's verified certificate, if it has one.
     func refusal(of hello: Hello, _ certificate: Certificate?) -> DatabaseError?
@@ -21,6 +23,18 @@ public protocol ConnectionSecurity: AnyObject {
 
 extension ConnectionSecurity {
     public var own: (chain: [Certificate], key: PrivateKey)? { nil }
+    public var isOpenToOtherHosts: Bool { false }
+}
+
+extension DatabaseError {
+    /// The refusal of an anonymous peer on another host by `daemon`, whose operator has not declared the cluster open.
+    public static func closedToOtherHosts(_ daemon: String) -> DatabaseError {
+        DatabaseError(
+            .unauthenticated,
+            "\(daemon) accepts unauthenticated connections only from its own host: use authentication"
+                + " (security.mode = require) or, if everybody on the network may have full access, set"
+                + " security.mode = open on every daemon")
+    }
 }
 
 /// Who the peer of an RPC connection is, as far as it is authenticated.

@@ -284,6 +284,12 @@ public final class RPCConnection {
         if peer.role.isDaemon { presentCertificate() }
     }
 
+    /// Whether the peer's location lets it go without a certificate. This side has chosen the peers that it dials.
+    private var mayBeAnonymous: Bool {
+        isDialled || transport.security?.isOpenToOtherHosts != false
+            || remoteAddress.isOnThisHost(connectedTo: localAddress)
+    }
+
     private func identify(_ greeting: Hello) throws(DatabaseError) {
         certificate = certificate ?? tcp.peerCertificate
         if let refusal = transport.security?.refusal(of: greeting, certificate) { throw refusal }
@@ -295,6 +301,7 @@ public final class RPCConnection {
         } else if let identity = certificate?.identity {
             speaker = .member(identity)
         } else if transport.security?.acceptsPlaintext != false {
+            guard mayBeAnonymous else { throw .closedToOtherHosts(hello.name) }
             speaker = .anonymous
         } else {
             throw DatabaseError(

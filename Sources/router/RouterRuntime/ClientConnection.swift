@@ -62,6 +62,9 @@ final class ClientConnection: ClientTransport, TCPConnectionDelegate {
     var isSecure: Bool { tcp.isSecure }
     var lacksHandshake: Bool { tcp.lacksHandshake }
     var isProxy: Bool { host.isProxy(tcp) }
+    var isLocal: Bool {
+        [tcp.remoteAddress, address].allSatisfy { $0.isOnThisHost(connectedTo: localAddress) }
+    }
     var certificate: (any ClientCertificate)? { tcp.peerCertificate.map(PeerCertificate.init) }
     var pendingWriteBytes: Int { tcp.pendingWriteBytes }
     var writtenBytes: Int { tcp.writtenBytes }

@@ -62,8 +62,8 @@ public enum RouterMain {
                 + " Above it, the user that holds most loses its largest client."),
         Setting(
             "auth.password", .string, secret: true, reloads: true,
-            help: "Password of the user `default`; without it clients need none unless the cluster"
-                + " requires authentication. Clients that are connected stay connected when it"
+            help: "Password of the user `default`; without it security.mode and the cluster's"
+                + " users decide who has access. Clients that are connected stay connected when it"
                 + " changes."),
         Setting(
             "clients.tls-only", .boolean, default: "false", reloads: true,
@@ -81,7 +81,7 @@ public enum RouterMain {
         Setting(
             "log.redact-keys", .boolean, default: "false",
             help:
-                "Omit the keys of slow requests from the log, SLOWLOG, `kvctl load slow` and the console."
+                "Omit the keys of slow requests from SLOWLOG, `kvctl load slow` and the console. The log never has them."
         ),
         Setting(
             "stop.delay", .duration(.zero...(.seconds(30))), default: "2s", reloads: true,
@@ -168,6 +168,7 @@ extension RouterOptions {
         announced = try settings.address("announce.resp")
         controllers = try settings.addresses("controllers")
         core.redactsKeys = settings.boolean("log.redact-keys")
+        core.isOpenToOtherHosts = settings.string("security.mode") == "open"
         exportsNames = settings.boolean("metrics.names")
         advertisedAdmin = try settings.adminAddress(port: adminPort)
         for text in settings.list("proxy.from") where HostNetwork(text) == nil {

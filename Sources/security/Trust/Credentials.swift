@@ -131,10 +131,10 @@ public struct Credentials: Sendable {
                 "names \(chain[0].identity.map { "\($0)" } ?? "no identity"): this is \(identity),"
                     + " whose certificate must have exactly one rangekeeper URI, \(identity.uri)")
         }
-        if let cluster = files.cluster, !chain[0].organizationalUnits.contains(cluster) {
+        guard chain[0].organizationalUnits.contains(files.cluster) else {
             throw refuse(
                 files.certificate,
-                "lacks OU=\(cluster) in its subject, which security.cluster requires")
+                "lacks OU=\(files.cluster) in its subject, which security.cluster requires")
         }
         guard chain[0].publicKey == key.publicKey else {
             throw refuse(files.key, "is not the key of \(files.certificate)")

@@ -93,11 +93,6 @@ public final class Keyring {
         jobs = BackgroundJobs(loop)
         enroller = CertificateEnroller(loop: loop, clock: clock)
         for remark in credentials.warnings { log.warning(remark) }
-        if credentials.settings.acceptsOtherClusters {
-            log.notice(
-                "security.cluster is not set: certificates of other clusters under the same CA are accepted"
-            )
-        }
         makeContexts()
         // A controller signs its own certificate before any peer connects.
         if credentials.step(at: clock()) == .sign { step() }
@@ -145,8 +140,8 @@ public final class Keyring {
         }
         let reason = SharedState.reasons.contains(error.code) ? error.code : .refused
         shared.refusals.withLock { $0[reason, default: 0] += 1 }
-        // Without any authentication, a refusal is not a misconfiguration.
-        guard state.number > 0,
+        // Without any authentication, other refusals are not a misconfiguration.
+        guard state.number > 0 || error.code == .unauthenticated,
             let times = refusals.record(error.message, from: address.host, at: loop.now)
         else { return }
         log.warning(
@@ -193,6 +188,11 @@ public final class Keyring {
 
     /// Whether this daemon meets its cluster's security requirements.
     public var isReady: Bool { state.mode != .require || credentials.isGood(at: clock()) }
+
+    /// Whether a caller without credentials has access. `isLocal` is whether it is on this daemon's host.
+    public func admitsAnonymous(isLocal: Bool) -> Bool {
+        acceptsPlaintext && (isLocal || isOpenToOtherHosts)
+    }
 
     /// Runs `body` at once if `isReady`, or else as soon as the daemon becomes ready.
     public func whenReady(_ body: @escaping () -> Void) {
@@ -504,6 +504,7 @@ extension Keyring: ConnectionSecurity {
 
     public var accepting: TLSContext? { contexts.accepting }
     public var acceptsPlaintext: Bool { state.mode != .require }
+    public var isOpenToOtherHosts: Bool { credentials.settings.isOpen }
 
     public var own: (chain: [Certificate], key: PrivateKey)? {
         let content = credentials.content

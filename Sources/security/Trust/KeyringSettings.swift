@@ -14,8 +14,8 @@ public struct KeyringSettings: Sendable {
         public var key: String
         /// The PEM file with all trusted CAs, of which there are several during a rotation.
         public var authorities: String
-        /// The organizational unit (OU) that peers' certificates must have, or nil to accept any. See `ClusterBinding`.
-        public var cluster: String?
+        /// The organizational unit (OU) that peers' certificates must have. See `ClusterBinding`.
+        public var cluster: String
     }
 
     public var identity: Identity
@@ -35,6 +35,8 @@ public struct KeyringSettings: Sendable {
     public private(set) var hosts: [String] = []
     /// Whether to add the address from which this machine reaches the controllers to `hosts`.
     public private(set) var namesOwnAddress = false
+    /// Whether the operator has declared the cluster open to anonymous peers on other hosts.
+    public var isOpen = false
     /// Whether this controller is founding a cluster that requires authentication.
     public var bootstrapsWithAuthentication = false
     /// Whether this controller is the only founder, and so may generate the root secret.
@@ -45,10 +47,10 @@ public struct KeyringSettings: Sendable {
         self.directories = directories
     }
 
-    /// Whether an external CA's certificates are accepted whichever cluster they were issued for.
-    public var acceptsOtherClusters: Bool { files != nil && files?.cluster == nil }
-
     // MARK: Declarations
+
+    /// The default of `security.mode`. The cluster's mode is then `open`, but only for each daemon's own host.
+    private static let localMode = "local"
 
     /// Declares the common settings. `directory` describes the files' default location.
     public static func declarations(directory: String) -> [Setting] {
@@ -83,8 +85,9 @@ public struct KeyringSettings: Sendable {
             Setting(
                 "security.cluster", .string,
                 help:
-                    "Accept only daemon and user certificates whose subject has this organizational unit (OU). Set it"
-                    + " on every daemon, so that other clusters under the same CA have no access."),
+                    "The organizational unit (OU) that the subjects of daemon and user certificates must have, so that"
+                    + " other clusters under the same CA have no access. Required with security.certificate."
+            ),
         ]
     }
 
@@ -94,7 +97,12 @@ public struct KeyringSettings: Sendable {
             "join.controller", .path,
             help:
                 "Data directory of a controller on this machine: a daemon that can read it joins without a token."
-        )
+        ),
+        Setting(
+            "security.mode", .choice([localMode, SecurityMode.open.name]), default: localMode,
+            help:
+                "Who may connect without authentication, unless the cluster requires it. local: only"
+                + " programs on this host. open: everybody who reaches a port."),
     ]
 
     public static let routerDeclarations: [Setting] = [
@@ -108,11 +116,13 @@ public struct KeyringSettings: Sendable {
 
     public static let controllerDeclarations: [Setting] = [
         Setting(
-            "security.mode", .choice([SecurityMode.open.name, SecurityMode.require.name]),
-            default: SecurityMode.open.name,
+            "security.mode",
+            .choice([localMode, SecurityMode.open.name, SecurityMode.require.name]),
+            default: localMode,
             help:
-                "Authentication mode of a new cluster: open needs no authentication, require"
-                + " enforces it, with mTLS between daemons. Change it later with kvctl security."),
+                "Who may connect without authentication, unless the cluster requires it. local: only"
+                + " programs on this host. open: everybody who reaches a port. require: as local, and a"
+                + " new cluster requires authentication, with mTLS between daemons."),
         Setting(
             "security.seal", .path, credential: true, alias: "security.root-secret",
             help:
@@ -144,24 +154,31 @@ public struct KeyringSettings: Sendable {
             )
         }
         token = settings.optionalString("join.token")
+        isOpen = settings.string("security.mode") == SecurityMode.open.name
+        let cluster = settings.optionalString("security.cluster")
         let names = ["security.certificate", "security.key", "security.authorities"]
         let paths = names.map { settings.optionalString($0) }
         if let certificate = paths[0], let key = paths[1], let authorities = paths[2] {
-            files = Files(certificate: certificate, key: key, authorities: authorities)
+            guard let cluster else {
+                throw DatabaseError(
+                    .invalidRequest,
+                    "security.cluster is missing: without it, every cluster under the same CA would have"
+                        + " access. Issue all certificates with OU=NAME, and set security.cluster = NAME"
+                )
+            }
+            files = Files(
+                certificate: certificate, key: key, authorities: authorities, cluster: cluster)
         } else if let missing = paths.firstIndex(of: nil), paths.contains(where: { $0 != nil }) {
             throw DatabaseError(
                 paths[0] != nil && paths[2] != nil ? .unauthenticated : .invalidRequest,
                 "\(names[missing]) is missing: \(names.joined(separator: ", ")) must be set together"
             )
-        }
-        guard let cluster = settings.optionalString("security.cluster") else { return }
-        guard files != nil else {
+        } else if cluster != nil {
             throw DatabaseError(
                 .invalidRequest,
                 "\(settings.origin("security.cluster")): security.cluster requires security.certificate: the"
                     + " built-in CA signs for one cluster only")
         }
-        files?.cluster = cluster
     }
 
     public mutating func readRouterSettings(_ settings: Settings) {

@@ -4,8 +4,8 @@ import time
 
 from playwright.sync_api import Error as BrowserError
 
-#: No spare, no zones, no backups, no Alertmanager, no authentication, no `security.cluster`.
-STANDING_NOTICES = {"RK030", "RK033", "RK067", "RK068", "RK069", "RK070", "RK075"}
+#: No spare, no zones, no backups, no Alertmanager, no authentication.
+STANDING_NOTICES = {"RK030", "RK033", "RK067", "RK068", "RK069", "RK070"}
 
 BANNER = """() => [document.querySelector('.banner')?.dataset.health ?? null,
                    document.querySelector('.banner [data-code]')?.dataset.code ?? null]"""

@@ -113,7 +113,6 @@ import Testing
     @Test func eachInputRaisesItsFinding() throws {
         let cases: [(FindingCode, (inout HealthInputs) -> Void)] = [
             (.staleBackendSettings, { $0.staleSettings = "set metadata = etcd" }),
-            (.foreignCertificates, { $0.acceptsOtherClusters = true }),
             (.daemonRefused, { $0.refusedHosts = [("10.0.0.9", "expired")] }),
             (
                 .strayController,

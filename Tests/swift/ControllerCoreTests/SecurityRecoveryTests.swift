@@ -100,6 +100,17 @@ import Testing
         #expect(Golden.mismatch(said.first?.text, "missing password") == nil)
     }
 
+    /// Without a password, the user `default` would admit anonymous clients.
+    @Test(arguments: [false, true])
+    func aDefaultUserWhosePasswordIsLostIsLocked(hasBackup: Bool) throws {
+        let older = try Self.older()
+        try older.ask(.change(user: "default", UserChange(isNew: true)))
+        let records = hasBackup ? older.bench.store.snapshot.records : []
+        try older.ask(.change(user: "default", UserChange(password: .only([3]))))
+        let (_, security) = try Self.recover(records, told: [older.state, older.state])
+        #expect(security.state.user(named: "default")?.passwords == [MetadataRecovery.lostPassword])
+    }
+
     /// Nobody could speak with a controller that proves nothing.
     @Test func withoutASealProofIsNotRequired() throws {
         let older = try Self.older()

@@ -27,7 +27,8 @@ import Testing
         _ mode: SecurityMode, _ method: String, _ path: String, _ field: String? = nil
     ) -> Int {
         let request = AdminRequest(
-            method: method, path: path, fields: field.map { [("Authorization", $0)] } ?? [])
+            method: method, path: path, isLocal: true,
+            fields: field.map { [("Authorization", $0)] } ?? [])
         return access(mode).refusal(of: request, now: now)?.status ?? 200
     }
 
@@ -60,6 +61,19 @@ import Testing
             #expect(status(.require, "GET", path, "Bearer secret") == 401)
         }
         #expect(status(.open, "POST", "/debug/log") == 200)
+    }
+
+    @Test(arguments: [SecurityMode.open, .accept, .require], [false, true])
+    func otherHostsNeedAnOpenClusterOrAnIdentity(mode: SecurityMode, isOpen: Bool) {
+        var access = self.access(mode)
+        access.isOpenToOtherHosts = isOpen
+        for (method, path) in [("GET", "/debug/log"), ("POST", "/debug/log"), ("POST", "/alerts")] {
+            let refusal = access.refusal(of: AdminRequest(method: method, path: path), now: now)
+            #expect(refusal?.status == (isOpen && mode != .require ? nil : 401))
+            let field = ("Authorization", proof(Identity(.user, "otto"), method, path))
+            let signed = AdminRequest(method: method, path: path, fields: [field])
+            #expect(access.refusal(of: signed, now: now)?.status == nil)
+        }
     }
 
     @Test func alertsComeFromWhoeverHasTheToken() {

@@ -62,16 +62,6 @@ extension HealthInputs {
             )
         }
     }
-
-    func clusterBindingFinding() -> Finding? {
-        guard acceptsOtherClusters else { return nil }
-        return Finding(
-            .foreignCertificates, .notice,
-            text:
-                "certificates that your CA issued for other clusters are accepted here, also as admins",
-            advice:
-                "issue certificates with OU=NAME, then set security.cluster = NAME on every daemon")
-    }
 }
 
 /// A controller of this cluster that belongs to another metadata group.

@@ -21,7 +21,6 @@ public struct HealthInputs {
     /// Hosts whose connections are refused repeatedly.
     public var refusedHosts: [(host: String, reason: String)] = []
     public var canSignCertificates = false
-    public var acceptsOtherClusters = false
     public var usesEtcd = false
     /// Describes what to change in the controller's settings if they still name the previous metadata backend;
     /// otherwise nil.

@@ -72,7 +72,6 @@ public struct HealthMonitor {
         var findings = [
             inputs.metadataBackup?.finding, views.dataBackupMaintenanceFinding(inputs.dataBackup),
             holes.flatMap(views.dataBackupGapFinding), inputs.stalenessFinding(controller: name),
-            inputs.clusterBindingFinding(),
         ].compactMap(\.self)
         findings += views.securityFindings(canSign: inputs.canSignCertificates)
         findings += inputs.controllerFindings()

@@ -27,7 +27,7 @@ extension ClusterViews {
                 Finding(
                     .authenticationOff, .notice,
                     text:
-                        "authentication is off: anyone who can reach a port of the cluster has full access",
+                        "authentication is off: anyone on a daemon's host has full access, as do other hosts with security.mode = open",
                     advice: "kvctl security accept"))
         }
         for (identity, address) in controller.rivals(now: now) {

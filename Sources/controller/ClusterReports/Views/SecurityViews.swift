@@ -48,7 +48,7 @@ extension ClusterViews {
         switch state.mode {
         case .open:
             return (
-                "authentication is off; anyone who can reach a port has full access",
+                "authentication is off; anyone on a daemon's host has full access, as do other hosts with security.mode = open",
                 "kvctl security accept"
             )
         case .require: return ("authentication is required on all connections", nil)

@@ -160,7 +160,7 @@ struct NodeRegistry: Sendable {
         }
         outbox.decide(
             text, event: .plain(.refused), nodes: [registration.node].filter { $0 != .none },
-            in: cluster)
+            isKeyless: true, in: cluster)
     }
 
     /// Returns the existing node that is registering again, if any. A process that lost the response to its first

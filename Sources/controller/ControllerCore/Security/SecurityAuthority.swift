@@ -137,7 +137,7 @@ struct SecurityAuthority: Sendable {
                 if case .asked(let asked) = work {
                     outbox.decide(
                         "refused \(asked.logDescription): \(error.message)",
-                        event: .plain(.refused),
+                        event: .plain(.refused), isKeyless: true,
                         in: cluster)
                 }
             }
@@ -289,7 +289,7 @@ struct SecurityAuthority: Sendable {
             recentRivals.append(rival)
             outbox.decide(
                 "refused \(request.identity) at \(request.address): \(error.message)",
-                event: .plain(.refused), in: cluster)
+                event: .plain(.refused), isKeyless: true, in: cluster)
         }
     }
 

@@ -91,10 +91,11 @@ final class ConsoleService {
             return session(request, of: cluster)
         }
         guard let speaker = speaker(request.request, of: cluster) else {
-            return request.reply.send(
-                .failure(
-                    DatabaseError(.unauthenticated, "authentication required: log in first"),
-                    status: 401))
+            let refusal: DatabaseError =
+                keyring.acceptsPlaintext
+                ? .closedToOtherHosts(core.name)
+                : DatabaseError(.unauthenticated, "authentication required: log in first")
+            return request.reply.send(.failure(refusal, status: 401))
         }
         admin.dispatch(request.request.body, from: .peer(speaker), tool: "console", request.request)
         {
@@ -103,7 +104,7 @@ final class ConsoleService {
     }
 
     /// Returns the user of the request's valid session cookie. Without one, returns `.anonymous`, or nil if
-    /// authentication is required.
+    /// the caller must authenticate.
     private func speaker(_ request: AdminHTTP.AdminRequest, of cluster: UInt64) -> RemotePeer? {
         let state = keyring.state
         if let holder = ticketHolder(request, of: cluster),
@@ -111,7 +112,7 @@ final class ConsoleService {
         {
             return .member(holder.identity)
         }
-        return state.mode == .require ? nil : .anonymous
+        return keyring.admitsAnonymous(isLocal: request.isLocal) ? .anonymous : nil
     }
 
     private func ticketHolder(
@@ -134,7 +135,7 @@ final class ConsoleService {
                 tickets.logOut(holder.identity.name, since: holder.since)
             }
             let cookie = ConsoleTickets.end(of: cluster, isSecure: asked.isSecure)
-            let isOpen = keyring.state.mode != .require
+            let isOpen = keyring.admitsAnonymous(isLocal: asked.isLocal)
             return reply.send(session(isOpen ? .anonymous : nil, asked, cookie: cookie))
         }
         guard let user = login.user, let password = login.password else {
@@ -199,6 +200,11 @@ final class ConsoleService {
 
     /// Returns why a password must not be sent over this connection, or nil if it may.
     private func obstacle(to request: AdminHTTP.AdminRequest) -> String? {
+        if keyring.acceptsPlaintext, !keyring.admitsAnonymous(isLocal: request.isLocal),
+            !keyring.state.users.contains(where: { $0.role != nil })
+        {
+            return DatabaseError.closedToOtherHosts(core.name).message
+        }
         guard !request.isSecure, request.client?.isLoopback != true else { return nil }
         return
             "passwords are accepted over TLS only: set admin.tls on the controllers, or connect through a "

@@ -87,7 +87,8 @@ final class APIGateway {
     ) throws(HTTPFailure) -> Principal {
         let isRequired = keyring.state.mode == .require
         guard let field = request.field("Authorization") else {
-            guard isRequired else { return .peer(.anonymous) }
+            if keyring.admitsAnonymous(isLocal: request.isLocal) { return .peer(.anonymous) }
+            guard isRequired else { throw HTTPFailure(.closedToOtherHosts(core.name)) }
             throw HTTPFailure(
                 DatabaseError(
                     .unauthenticated,

@@ -37,7 +37,6 @@ struct HealthFacts {
         inputs.clocks = ClockSkewCheck(offsets: offsets, bound: ClockOffset.warningBound)
         inputs.refusedHosts = keyring.persistentRefusals.map { ($0.host, $0.reason) }
         inputs.canSignCertificates = rootSecret.signer != nil
-        inputs.acceptsOtherClusters = keyring.credentials.settings.acceptsOtherClusters
         inputs.usesEtcd = peers.metadataRaft == nil
         inputs.staleSettings = settings.staleness
         inputs.diskNoticePercent = settings.diskNoticePercent

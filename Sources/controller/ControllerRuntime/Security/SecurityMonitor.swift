@@ -100,7 +100,7 @@ final class SecurityMonitor {
     }
 
     /// Turns authentication off if this controller's settings require it but it has joined an existing cluster without
-    /// a security state. `security.mode` applies to new clusters only.
+    /// a security state. `security.mode = require` applies to new clusters only.
     private func adoptOpenMode(_ copy: RevisionedState) {
         guard keyring.state.number == 1, !core.backend.formatUpgrade.isInitial,
             !copy.range(prefix: Security.nodePrefix).isEmpty
@@ -224,6 +224,13 @@ final class SecurityMonitor {
         guard unauthenticated[key] != nil || unauthenticated.count < Self.unauthenticatedMax
         else { return }
         unauthenticated[key] = now
+    }
+
+    /// The name of a daemon that is connected from another host than this controller's, if there is one.
+    func daemonOnAnotherHost() -> String? {
+        sessions.values.map(\.connection)
+            .filter { !$0.remoteAddress.isOnThisHost(connectedTo: $0.localAddress) }
+            .compactMap(\.peer).filter(\.role.isDaemon).map(\.name).min()
     }
 
     func unauthenticatedPeers() -> [StrangerView] {

@@ -57,6 +57,13 @@ struct SecurityVerbs {
     }
 
     func openConnections(_ call: APICall<API.DisableAuthentication>) throws(DatabaseError) {
+        // Daemons on other hosts would be refused as soon as they stop presenting their certificates.
+        if !keyring.isOpenToOtherHosts, let daemon = monitor.daemonOnAnotherHost() {
+            throw DatabaseError(
+                .refused,
+                "\(daemon) is on another host and would be disconnected; first set security.mode = open"
+                    + " on every daemon, and restart them one at a time")
+        }
         submit(.open, call)
     }
 

@@ -27,12 +27,24 @@ struct ApplyGuards {
         guards.checkCapacity()
         guards.checkVersions()
         guards.checkSecrets()
+        guards.checkStaysOpen()
         if !situation.options.overwritesEdits { guards.checkLocalEdits() }
         return guards.refusals
     }
 
     private mutating func refuse(_ code: ApplyRemark.Code, _ host: String?, _ text: String) {
         refusals.append(ApplyRemark(code, host: host, text))
+    }
+
+    /// Refuses to close daemons that still depend on unauthenticated connections to each other.
+    private mutating func checkStaysOpen() {
+        guard topology.isSecure, !cluster.requiresAuthentication,
+            situation.daemons.contains(where: { $0.daemon.isOpen(on: $0.facts) })
+        else { return }
+        refuse(
+            .securityMode, nil,
+            "the cluster is open, and its daemons would refuse each other; keep `security.mode: open` "
+                + "until you have run kvctl security accept and kvctl security require")
     }
 
     private mutating func checkClusterIdentity() {

@@ -69,8 +69,11 @@ public struct DaemonSettings: Equatable, Sendable {
     func effect(ofChanging name: String, from old: DaemonSettings) -> ChangeEffect {
         switch name {
         // Only the first start reads these. The socket unit overrides `listen.resp`.
-        case "join.controller", "join.token", "security.mode", "listen.resp":
+        case "join.controller", "join.token", "listen.resp":
             return .nothing
+        // `require` only concerns a new cluster.
+        case "security.mode":
+            return isOpen == old.isOpen ? .nothing : .restart
         // A daemon must know every controller, but skips an address where none answers.
         case "controllers":
             return Set(list(name)).isSubset(of: old.list(name)) ? .nothing : .restart

@@ -51,6 +51,7 @@ extension Topology {
             desired.units.append(RouterSocket.unit)
         }
         desired.units.append(daemon.unit)
+        if !isSecure, let dropIn = daemon.openingDropIn { desired.files.append(dropIn) }
 
         let local = daemon.disks + [daemon.setting("security.dir")].compactMap(\.self)
         let destinations = [

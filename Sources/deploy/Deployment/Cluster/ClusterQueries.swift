@@ -21,6 +21,10 @@ extension ClusterCalls {
         return ClusterFacts(status, tableQuorums: quorums)
     }
 
+    public func requiresAuthentication() throws(DeployError) -> Bool {
+        try view("security status", as: SecurityView.self).mode == "require"
+    }
+
     func format() throws(DeployError) -> FormatFacts {
         let upgrade = try view("upgrade status", as: UpgradeView.self)
         return FormatFacts(

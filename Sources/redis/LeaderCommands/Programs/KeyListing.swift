@@ -150,7 +150,7 @@ public struct KeyListing {
         }
     }
 
-    /// Returns the first key at or after `start`, to complete the key prefix that a SCAN cursor holds; nil if there is
+    /// Returns the first readable key at or after `start`, to complete the key prefix that a SCAN cursor holds; nil if there is
     /// none.
     ///
     /// Keys that the program has deleted count too, which is safe because a cursor is valid for any subset of the keys
@@ -158,9 +158,10 @@ public struct KeyListing {
     /// cursor.
     private mutating func firstKey(from start: Bytes) throws(DatabaseError) -> Bytes? {
         var first: Bytes?
-        try walk.forEach(in: KeyRange(start: start, end: nil), expected: 1, includingDeleted: true)
-        {
-            key, _ in
+        let permissions = permissions
+        let range = readableRange(withPrefix: []).intersection(KeyRange(start: start, end: nil))
+        try walk.forEach(in: range, expected: 1, includingDeleted: true) { key, _ in
+            guard permissions?.cover(.read, on: key) != false else { return true }
             first = key
             return false
         }

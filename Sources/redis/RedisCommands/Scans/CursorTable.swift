@@ -7,6 +7,8 @@ public struct CursorTable: Sendable {
     private struct Entry: Sendable {
         var table: Bytes
         var position: Bytes
+        /// The only user who may use the cursor, because its position is the start of a key that this user may read.
+        var user: UserKey
 
         var byteCount: Int { table.count + position.count }
     }
@@ -32,7 +34,7 @@ public struct CursorTable: Sendable {
     mutating func remember(_ position: Bytes, of table: Bytes, for user: UserKey = .default)
         -> UInt64
     {
-        let entry = Entry(table: table, position: position)
+        let entry = Entry(table: table, position: position, user: user)
         while counts.total >= Self.countMax, let largest = counts.largest { evict(of: largest) }
         while byteCounts.total + entry.byteCount > Self.bytesMax, let largest = byteCounts.largest {
             evict(of: largest)
@@ -52,9 +54,11 @@ public struct CursorTable: Sendable {
         if counts[user] == 0 { cursors[user] = nil }
     }
 
-    /// Returns the key position stored under `cursor`; nil if it was evicted or never assigned for `table`.
-    func position(of cursor: UInt64, table: Bytes) -> Bytes? {
-        guard let entry = entries[cursor], entry.table == table else { return nil }
+    /// Returns the key position stored under `cursor`; nil if it was evicted or never assigned for `table` and `user`.
+    func position(of cursor: UInt64, table: Bytes, for user: UserKey = .default) -> Bytes? {
+        guard let entry = entries[cursor], entry.table == table, entry.user == user else {
+            return nil
+        }
         return entry.position
     }
 }

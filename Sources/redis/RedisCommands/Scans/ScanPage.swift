@@ -30,6 +30,8 @@ public struct ScanPage: Sendable {
 
     private var firstKeys: [Bytes: Bytes?] = [:]
     private var asked: Bytes?
+    /// Where the lookup of `asked` goes on after it has found only keys that the user may not see, and their number.
+    private var lookup: (from: (key: Bytes, isExclusive: Bool), hiddenCount: Int)?
     /// The key position at which the page begins; nil until it has been resolved from the cursor.
     private var position: Bytes?
     private var records: [ListedRecord] = []
@@ -48,7 +50,7 @@ public struct ScanPage: Sendable {
         table: Bytes, cursor: UInt64, count: Int, from start: Bytes? = nil, cursors: CursorTable?,
         user: UserKey = .default
     ) {
-        let position = cursors?.position(of: cursor, table: table)
+        let position = cursors?.position(of: cursor, table: table, for: user)
         let isWithoutSteps = cursor == 0 || position != nil
         guard let steps = isWithoutSteps ? [] : ScanCursor.steps(of: cursor) else { return nil }
         self.position = cursor == 0 ? start : position
@@ -74,9 +76,10 @@ public struct ScanPage: Sendable {
         } catch {
             asked = error.position
             var query = ListQuery(table: table)
-            query.from = error.position
-            query.limit = 1
-            query.isKeyOnly = true
+            (query.from, query.isFromExclusive) = lookup?.from ?? (error.position, false)
+            // Reads double in size along a run of hidden keys.
+            query.limit = min(lookup?.hiddenCount ?? 1, Limits.listPageMax)
+            query.isKeyOnly = lookup == nil
             return .ask(query)
         }
     }
@@ -85,7 +88,7 @@ public struct ScanPage: Sendable {
     public mutating func receive(_ found: [ListedRecord], hasMore: Bool) {
         if let asked {
             firstKeys[asked] = .some(found.first?.key)
-            self.asked = nil
+            (self.asked, lookup) = (nil, nil)
             return
         }
         for record in found {
@@ -102,23 +105,30 @@ public struct ScanPage: Sendable {
 
     /// Handles the records of the last query for a client that may see only some keys, each of which starts with one of
     /// `prefixes`. A cursor reveals the start of the next page's first key, so a page must end before a visible key.
+    /// Omitted bytes are looked up among visible keys only, or a forged cursor would show where hidden ones sort.
     public mutating func receive(
         _ found: [ListedRecord], hasMore: Bool, prefixes: [Bytes], isVisible: (Bytes) -> Bool
     ) {
-        guard asked == nil, let last = found.last?.key else {
-            return receive(found, hasMore: hasMore)
-        }
+        guard let last = found.last?.key else { return receive(found, hasMore: hasMore) }
         let visible = found.filter { isVisible($0.key) }
-        hiddenCount += found.count - visible.count
-        receive(visible, hasMore: hasMore)
-        let later = prefixes.filter { compareBytes($0, last) > 0 }
-        if prefixes.contains(where: { last.starts(with: $0) }) {
-            continuation = (last, true)
-        } else if let next = later.min(by: { compareBytes($0, $1) < 0 }) {
-            continuation = (next, false)
-        } else {
-            self.hasMore = false
+        let next = Self.start(after: last, within: prefixes)
+        guard asked == nil else {
+            guard visible.isEmpty, let next else { return receive(visible, hasMore: hasMore) }
+            lookup = (next, (lookup?.hiddenCount ?? 0) + found.count)
+            return
         }
+        hiddenCount += found.count - visible.count
+        receive(visible, hasMore: hasMore && next != nil)
+        if let next { continuation = next }
+    }
+
+    /// Returns where the keys after `key` that start with one of `prefixes` begin; nil if there can be none.
+    private static func start(after key: Bytes, within prefixes: [Bytes])
+        -> (key: Bytes, isExclusive: Bool)?
+    {
+        if prefixes.contains(where: { key.starts(with: $0) }) { return (key, true) }
+        let later = prefixes.filter { compareBytes($0, key) > 0 }
+        return later.min { compareBytes($0, $1) < 0 }.map { ($0, false) }
     }
 
     private mutating func advance(_ remember: (Bytes) -> UInt64?) throws(Unknown) -> Step {

@@ -37,7 +37,7 @@ final class Authenticator {
             router.statistics.handshakes += 1
         }
         connection.authentication.identify(isBarred: connection.lacksRequiredTLS)
-        setAccount(connection.authentication.isBarred ? nil : router.access.anonymousAccount, .none)
+        setAccount(connection.authentication.isBarred ? nil : connection.anonymousAccount, .none)
         guard let certificate = connection.transport.certificate else { return }
         do throws(DatabaseError) {
             guard let known = try router.access.account(of: certificate) else { return }
@@ -60,6 +60,7 @@ final class Authenticator {
         connection.authentication.identify(isBarred: connection.lacksRequiredTLS)
         switch connection.authentication.renewal(under: router.access, accountCache: &accountCache)
         {
+        case .proceed(_, .none) where !connection.mayBeAnonymous: setAccount(nil, .none)
         case .proceed(let successor, let credential):
             let former = connection.account
             setAccount(successor, credential)
@@ -107,7 +108,7 @@ final class Authenticator {
         {
             return identify()
         }
-        setLoginPending(router.access.anonymousAccount == nil || connection.lacksRequiredTLS)
+        setLoginPending(connection.anonymousAccount == nil || connection.lacksRequiredTLS)
     }
 
     /// Ends the session if its login is overdue or its certificate has expired. Called once per `interval`.
@@ -169,6 +170,9 @@ final class Authenticator {
         let slot = pipeline.openSlot(.other)
         let secret: PasswordCheck.Secret
         switch router.access.claim(name) {
+        case .accepted where !connection.mayBeAnonymous:
+            router.statistics.count(.login)
+            return pipeline.finish(slot) { $0.error("NOAUTH", Connection.needsOpenCluster) }
         case .accepted(let anonymousAccount):
             setAccount(anonymousAccount, .none)
             return onSuccess(slot)

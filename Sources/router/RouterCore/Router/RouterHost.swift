@@ -87,6 +87,8 @@ public protocol ClientTransport: AnyObject {
     var lacksHandshake: Bool { get }
     /// Whether the peer is a trusted proxy, which may have terminated TLS.
     var isProxy: Bool { get }
+    /// Whether the client, and any proxy that has named it, is on the router's host.
+    var isLocal: Bool { get }
     var certificate: (any ClientCertificate)? { get }
 
     /// The bytes that were written, but not yet accepted by the network.

@@ -20,6 +20,8 @@ public struct RouterSettings: Sendable {
     /// The password as release 0.1 parsed it, with quotes or a comment, which clients may still send. Nil if it
     /// is the same.
     public var formerPassword: Bytes?
+    /// Whether clients on other hosts may go without credentials wherever local ones may.
+    public var isOpenToOtherHosts = false
     /// Whether clients other than trusted proxies must use TLS.
     public var takesOnlyTLS = false
     public var tuning = RouterTuning()

@@ -141,7 +141,9 @@ struct ConnectionCommands {
             return authenticator.logIn(credentials.user, credentials.password, welcome)
         }
         guard connection.account != nil else {
-            if router.access.isUninitialized { return pipeline.refuseUnauthenticated() }
+            if router.access.isUninitialized || connection.isRefusedAsRemote {
+                return pipeline.refuseUnauthenticated()
+            }
             return pipeline.reply {
                 $0.error(
                     "NOAUTH",

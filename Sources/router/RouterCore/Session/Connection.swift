@@ -59,6 +59,20 @@ final class Connection {
     static let needsTLS =
         "this router accepts clients over TLS only: redis-cli --tls, rediss://, ssl=True"
 
+    /// The reply to a client on another host that needs credentials only because it is not local.
+    static let needsOpenCluster =
+        "this router accepts unauthenticated clients only from its own host: set auth.password or add"
+        + " users or, if everybody on the network may have full access, set security.mode = open"
+
+    /// Whether the client's location lets it go without credentials.
+    var mayBeAnonymous: Bool { router.settings.isOpenToOtherHosts || transport.isLocal }
+
+    /// The client's account as long as it presents no credentials; nil if it must log in.
+    var anonymousAccount: Account? { mayBeAnonymous ? router.access.anonymousAccount : nil }
+
+    /// Whether the client would have access without credentials if it were local.
+    var isRefusedAsRemote: Bool { router.access.anonymousAccount != nil && !mayBeAnonymous }
+
     /// Whether the connection uses TLS, or comes from a trusted proxy, which may have terminated TLS for its client.
     private var isEncrypted: Bool { transport.isSecure || transport.isProxy }
 

@@ -41,6 +41,8 @@ extension Pipeline {
         reply { writer in
             if connection.authentication.isBarred {
                 writer.error("NOAUTH", Connection.needsTLS)
+            } else if connection.isRefusedAsRemote {
+                writer.error("NOAUTH", Connection.needsOpenCluster)
             } else {
                 writer.error("NOAUTH", "Authentication required.")
             }

@@ -52,7 +52,7 @@ extension RouterEvent {
     }
 
     /// Returns the log fields of a slow command. If the command has several operations, the queue and upstream times
-    /// refer to the last operation.
+    /// refer to the last operation. The key is left out, since readers of the log may have no permission for it.
     private static func fields(of slow: SlowLog.Entry) -> [LogField] {
         func milliseconds(_ name: String, _ duration: Nanoseconds) -> LogField {
             LogField("\(name)_ms", duration.count / 1_000_000)
@@ -79,7 +79,7 @@ extension RouterEvent {
         }
         fields += [
             LogField("command", slow.command), LogField("table", slow.table),
-            LogField("key", EscapedText.text(slow.key)), LogField("bytes", slow.bytes),
+            LogField("bytes", slow.bytes),
             LogField("client", String(decoding: slow.clientName, as: UTF8.self)),
             LogField("user", slow.user), LogField("address", slow.address),
         ]

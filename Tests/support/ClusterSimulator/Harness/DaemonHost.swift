@@ -35,7 +35,8 @@ public final class DaemonHost<Service: LoopService> {
         recorder: Recorder
     ) {
         self.process = process
-        self.settings = settings
+        // Simulated hosts have addresses of their own, and no certificates.
+        self.settings = settings.merging(["security.mode": "open"]) { own, _ in own }
         self.recorder = recorder
         loader = SettingsLoader(
             program: "daemon", version: "", summary: "", settings: declarations + CommonSettings.all

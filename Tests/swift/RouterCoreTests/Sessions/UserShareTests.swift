@@ -145,7 +145,8 @@ extension TestHost {
         let (position, greedy) = (Bytes(repeating: 1, count: byteCount), UserKey("greedy"))
         let kept = cursors.remember([1], of: [2], for: UserKey("shop"))
         for _ in 0..<count { _ = cursors.remember(position, of: [2], for: greedy) }
-        #expect(cursors.position(of: kept, table: [2]) == [1])
-        #expect(cursors.position(of: kept + 1, table: [2]) == nil)
+        #expect(cursors.position(of: kept, table: [2], for: UserKey("shop")) == [1])
+        #expect(cursors.position(of: kept, table: [2], for: greedy) == nil)
+        #expect(cursors.position(of: kept + 1, table: [2], for: greedy) == nil)
     }
 }

@@ -161,6 +161,10 @@ struct RolloutCommand {
         var request = request
         request.goal = change?.goal ?? request.goal
         let plan = try deploying(executor.plan(request, hosts: hosts))
+        if verb == .upgrade, !plan.installs.isEmpty, (try? calls.requiresAuthentication()) == false
+        {
+            try deploying(topology.requireOpenDaemons(among: hosts))
+        }
         let report = RolloutReport(
             verb: verb, invocation: invocation, topology: topology, plan: plan, hosts: hosts)
         if invocation.has("dry-run") {

@@ -84,14 +84,15 @@ struct DebugBundle {
         gaps.append(Gap(name: name, reason: reason))
     }
 
-    mutating func redactKeys() {
+    mutating func redactKeys(keepsLogs: Bool) {
         let collected = files
         files = []
         for file in collected {
-            if let text = KeyRedaction.redact(file) {
+            if let text = KeyRedaction.redact(file, keepsLogs: keepsLogs) {
                 add(file.name, text)
             } else {
-                gaps.append(Gap(name: file.name, reason: "left out by --redact-keys"))
+                gaps.append(
+                    Gap(name: file.name, reason: "may contain keys; --with-keys includes it"))
             }
         }
     }

@@ -15,12 +15,16 @@ enum DebugCommands {
             details: """
                 Contains the active controller's state and each daemon's metrics, health and /debug
                 pages; for a playground, recent logs too. With a topology file, it adds the journals and
-                facts of the hosts over SSH. The bundle has no values or secrets, but includes names,
-                addresses, hot keys and shard boundaries. Unreachable daemons and hosts are listed.
+                facts of the hosts over SSH. The bundle has no keys, values or secrets, but includes
+                names and addresses. Unreachable daemons and hosts are listed.
                 """,
             flags: [
                 .option("to", "FILE", "the archive; default: rangekeeper-debug-TIME.tar.gz"),
-                .toggle("redact-keys", "omit keys, and the messages and logs that may quote them"),
+                .toggle(
+                    "with-keys",
+                    "include hot keys, shard boundaries and messages that may quote them"),
+                .toggle(
+                    "redact-keys", "also omit the logs, in which releases before 0.6 quote keys"),
                 KnownTopology.flag, .toggle("no-ssh", "omit the journals and facts of the hosts"),
             ] + DeploymentFlags.ssh,
             examples: [
@@ -116,6 +120,9 @@ enum DebugCommands {
     }
 
     private static func debugBundle(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        try invocation.require(
+            !invocation.has("with-keys") || !invocation.has("redact-keys"),
+            "--with-keys and --redact-keys exclude each other")
         let time = Date().formatted(.iso8601)
         let name = "rangekeeper-debug-" + time.filter { $0 != "-" && $0 != ":" }
         let path = invocation.string("to") ?? "\(name).tar.gz"
@@ -133,7 +140,9 @@ enum DebugCommands {
                 .unreachable,
                 "no daemon responded: \(bundle.gaps.first?.reason ?? "no daemon is known")")
         }
-        if invocation.has("redact-keys") { bundle.redactKeys() }
+        if !invocation.has("with-keys") {
+            bundle.redactKeys(keepsLogs: !invocation.has("redact-keys"))
+        }
         ProgressLine.show("packing \(Quantity.of(bundle.files.count, "file"))")
         let summary = bundle.summary(madeAt: time, by: "kvctl \(BuildInfo.text)")
         bundle.add("summary.json", summary.encoded(pretty: true) + "\n")

@@ -4,7 +4,8 @@ import Deployment
 /// in fields that are known to hold none. New fields are thus redacted by default.
 enum KeyRedaction {
     private static let keylessFiles: Set<Substring> = [
-        "config.json", "metrics.txt", "debug.json", "debug-settings.json",
+        "config.json", "metrics.txt", "debug.json", "debug-settings.json", "readyz.json",
+        "livez.json",
         HostDiagnostics.factsFile[...],
     ]
     private static let keylessFields: Set<String> = [
@@ -15,8 +16,12 @@ enum KeyRedaction {
         "type", "user", "verb", "verdict", "version", "zone",
     ]
 
-    /// Returns the redacted file, or nil for unstructured text such as a log, which is left out.
-    static func redact(_ file: DebugBundle.File) -> String? {
+    /// Returns the redacted file, or nil if it must be left out. Daemons log no keys, so a log is kept whole if
+    /// `keepsLogs` is set.
+    static func redact(_ file: DebugBundle.File, keepsLogs: Bool) -> String? {
+        if file.name.hasSuffix(".log") || file.name.hasSuffix("/log.txt") {
+            return keepsLogs ? file.text : nil
+        }
         if let name = file.name.split(separator: "/").last, keylessFiles.contains(name) {
             return file.text
         }

@@ -81,6 +81,7 @@ final class TestClient: ClientTransport {
     let descriptor: Int32? = nil
     let lacksHandshake = false
     var isProxy = false
+    var isLocal = true
     var certificate: (any ClientCertificate)?
     private(set) var isOpen = true
     private(set) var writtenBytes = 0
