@@ -153,6 +153,7 @@ package.targets += [
     part("base/Threads", ["KVBase"]),
     part("base/Checksum", ["KVBase", "CISAL"]),
     part("base/Compression", ["KVBase", "CZstd", "CZlib"]),
+    part("base/TextDecoding", ["KVBase"]),
     part("base/BuildInfo", ["KVBase", "CRevision"]),
     part("base/ChildProcess", ["KVBase", "CGlibcExtras"]),
 ]
@@ -177,7 +178,7 @@ package.targets += [
 // What all daemons share: settings, logs, metrics and systemd.
 package.targets += [
     core("daemon/SettingsCore", ["KVBase"]),
-    shell("daemon/Configuration", ["KVBase", "SettingsCore"]),
+    shell("daemon/Configuration", ["KVBase", "SettingsCore", "TextDecoding"]),
     core("daemon/TelemetryCore", ["KVBase"]),
     shell("daemon/Metrics", ["KVBase", "Threads"]),
     shell("daemon/SystemdSupport", ["KVBase", "Threads", "CSystemd"]),
@@ -234,12 +235,13 @@ package.targets += [
     part("security/Cryptography", ["KVBase", "SecurityCore", "COpenSSL"]),
     part(
         "security/SecurityFiles",
-        ["KVBase", "StorageAPI", "ReplicatedLog", "SecurityCore", "Cryptography"]),
+        ["KVBase", "StorageAPI", "ReplicatedLog", "SecurityCore", "Cryptography", "TextDecoding"]),
     shell(
         "security/Trust",
         [
             "KVBase", "Checksum", "SecurityCore", "Cryptography", "ReplicatedLog", "SecurityFiles",
             "WireProtocol", "EventLoop", "RPC", "Metrics", "Configuration", "SystemdSupport",
+            "TextDecoding",
         ]),
 ]
 
@@ -254,13 +256,14 @@ package.targets += [
         "backup/ObjectStore",
         [
             "KVBase", "Threads", "Checksum", "Cryptography", "HTTPClient", "CExpat", "CJansson",
-            "ChildProcess",
+            "ChildProcess", "TextDecoding",
         ]),
     part(
         "backup/DataBackup",
         [
             "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "BackupCore", "NodeCore",
             "Checksum", "Compression", "Cryptography", "ObjectStore", "ValueCore", "Threads",
+            "TextDecoding",
         ]),
     part(
         "backup/MetadataBackup",
@@ -364,24 +367,27 @@ package.targets += [
     core("deploy/DeployCore", ["KVBase", "SettingsCore"]),
     part(
         "deploy/TopologyFile",
-        ["KVBase", "SettingsCore", "DeployCore", "ObjectStore", "Cryptography", "CYAML"]),
+        [
+            "KVBase", "SettingsCore", "DeployCore", "ObjectStore", "Cryptography", "CYAML",
+            "TextDecoding",
+        ]),
     shell(
         "deploy/Deployment",
         [
             "KVBase", "Threads", "DeployCore", "TopologyFile", "ChildProcess", "Cryptography",
-            "AdminAPI", "OperatorClient", "ObjectStore",
+            "AdminAPI", "OperatorClient", "ObjectStore", "TextDecoding",
         ]),
 ]
 
 // kvctl and kvbench.
 package.targets += [
     part("cli/Quantities", ["KVBase"]),
-    part("cli/RecordFiles", ["KVBase"]),
+    part("cli/RecordFiles", ["KVBase", "TextDecoding"]),
     shell(
         "cli/OperatorClient",
         [
             "KVBase", "Threads", "ShardCore", "SecurityCore", "Cryptography", "SecurityFiles",
-            "WireProtocol", "RESP", "HTTPClient", "AdminAPI",
+            "WireProtocol", "RESP", "HTTPClient", "AdminAPI", "TextDecoding",
         ]),
     shell(
         "cli/OperatorCommands",
@@ -391,7 +397,7 @@ package.targets += [
             "EtcdMetadata", "Cryptography", "ObjectStore", "MetadataBackup", "DataBackup",
             "OperatorClient", "SecurityCore", "SecurityFiles", "Compression", "RecordFiles",
             "AdminAPI", "BackupCore", "HealthCore", "SettingsCore", "DeployCore", "TopologyFile",
-            "Deployment", "Quantities", "MetadataRecovery",
+            "Deployment", "Quantities", "MetadataRecovery", "TextDecoding",
         ]),
     program("cli/kvctl", ["OperatorCommands"]),
     program(
@@ -501,6 +507,7 @@ package.targets += tests([
         "LeaderCommands",
     ],
     "CompressionTests": ["KVBase", "Compression"],
+    "TextDecodingTests": ["KVBase", "TextDecoding"],
     "RecordFilesTests": ["KVBase", "RecordFiles", "TestKit"],
     "MetadataStoreTests": [
         "KVBase", "Checksum", "ReplicationCore", "MetadataCore", "ReplicatedLog", "MetadataStore",
