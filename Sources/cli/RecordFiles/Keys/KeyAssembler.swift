@@ -81,3 +81,33 @@ public struct KeyAssembler {
             || byteCount >= KeyWrites.chunkBytesMax
     }
 }
+
+extension KeyEntry.Content {
+    /// The pages in which a whole value is added to a `KeyAssembler`, which divides keys only between pages.
+    public var pages: [KeyEntry.Content] {
+        func divide<Element>(_ elements: [Element], bytes: (Element) -> Int) -> [[Element]] {
+            var (pages, byteCount) = ([[Element]](), 0)
+            for element in elements {
+                if pages.last?.count ?? .max >= CollectionWrites.chunkElementsMax
+                    || byteCount >= KeyWrites.chunkBytesMax
+                {
+                    pages.append([])
+                    byteCount = 0
+                }
+                pages[pages.count - 1].append(element)
+                byteCount += bytes(element)
+            }
+            return pages
+        }
+        switch self {
+        case .string, .table: return [self]
+        case .hash(let fields):
+            return divide(fields) { $0.name.count + $0.value.count }.map { .hash($0) }
+        case .list(let elements): return divide(elements, bytes: \.count).map { .list($0) }
+        case .set(let members): return divide(members, bytes: \.count).map { .set($0) }
+        case .sortedSet(let members):
+            return divide(members, bytes: \.member.count).map { .sortedSet($0) }
+        case .stream(let items, _): return divide(items, bytes: \.byteCount).map { .stream($0) }
+        }
+    }
+}

@@ -25,7 +25,7 @@ enum KeyCommands {
             summary: "export Redis keys by pattern, with their TTLs",
             details: """
                 Writes JSON Lines, to standard output without FILE. .gz and .zst compress it.
-                PATTERN is a glob, as for SCAN. Without --at, the export reads the live keys and is not a snapshot.
+                PATTERN is a glob, as for SCAN. Without --at, each key is read at one instant, but not all at the same.
                 """,
             positionals: [
                 Positional(name: "PATTERN"), Positional(name: "FILE", isRequired: false),

@@ -14,6 +14,12 @@ final class KeyspaceConnection: KeyServer {
         case refused(String)
     }
 
+    /// A watched key. The watch ends with the connection that began it.
+    struct Watch {
+        let key: Bytes
+        let router: RouterConnection
+    }
+
     let database: DatabaseID
     private let cluster: Cluster
     private let session: RouterSession
@@ -99,6 +105,39 @@ final class KeyspaceConnection: KeyServer {
         return outcome
     }
 
+    /// Runs `commands`, which only read, in one transaction, and returns the reply to EXEC.
+    func readAtomically(_ commands: [[Bytes]]) throws(Failure) -> RESPReply {
+        let all = [redis("UNWATCH"), redis("MULTI")] + commands + [redis("EXEC")]
+        return try session.call { (router) throws(ClientError) in
+            try session.sequence(all, router)[all.count - 1]
+        }
+    }
+
+    /// Begins to watch `key` in place of any other. Returns nil if it has become a table.
+    func watch(_ key: Bytes) throws(Failure) -> Watch? {
+        let (reply, router) = try session.call { (router) throws(ClientError) in
+            (try session.sequence([redis("UNWATCH"), redis("WATCH") + [key]], router)[1], router)
+        }
+        guard case .error(let message) = reply else { return Watch(key: key, router: router) }
+        guard try kinds(of: [key]) == [.table] else { throw Failure(key: key, message) }
+        return nil
+    }
+
+    /// Ends `watch`, and returns whether its key is certainly unchanged.
+    func isUnchanged(_ watch: Watch) throws(Failure) -> Bool {
+        let read = redis("EXISTS") + [watch.key]
+        // A quota that refuses EXEC discards the watch, so wait until it admits commands.
+        try run([read], on: watch.key)
+        var isFirstAttempt = true
+        return try session.call { (router) throws(ClientError) -> Bool in
+            guard exchange(&isFirstAttempt, with: false), router === watch.router else {
+                return false
+            }
+            return try session.sequence([redis("MULTI"), read, redis("EXEC")], router)[2].elements
+                != nil
+        }
+    }
+
     /// Waits for the quota to recover. Returns false after Ctrl-C.
     private func pause() -> Bool { !signals.waitForStop(milliseconds: quotaPauseMilliseconds) }
 
@@ -144,6 +183,13 @@ final class KeyspaceConnection: KeyServer {
     /// Returns whether the cluster allows the larger hash fields of format version 7. It checks for XINFO, which
     /// routers list from that version on.
     func hasLargeFields() throws(Failure) -> Bool { try commandNames().contains("xinfo") }
+
+    /// Estimates the bytes that `key` takes. Returns 0 if it is missing.
+    func size(of key: Bytes) throws(Failure) -> Int64 {
+        try run([redis("MEMORY", "USAGE") + [key]], on: key)[0].integer ?? 0
+    }
+
+    func hasScripts() throws(Failure) -> Bool { try commandNames().contains("eval_ro") }
 
     /// Returns whether the cluster can store consumer groups, as it can from format version 7.
     func hasConsumerGroups() throws(Failure) -> Bool {

@@ -14,14 +14,7 @@ struct LiveGroups {
     init(of key: Bytes, on server: any KeyServer) throws(Failure) {
         self.key = key
         self.server = server
-        groups = try list(redis("XINFO", "GROUPS") + [key]) { reply, _ in
-            guard let name = reply.member("name")?.bytes,
-                let id = reply.member("last-delivered-id")?.text.flatMap({ StreamItem.ID($0) })
-            else { return nil }
-            return StreamGroup(
-                name: name, lastDeliveredID: id,
-                entriesRead: reply.member("entries-read")?.integer.flatMap { UInt64(exactly: $0) })
-        }
+        groups = try list(redis("XINFO", "GROUPS") + [key]) { reply, _ in reply.streamGroup }
     }
 
     /// Reads the consumers and pending entries of each group, and passes the group to `emit`, split into parts if it is

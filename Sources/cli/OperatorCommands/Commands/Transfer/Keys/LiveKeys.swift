@@ -6,6 +6,9 @@ import RecordFiles
 
 /// Reads the current keys of a server. Like SCAN, it is not a snapshot: it returns every key that exists throughout the
 /// read, and a Redis server may return a key twice.
+///
+/// A router's keys are each read from one view, or else in pages while the key is watched. A Redis server's are read in
+/// pages, since it would block its other clients for a whole key; `KeyVerifier` then finds what changed meanwhile.
 final class LiveKeys: KeySource {
     /// The first page and the TTLs of a key, which one pipeline reads for many keys.
     private struct Beginning {
@@ -78,7 +81,8 @@ final class LiveKeys: KeySource {
         let found = Array(zip(keys, try connection.kinds(of: keys)))
         var cursors: [ValueCursor] = []
         for case (let key, .value(let type)) in found { cursors.append(ValueCursor(key, type)) }
-        var beginnings = try begin(cursors)[...]
+        var views = try scriptReplies(for: cursors)[...]
+        var beginnings = try begin(router == nil ? cursors : [])[...]
         for (key, kind) in found {
             switch kind {
             case .missing: continue
@@ -86,8 +90,13 @@ final class LiveKeys: KeySource {
                 try emit(.foreign(key: key, type: type))
                 continue
             case .table: if try readTable(key, emit) { continue }
-            case .value:
-                if let beginning = beginnings.removeFirst(), try finish(beginning, emit) {
+            case .value(let type):
+                if let router {
+                    if try read(key, type, views.removeFirst(), at: router, emit) { continue }
+                } else if let beginning = beginnings.removeFirst(),
+                    let last = try readPages(after: beginning, emit)
+                {
+                    try emit(.entry(last))
                     continue
                 }
             }
@@ -97,6 +106,57 @@ final class LiveKeys: KeySource {
             try signals.check(after: 10 * (attempt - 1))
             try read([key], attempt: attempt + 1, emit)
         }
+    }
+
+    /// Runs `KeyView.script` for each key of a router.
+    private func scriptReplies(for keys: [ValueCursor]) throws(Failure) -> [RESPReply] {
+        guard let router, !keys.isEmpty else { return [] }
+        guard try router.hasScripts() else { return keys.map { _ in .null } }
+        return try router.replies(to: keys.map { KeyView.script(for: $0.key, $0.type) })
+    }
+
+    /// Emits a key of a router, given the reply to its script. Returns false if it must be read again.
+    private func read(
+        _ key: Bytes, _ type: KeyType, _ reply: RESPReply, at router: KeyspaceConnection,
+        _ emit: (KeyItem) throws(Failure) -> Void
+    ) throws(Failure) -> Bool {
+        var found = try KeyView.parse(script: reply, key, type)
+        if case .large = found, try router.size(of: key) <= KeyView.bytesMax {
+            found = try KeyView.parse(
+                try router.readAtomically(KeyView.transaction(for: key, type)), key, type)
+        }
+        switch found {
+        case .view(let view):
+            try view.emitParts(emit)
+            return true
+        case .missing: return false
+        case .large, .unavailable: return try readWatched(key, type, at: router, emit)
+        }
+    }
+
+    /// Emits a key that is read in pages, and throws if it changes meanwhile. Returns false instead if nothing of it
+    /// was emitted, so that it can be read again.
+    private func readWatched(
+        _ key: Bytes, _ type: KeyType, at router: KeyspaceConnection,
+        _ emit: (KeyItem) throws(Failure) -> Void
+    ) throws(Failure) -> Bool {
+        guard let watch = try router.watch(key),
+            let beginning = try begin([ValueCursor(key, type)])[0]
+        else { return false }
+        var hasEmitted = false
+        let last = try readPages(after: beginning) { (item) throws(Failure) in
+            hasEmitted = true
+            try emit(item)
+        }
+        if let last, try router.isUnchanged(watch) {
+            try emit(.entry(last))
+            return true
+        }
+        guard hasEmitted else { return false }
+        throw Failure(
+            key: key,
+            "it cannot be read at once, and may have changed while it was read; stop its writers, or read"
+                + " the backup with kvctl keys export --at")
     }
 
     /// Reads the first page and the TTLs of each cursor's key. An element of the result is nil if its key was deleted
@@ -164,29 +224,17 @@ final class LiveKeys: KeySource {
                 // The router or the leader may lack XINFO. The history is then unknown, and there are no consumer groups.
                 guard router != nil else { throw Failure(key: key, message) }
             } else {
-                beginnings[index]?.history = try Self.history(in: reply)
+                beginnings[index]?.history = try reply.streamHistory()
                 beginnings[index]?.hasGroups = reply.member("groups")?.integer ?? 0 > 0
             }
         }
     }
 
-    private static func history(in reply: RESPReply) throws(Failure) -> StreamHistory {
-        func id(_ name: String) -> StreamItem.ID? {
-            reply.member(name)?.text.flatMap { StreamItem.ID($0) }
-        }
-        guard let lastID = id("last-generated-id") else {
-            throw Failure(unexpectedReplyTo: "XINFO STREAM")
-        }
-        return StreamHistory(
-            lastID: lastID, greatestDeletedID: id("max-deleted-entry-id"),
-            entriesAdded: reply.member("entries-added")?.integer.flatMap { UInt64(exactly: $0) })
-    }
-
-    /// Reads the remaining pages of a key and emits the key. Returns false if the key has no elements left, in which
-    /// case the caller reads it again.
-    private func finish(
-        _ beginning: Beginning, _ emit: (KeyItem) throws(Failure) -> Void
-    ) throws(Failure) -> Bool {
+    /// Reads the remaining pages of a key, emits all its parts but the last, and returns that. Returns nil if the key
+    /// has no elements left, in which case the caller reads it again.
+    private func readPages(
+        after beginning: Beginning, _ emit: (KeyItem) throws(Failure) -> Void
+    ) throws(Failure) -> KeyEntry? {
         var (cursor, page) = (beginning.cursor, beginning.page)
         let key = cursor.key
         var parts = KeyAssembler(key: key, cursor.type, expires: beginning.expires)
@@ -208,9 +256,7 @@ final class LiveKeys: KeySource {
             try signals.check()
             if let full = parts.add(group) { try emit(.entry(full)) }
         }
-        guard let last = parts.finish(history: beginning.history) else { return false }
-        try emit(.entry(last))
-        return true
+        return parts.finish(history: beginning.history)
     }
 
     /// Emits all records of a table, or `.omitted` if it has non-default options. Returns false if it does not exist.

@@ -55,33 +55,20 @@ struct ValueCursor {
     }
 
     private mutating func parse(_ reply: RESPReply) -> KeyEntry.Content? {
-        switch type {
-        case .string:
-            isAtEnd = true
-            return reply.bytes.map(KeyEntry.Content.string)
-        case .list:
-            guard let elements = Self.strings(reply) else { return nil }
+        let isScan = [.hash, .set, .sortedSet].contains(type)
+        let page = (isScan ? scanned(reply) : reply)?.content(of: type)
+        switch page {
+        case .string?: isAtEnd = true
+        case .list(let elements)?:
             listIndex += elements.count
             isAtEnd = elements.count < count
-            return .list(elements)
-        case .hash: return scanned(reply)?.fields(stride: 2).map(KeyEntry.Content.hash)
-        case .set: return scanned(reply).flatMap(Self.strings).map(KeyEntry.Content.set)
-        case .sortedSet:
-            guard let pairs = scanned(reply)?.fields(stride: 2) else { return nil }
-            let members = pairs.compactMap { pair -> KeyEntry.ScoredMember? in
-                guard let score = Double(String(decoding: pair.value, as: UTF8.self)), !score.isNaN
-                else { return nil }
-                return KeyEntry.ScoredMember(member: pair.name, score: score)
-            }
-            return members.count == pairs.count ? .sortedSet(members) : nil
-        case .stream:
-            guard let entries = reply.elements else { return nil }
-            let items = entries.compactMap(Self.item)
+        case .stream(let items, _)?:
             let next = items.last?.id.next
             if let next { position = Bytes("\(next)".utf8) }
             isAtEnd = items.count < count || next == nil
-            return items.count == entries.count ? .stream(items) : nil
+        default: break
         }
+        return page
     }
 
     private mutating func scanned(_ reply: RESPReply) -> RESPReply? {
@@ -91,18 +78,5 @@ struct ValueCursor {
         position = Bytes(next.utf8)
         isAtEnd = next == "0"
         return parts[1]
-    }
-
-    private static func strings(_ reply: RESPReply) -> [Bytes]? {
-        let strings = reply.elements?.compactMap(\.bytes)
-        return strings?.count == reply.elements?.count ? strings : nil
-    }
-
-    private static func item(_ reply: RESPReply) -> StreamItem? {
-        guard let parts = reply.elements, parts.count == 2,
-            let id = parts[0].text.flatMap({ StreamItem.ID($0) }),
-            let fields = parts[1].fields(stride: 2)
-        else { return nil }
-        return StreamItem(id: id, fields: fields)
     }
 }
