@@ -1,12 +1,11 @@
 """Consumer groups: random commands against a redis-server, and copies from it, through a file and from the backup."""
 
-import json
 import random
 import socket
 
 import pytest
 import redis
-from test_key_transfer import backed_up, keys, now
+from test_key_transfer import backed_up, exported, keys, now
 from test_redis_import import load, redis_server
 
 KEYS, GROUPS, CONSUMERS = ["{s}1", "{s}2"], ["g", "group"], ["a", "ab", "b" * 150]
@@ -157,7 +156,7 @@ def test_groups_are_imported_exported_and_restored(cluster, port, tmp_path):
     assert (done["verified"], done["obstacles"]) == (2, [])
     file, moment = tmp_path / "keys.jsonl", now(cluster)
     keys(cluster, "export", "*", file, "--database", 2)
-    assert all(json.loads(line)["type"] == "stream" for line in file.read_text().splitlines())
+    assert all(entry["type"] == "stream" for entry in exported(file.read_text()))
     keys(cluster, "import", file, "--database", 2, "--prefix", "file:")
     keys(cluster, "restore", "*", "--database", 2, "--at", moment, "--prefix", "backup:")
     for prefix in ("", "file:", "backup:"):

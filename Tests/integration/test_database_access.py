@@ -1,11 +1,10 @@
 """Rules that name a database, and the verdict on sharding, through kvctl."""
 
-import json
 
 import pytest
 from conftest import wait_for
 from test_access_cluster import Session, add_user, do
-from test_key_transfer import REFUSED, backed_up, now
+from test_key_transfer import REFUSED, backed_up, exported, now
 from test_security import Person
 from test_site_restore import ONE_NODE, flush, site
 
@@ -69,9 +68,9 @@ def test_exports_and_restores_follow_the_scope(cluster, tmp_path):
     at = ("--at", now(cluster))
     for number, expected in (("8", {"a", "b"}), ("9", {"a"}), ("10", set())):
         for flags in ((), at):
-            exported = do(ops, "keys", "export", "*", "--database", number, *flags)
-            assert {json.loads(line)["key"] for line in exported.stdout.splitlines()} == expected
-            assert ("may read" in exported.stderr) == (number != "8")
+            result = do(ops, "keys", "export", "*", "--database", number, *flags)
+            assert {entry["key"] for entry in exported(result.stdout)} == expected
+            assert ("may read" in result.stderr) == (number != "8")
     refused = ops.kvctl("restore-table", "_db10", *at, "--as", "_db11")
     assert refused.returncode == REFUSED and "may read _db11" in refused.stderr
 

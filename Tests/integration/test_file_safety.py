@@ -94,7 +94,7 @@ def test_a_dry_run_checks_the_write_permission(tmp_path):
             create(cluster, table)
             result = anna.kvctl("import", table, "-", "--dry-run", input=rows(1))
             assert result.returncode == code, result.stderr
-            assert anna.kvctl("export", table).stdout == rows(0)
+            assert anna.kvctl("export", table).stdout == "key,value,expires\n"
 
 
 def test_literal_tsv_with_and_without_a_header(tmp_path):
@@ -117,23 +117,23 @@ def test_formulas_are_reported_or_written_as_text(tmp_path):
     file = tmp_path / "sheet.csv"
     with FakeRouter(records) as router:
         plain = run("kvctl", "export", "t", *router.flags)
-        assert plain.stdout == "key,value\n0042,plain\nf,=1+1\n" and "--spreadsheet" in plain.stderr
+        assert plain.stdout == "key,value,expires,end_of_export\n0042,plain,,\nf,=1+1,,yes\n" and "--spreadsheet" in plain.stderr
         assert not run("kvctl", "export", "t", file, "--spreadsheet", *router.flags).stderr
-        assert file.read_text() == '\ufeff"key","value"\n"\'0042","plain"\n"f","\'=1+1"\n'
+        assert file.read_text() == '\ufeff"key","value","expires","end_of_export"\n"\'0042","plain","",\n"f","\'=1+1","",yes\n'
         router.records.clear()
         assert run("kvctl", "import", "t", file, "--spreadsheet", *router.flags).returncode == 0
         assert router.records == records
 
 
-def test_a_ttl_on_a_later_page_is_reported_also_after_resuming(tmp_path):
+def test_a_ttl_on_a_later_page_is_exported_also_after_resuming(tmp_path):
     replies = {(b"HPEXPIRETIME", b"b"): array([b":4000000000000\r\n"]), (b"KV.LIST", b"b"): b"+what\r\n"}
     with FakeRouter({b"a": b"", b"b": b"", b"c": b""}, lambda words: replies.get((words[0], words[-1])), page=1) as router:
         words = ["kvctl", "export", "t", tmp_path / "all.csv", *router.flags]
         assert run(*words).returncode == 1
         del replies[b"KV.LIST", b"b"]
         result = run(*words, "--continue")
-        assert result.returncode == 0 and "--ttl" in result.stderr, result
-        assert not run(*words, "--replace", "--ignore-ttl").stderr
+        assert result.returncode == 0 and not result.stderr, result
+    assert (tmp_path / "all.csv").read_text() == "key,value,expires,end_of_export\na,,,\nb,,4000000000000,\nc,,,yes\n"
 
 
 @pytest.mark.extended

@@ -55,10 +55,10 @@ def test_deadlines_go_with_the_records_that_have_one(cluster, tmp_path):
     client.hset("expiring", mapping={"a": 1, "b": 2})
     moment = 4_000_000_000_123
     client.execute_command("HPEXPIREAT", "expiring", moment, "FIELDS", 1, "a")
-    plain = cluster.kvctl("export", "expiring")
-    assert plain.stdout == "key,value\na,1\nb,2\n" and "--ttl NAME adds a column" in plain.stderr
+    plain = cluster.kvctl("export", "expiring", "--ignore-ttl")
+    assert plain.stdout == "key,value,end_of_export\na,1,\nb,2,yes\n" and not plain.stderr
     whole = cluster.kvctl("export", "expiring", "--deadline", "until")
-    assert whole.stdout == f"key,value,until\na,1,{moment}\nb,2,\n" and not whole.stderr
+    assert whole.stdout == f"key,value,until,end_of_export\na,1,{moment},\nb,2,,yes\n" and not whole.stderr
     result = cluster.kvctl("import", "expiring-too", "-", "--deadline", "until", input=whole.stdout)
     assert result.returncode == 0, result.stderr
     assert client.execute_command("HPEXPIRETIME", "expiring-too", "FIELDS", 2, "a", "b") == [moment, -1]
@@ -164,7 +164,7 @@ def test_an_export_that_broke_off_can_be_continued(tmp_path, suffix):
 
     def fault(words):
         """To the page behind the fourth."""
-        return faults.pop() if b"k039" in words and faults else None
+        return faults.pop() if words[0] == b"KV.LIST" and b"k039" in words and faults else None
 
     with FakeRouter(records, fault, page=10) as router:
         broken = run("kvctl", "export", "t", file, *router.flags)
@@ -176,14 +176,14 @@ def test_an_export_that_broke_off_can_be_continued(tmp_path, suffix):
     assert result.returncode == 0, result.stderr
     assert result.stdout.startswith("95 records, ")
     content = gzip.decompress(file.read_bytes()) if suffix else file.read_bytes()
-    assert content == b"key,value\n" + b"".join(b"%s,%s\n" % record for record in records.items())
+    assert content == b"key,value,expires,end_of_export" + b"".join(b"\n%s,%s,," % record for record in records.items()) + b"yes\n"
     assert [path.name for path in tmp_path.iterdir()] == [file.name]
 
 
 def test_a_file_is_replaced_when_the_new_one_is_whole(tmp_path):
     file = tmp_path / "all.csv"
     file.write_text("mine")
-    file.chmod(0o600)
+    file.chmod(0o644)
     with FakeRouter({b"a": b"\xff"}) as router:
         assert run("kvctl", "export", "t", file, *router.flags).returncode == 7
         words = ["export", "t", file, "--replace", *router.flags]
@@ -191,4 +191,5 @@ def test_a_file_is_replaced_when_the_new_one_is_whole(tmp_path):
         assert result.returncode == 7 and "'a' cannot be written as text" in result.stderr
         assert file.read_text() == "mine" and [path.name for path in tmp_path.iterdir()] == ["all.csv"]
         assert run("kvctl", *words).returncode == 0
-    assert file.read_text() == 'key,value\na,"data:;base64,/w=="\n' and file.stat().st_mode & 0o777 == 0o600
+    assert file.read_text() == 'key,value,expires,end_of_export\na,"data:;base64,/w==",,yes\n'
+    assert file.stat().st_mode & 0o777 == 0o600

@@ -52,6 +52,13 @@ def lines(*entries):
     return "".join(json.dumps(entry) + "\n" for entry in entries)
 
 
+def exported(text):
+    """The entries of a complete key file."""
+    first, *entries, last = map(json.loads, text.splitlines())
+    assert (first, last) == ({"kvctl_export": "begin"}, {"kvctl_export": "end", "lines": len(entries)})
+    return entries
+
+
 def string(key, value="v", **rest):
     return {"key": key, "type": "string", "value": value, **rest}
 
@@ -255,7 +262,7 @@ def test_keys_in_two_groups_under_a_quota(own_cluster):
     wait_for(is_throttled)
     assert counts(keys(cluster, "import", "-", input=lines(*entries))) == {"created": 150}
     for flags in ([], ["--at", now(cluster)]):
-        assert [json.loads(line) for line in do(cluster, "keys", "export", "i:*", *flags).stdout.splitlines()] == entries
+        assert exported(do(cluster, "keys", "export", "i:*", *flags).stdout) == entries
 
 
 @pytest.mark.extended
@@ -267,13 +274,14 @@ def test_killed_readers_free_their_places(cluster):
     readers = [subprocess.Popen([BINARIES / "kvctl", *export, "--dir", cluster.directory], stdout=subprocess.PIPE)
                for _ in range(4)]
     try:
-        assert all(reader.stdout.read(1) for reader in readers)
+        # The first line comes before the backup is opened.
+        assert all(reader.stdout.readline() and reader.stdout.read(1) for reader in readers)
         assert cluster.kvctl(*export).returncode == UNHEALTHY
     finally:
         for reader in readers:
             reader.kill()
             reader.communicate()
-    wait_for(lambda: do(cluster, *export).stdout.count("\n") == 8)
+    wait_for(lambda: len(exported(do(cluster, *export).stdout)) == 8)
 
 
 @pytest.mark.extended
@@ -307,9 +315,9 @@ def test_permissions_apply_to_the_backup_and_to_dry_runs(secure_cluster, tmp_pat
         app.say("KV.PUT", prefix + "t", "f", "v")
     at = ("--at", now(cluster))
     for flags in ((), at):
-        exported = do(ops, "keys", "export", "*", *flags)
-        assert "may read" in exported.stderr
-        assert {json.loads(line)["key"] for line in exported.stdout.splitlines()} == {"cart:1", "cart:t"}
+        result = do(ops, "keys", "export", "*", *flags)
+        assert "may read" in result.stderr
+        assert {entry["key"] for entry in exported(result.stdout)} == {"cart:1", "cart:t"}
     refused = ops.kvctl("keys", "restore", "*", *at, "--replace", "--dry-run")
     assert refused.returncode == REFUSED and "NOPERM" in refused.stderr, refused
     assert counts(keys(ops, "restore", "*", *at, "--prefix", "old-")) == {"created": 2}

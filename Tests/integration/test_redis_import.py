@@ -8,7 +8,7 @@ import subprocess
 import pytest
 import redis
 from conftest import free_port, wait_for
-from test_key_transfer import BINARY, LATER, MARKER, backed_up, counts, keys, lines, now
+from test_key_transfer import BINARY, LATER, MARKER, backed_up, counts, exported, keys, lines, now
 
 FAILURE, USAGE, UNREACHABLE, UNAUTHENTICATED, UNHEALTHY, REFUSED = 1, 2, 3, 4, 5, 7
 PASSWORD = "p@ss/w:rd"
@@ -276,7 +276,7 @@ def test_an_interrupted_collection_is_invisible_and_completed_by_the_next_run(cl
     assert cluster.kvctl("keys", *load, input=lines(first)).returncode == FAILURE
     [temporary] = set(client.keys()) - {b"q"}
     assert client.lrange("q", 0, -1) == [b"old"] and client.ttl(temporary) > 0
-    assert cluster.kvctl("keys", "export", "*", "--database", 1).stdout.count("\n") == 1
+    assert len(exported(cluster.kvctl("keys", "export", "*", "--database", 1).stdout)) == 1
     assert counts(keys(cluster, *load, input=lines(first, last))) == {"replaced": 1}
     assert state(client) == {b"q": ([b"1", b"2"], -1)}
 

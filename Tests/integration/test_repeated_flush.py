@@ -3,7 +3,7 @@
 import pytest
 import redis
 from test_access_cluster import do
-from test_key_transfer import REFUSED, backed_up
+from test_key_transfer import REFUSED, backed_up, exported
 
 
 @pytest.fixture(scope="module")
@@ -23,5 +23,5 @@ def test_the_point_between_two_flushes_names_the_earlier_one(cluster):
     restored = do(cluster, "keys", "restore", "*", *flags, "--at", earlier)
     assert "'rewritten'" in restored.stderr and "warning" not in restored.stderr, restored
     assert client.mget("lost", "rewritten") == [b"old", b"new"]
-    exported = do(cluster, "keys", "export", "*", "--database", "5")
-    assert not exported.stdout and "database 5" in exported.stderr, exported
+    result = do(cluster, "keys", "export", "*", "--database", "5")
+    assert exported(result.stdout) == [] and "database 5" in result.stderr, result

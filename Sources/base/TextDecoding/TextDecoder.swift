@@ -4,7 +4,8 @@ import Glibc
 import KVBase
 
 /// Decodes one file, whole or in pieces. A byte order mark decides the encoding and is dropped. Without one, the file
-/// has the encoding that the caller names. Nothing is guessed, and no byte is replaced or skipped.
+/// has the encoding that the caller names. Nothing is guessed, and no byte is replaced or skipped. A NUL character is
+/// an error, since UTF-16 without a mark would otherwise pass for UTF-8.
 public final class TextDecoder {
     public static let defaultEncoding = "UTF-8"
 
@@ -35,17 +36,13 @@ public final class TextDecoder {
 
     deinit { iconv_close(converter) }
 
-    /// Decodes a whole file that a person wrote. Such a file has no NUL character, whereas UTF-16 that is read as UTF-8
-    /// has many.
+    /// Decodes a whole file.
     public static func text(
         of bytes: Bytes, encoding: String = defaultEncoding
     ) throws(TextDecodingError) -> String {
         let decoder = try TextDecoder(encoding: encoding)
         var text: Bytes = []
         try decoder.decode(bytes, isLast: true, into: &text)
-        if let nul = text.firstIndex(of: 0) {
-            throw .nulCharacter(line: 1 + lineEnds(in: text[..<nul], after: 0))
-        }
         return String(decoding: text, as: UTF8.self)
     }
 
@@ -63,6 +60,10 @@ public final class TextDecoder {
         let (consumed, status) = convert(isLast: isLast, into: &text)
         pending.removeFirst(consumed)
         offset += consumed
+        if let nul = text[start...].firstIndex(of: 0) {
+            text.removeSubrange(nul...)
+            throw .nulCharacter(line: line + Self.lineEnds(in: text[start...], after: lastByte))
+        }
         let beyondUnicode = Self.firstBeyondUnicode(in: text, from: start)
         if let beyondUnicode {
             // Only UTF-8 gets here in practice, whose input is as long as its output.

@@ -32,7 +32,7 @@ public enum FieldEncoding: String, CaseIterable, Sendable {
         switch self {
         case .mixed, .text:
             let isText =
-                TextCheck.firstFault(in: bytes) == nil
+                Self.isUTF8(bytes)
                 && (admitsControls || !bytes.contains(where: Self.isControl))
             if isText, self == .text || !Self.isDataURL(bytes) { return bytes }
             return self == .text ? nil : Self.marked(bytes)
@@ -50,6 +50,10 @@ public enum FieldEncoding: String, CaseIterable, Sendable {
     func encode(key: Bytes, admitsControls: Bool) -> Bytes? {
         guard key.isEmpty else { return encode(key, admitsControls: admitsControls) }
         return self == .mixed ? Self.marked(key) : nil
+    }
+
+    private static func isUTF8(_ bytes: Bytes) -> Bool {
+        bytes.allSatisfy { $0 < 0x80 } || String(validating: bytes, as: UTF8.self) != nil
     }
 
     private static func marked(_ bytes: Bytes) -> Bytes {
@@ -89,18 +93,5 @@ func hexadecimalValue(of digit: UInt8) -> UInt8? {
     case 0x41...0x46: digit - 0x41 + 10
     case 0x61...0x66: digit - 0x61 + 10
     default: nil
-    }
-}
-
-enum TextCheck {
-    /// Returns the offset of the first byte that is not valid UTF-8, or nil if there is none.
-    static func firstFault(in bytes: Bytes) -> Int? {
-        if bytes.allSatisfy({ $0 < 0x80 }) { return nil }
-        do throws(UTF8.ValidationError) {
-            _ = try UTF8Span(validating: bytes.span)
-            return nil
-        } catch {
-            return error.byteOffsets.lowerBound
-        }
     }
 }

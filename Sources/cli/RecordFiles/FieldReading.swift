@@ -41,13 +41,6 @@ struct FieldReading {
         of field: Field, _ encoding: FieldEncoding, _ name: String, bytesMax: Int,
         _ notes: inout ReadingNotes
     ) throws(FileProblem) -> Bytes {
-        if let fault = TextCheck.firstFault(in: field.text) {
-            let byte = hex(UInt64(field.text[fault]), count: 2).uppercased()
-            throw problem(
-                field,
-                "byte 0x\(byte) of the \(name) is not valid UTF-8; for a file saved on Windows,"
-                    + " try --encoding windows-1252")
-        }
         guard let bytes = encoding.decode(field.text) else {
             let begin = String(decoding: field.text.prefix(40), as: UTF8.self)
             throw problem(
@@ -66,15 +59,19 @@ struct FieldReading {
     private func expiry(_ field: Field) throws(FileProblem) -> UInt64? {
         guard !field.text.isEmpty else { return nil }
         let text = String(decoding: field.text.prefix(40), as: UTF8.self)
+        let advice =
+            options.columns.deadline == nil ? "; --ignore-ttl imports the file without TTLs" : ""
         guard let expiry = UInt64(text), expiry <= Self.deadlineMax else {
             throw problem(
-                field, "the expiry time must be a Unix time in milliseconds, not '\(text)'")
+                field, "the expiry time must be a Unix time in milliseconds, not '\(text)'" + advice
+            )
         }
         guard expiry >= Self.deadlineMin else {
             throw problem(
                 field,
                 "the expiry time \(expiry) is decades in the past: use Unix milliseconds, not"
-                    + " seconds or a duration, and leave it empty for a record without a TTL")
+                    + " seconds or a duration, and leave it empty for a record without a TTL"
+                    + advice)
         }
         return expiry
     }

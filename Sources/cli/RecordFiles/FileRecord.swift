@@ -26,9 +26,14 @@ public struct FileRecord: Hashable, Sendable {
 
 /// The names of the columns, or JSON fields, that hold the parts of a record.
 public struct RecordColumns: Hashable, Sendable {
+    public static let defaultDeadline = "expires"
+    /// The last column of an export in CSV or TSV. Only the last row has a value in it, so a file without that value
+    /// is truncated. Unlike a closing row or a count, it lets a spreadsheet sort, add and delete rows.
+    public static let endOfExport = "end_of_export"
+
     public var key = "key"
     public var value = "value"
-    /// The column with the expiry time, or nil if TTLs are not imported or exported.
+    /// The column with the expiry time, or nil to write none. For reading, see `ReadingOptions.deadlineColumn`.
     public var deadline: String?
 
     public init() {}

@@ -13,10 +13,13 @@ struct ObjectReader {
     private let options: ReadingOptions
     private let names: [Bytes]
     private var state = State.beginning
+    private var frame = ExportFrame()
 
     init(_ options: ReadingOptions) {
         self.options = options
-        names = options.columns.all.map { Bytes($0.utf8) }
+        names = [options.columns.key, options.columns.value, options.deadlineColumn].compactMap {
+            $0.map { Bytes($0.utf8) }
+        }
     }
 
     /// Reads the next object or separator at `position`, which must be within `text`.
@@ -51,14 +54,15 @@ struct ObjectReader {
         return .passed(end: start + 1, lineEnds: 0, nil)
     }
 
-    /// Checks the end of the file, and throws if a top-level array is still open.
+    /// Checks the end of the file, and throws if an export or a top-level array is still open.
     func end(line: Int) throws(FileProblem) {
+        try frame.end(line: line)
         guard state == .withinList else { return }
         throw FileProblem(
             line: line, message: "unterminated array of objects: the file may be truncated")
     }
 
-    private func object(
+    private mutating func object(
         _ text: Bytes, _ start: Int, line: Int, isLast: Bool, _ notes: inout ReadingNotes
     ) throws(FileProblem) -> ReadingStep {
         var scanner = JSONScanner(text, from: start, isLast: isLast)
@@ -68,6 +72,18 @@ struct ObjectReader {
         } catch {
             guard case .problem(let position, let message) = error else { return .needsMore }
             throw problem(text, start, position, line: line, message)
+        }
+        let (end, lineEnds) = (
+            scanner.position, RowScanner.lineEnds(in: text, start..<scanner.position)
+        )
+        if found.others.contains(ExportFrame.member),
+            try frame.read(text, at: start, line: line) != nil
+        {
+            return .passed(end: end, lineEnds: lineEnds, nil)
+        }
+        frame.countLine()
+        for name in found.others {
+            notes.ignore(column: "'\(String(decoding: name.prefix(40), as: UTF8.self))'")
         }
         /// Returns the text of member `index`. Its `column` is an offset in `text`, which `problem` converts for
         /// errors.
@@ -89,7 +105,12 @@ struct ObjectReader {
                     "'\(options.columns.all[index])' is null, which a record cannot store")
             }
         }
-        let (key, value) = (try field(0), try field(1))
+        let key = try field(0)
+        if case .null? = found.members[1]?.value {
+            notes.nulls.add(line)
+            return .passed(end: end, lineEnds: lineEnds, nil)
+        }
+        let value = try field(1)
         // A record without a TTL may omit the field.
         var deadline: FieldReading.Field?
         if names.count > 2, let member = found.members[2] {
@@ -102,9 +123,7 @@ struct ObjectReader {
         } catch {
             throw problem(text, start, error.column ?? start, line: line, error.message)
         }
-        return .passed(
-            end: scanner.position,
-            lineEnds: RowScanner.lineEnds(in: text, start..<scanner.position), record)
+        return .passed(end: end, lineEnds: lineEnds, record)
     }
 
     /// Builds a `FileProblem` with the line and column of offset `position` in `text`, given that offset `start` is on

@@ -46,7 +46,7 @@ struct QuotingCheck {
     private func literalLines(
         in text: Bytes, _ range: Range<Int>, separator: UInt8
     ) -> (rows: Int, others: Int) {
-        var scanner = RowScanner(trims: false, readsQuotes: false)
+        var scanner = RowScanner(trims: false, quoting: .literal)
         scanner.separator = separator
         var (rows, others, start) = (0, 0, range.lowerBound)
         while start < range.upperBound {

@@ -1,5 +1,7 @@
 // Options for reading a file, and the warnings that the reader collects.
 
+import TextDecoding
+
 public struct ReadingOptions: Sendable {
     /// How to read a quoted CR LF in a file with CR LF line endings. It may have been a line feed
     /// before a Windows program saved the file.
@@ -13,6 +15,8 @@ public struct ReadingOptions: Sendable {
         case csv
         /// Quotes are ordinary characters.
         case literal = "none"
+        /// Quotes are ordinary characters, and backslashes escape, as PostgreSQL and MySQL write text.
+        case backslash
     }
 
     /// The file's format, or nil to detect it from the first character.
@@ -22,9 +26,10 @@ public struct ReadingOptions: Sendable {
     public var valueEncoding = FieldEncoding.mixed
     /// The column separator, or nil to detect it from the header.
     public var separator: UInt8?
-    /// The encoding of a file without a byte order mark. Nil selects UTF-8, unless it is clearly
-    /// UTF-16.
-    public var encoding: TextEncoding?
+    /// The encoding of a file without a byte order mark.
+    public var encoding = TextDecoder.defaultEncoding
+    /// Whether the default column for expiry times is left unread.
+    public var ignoresTTLs = false
     /// Whether spaces around unquoted fields are removed.
     public var trims = false
     /// Whether rows may omit trailing fields, which then count as empty.
@@ -40,6 +45,12 @@ public struct ReadingOptions: Sendable {
     public var isForSpreadsheet = false
 
     public init() {}
+
+    /// The column with the expiry times. A CSV or TSV file needs it only if `columns` names it.
+    var deadlineColumn: String? {
+        let name = RecordColumns.defaultDeadline
+        return columns.deadline ?? (ignoresTTLs || columns.all.contains(name) ? nil : name)
+    }
 }
 
 /// Counts the occurrences of something in a file, and remembers the line of the first.
@@ -57,11 +68,22 @@ public struct Tally: Hashable, Sendable {
 
 /// Counts the parts of a file that were skipped, changed or ambiguous, for warnings.
 public struct ReadingNotes: Hashable, Sendable {
+    private static let ignoredColumnsMax = 12
+
     public internal(set) var rowsAboveHeader = 0
     public internal(set) var emptyRows = 0
-    /// Rows that repeat the header or begin with a byte order mark, as when files were
-    /// concatenated.
+    /// The first columns or JSON fields that have data and are not read, as a message names them.
+    public private(set) var ignoredColumns: [String] = []
+    /// Records that are skipped because their value is null.
+    public internal(set) var nulls = Tally()
+    /// Headers of files that were appended to the first.
+    public internal(set) var skippedHeaders = Tally()
+    /// Rows that may be such headers, but may as well be records.
     public internal(set) var repeatedHeaders = Tally()
+    /// The line of the last record, if its key is a word such as `Total`.
+    public internal(set) var totalLine: Int?
+    /// Fields that look like the backslash escapes of a database's dump, and were not decoded.
+    public internal(set) var backslashes = Tally()
     /// Unquoted fields with leading or trailing spaces, which are kept.
     public internal(set) var spacedFields = Tally()
     /// Keys with combining accents (decomposed Unicode), as macOS writes them. They differ from precomposed keys that
@@ -76,6 +98,12 @@ public struct ReadingNotes: Hashable, Sendable {
     /// Fields that begin with an apostrophe that looks like a spreadsheet escape. The apostrophe was kept.
     public internal(set) var escapedFields = Tally()
 
+    mutating func ignore(column: String) {
+        guard ignoredColumns.count < Self.ignoredColumnsMax, !ignoredColumns.contains(column)
+        else { return }
+        ignoredColumns.append(column)
+    }
+
     public var sentences: [String] {
         var sentences: [String] = []
         if rowsAboveHeader > 0 {
@@ -87,6 +115,21 @@ public struct ReadingNotes: Hashable, Sendable {
             guard tally.count > 0 else { return }
             sentences.append("\(what): \(tally.count), first in line \(tally.line)\(remedy)")
         }
+        if !ignoredColumns.isEmpty {
+            let isAll = ignoredColumns.count < Self.ignoredColumnsMax
+            sentences.append(
+                "columns that are not imported\(isAll ? "" : " include"): "
+                    + ignoredColumns.joined(separator: ", "))
+        }
+        add(nulls, "records skipped because their value is null")
+        add(skippedHeaders, "headers of appended files skipped")
+        if let totalLine {
+            sentences.append(
+                "the last row looks like a total, and is imported as a record: line \(totalLine)")
+        }
+        add(
+            backslashes, #"fields with escapes such as \n, \\ or \N, which are kept"#,
+            "; --quoting backslash decodes those of PostgreSQL and MySQL")
         add(
             repeatedHeaders,
             "rows that look like the beginning of another file, imported as records")

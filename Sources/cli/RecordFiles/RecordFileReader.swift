@@ -1,6 +1,7 @@
 // Reads the records of a file in pieces, holding at most one piece and one record.
 
 import KVBase
+import TextDecoding
 
 /// Parses the records of a file that arrives in pieces. It rejects ambiguous input, such as an unclear separator or
 /// quoting, unless the options resolve the ambiguity.
@@ -9,7 +10,7 @@ public struct RecordFileReader {
     private static let rowBytesMax = 32 << 20
 
     private let options: ReadingOptions
-    private var decoder: TextDecoder
+    private var decoder: FileDecoder
     /// The decoded input, which has been parsed up to `position`.
     private var text: Bytes = []
     private var position = 0
@@ -24,7 +25,7 @@ public struct RecordFileReader {
 
     public init(_ options: ReadingOptions) {
         self.options = options
-        decoder = TextDecoder(options.encoding)
+        decoder = FileDecoder(encoding: options.encoding)
     }
 
     /// Adds the next bytes of the file to the input.
@@ -100,7 +101,10 @@ public struct RecordFileReader {
     private func checkEnd(isWhole: Bool) throws(FileProblem) {
         if let problem = decoder.problem {
             throw FileProblem(
-                line: line + RowScanner.lineEnds(in: text, position..<text.count), message: problem)
+                line: problem.line ?? line,
+                message: problem.cause
+                    + "; correct the file, or name the encoding in which it was saved with --encoding"
+            )
         }
         guard isWhole else { return }
         try table?.end(line: line)

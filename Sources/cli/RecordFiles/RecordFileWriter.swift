@@ -9,6 +9,8 @@ public struct RecordFileWriter: Sendable {
     public let valueEncoding: FieldEncoding
     /// Escapes CSV and TSV cells so that a spreadsheet treats them as text.
     public let isForSpreadsheet: Bool
+    /// The number of records in the file. Set it to continue a file that another writer began.
+    public var count = 0
 
     public init(
         _ format: RecordFormat, columns: RecordColumns, keyEncoding: FieldEncoding,
@@ -21,24 +23,21 @@ public struct RecordFileWriter: Sendable {
         self.isForSpreadsheet = isForSpreadsheet
     }
 
-    /// Returns the header row, which is empty for JSON Lines.
-    public func header() -> Bytes {
-        guard format != .jsonl else { return [] }
-        var line: Bytes = []
-        appendRow(columns.all.map { Bytes($0.utf8) }, to: &line)
-        return line
-    }
-
-    /// Appends a record. Returns false, and appends nothing, if the encodings cannot represent it.
-    public func append(_ record: FileRecord, to file: inout Bytes) -> Bool {
+    /// Appends a record, after the header if it is the first. Returns false, and appends nothing, if the encodings
+    /// cannot represent it. A row of CSV or TSV stays open, since its last cell says whether another follows.
+    public mutating func append(_ record: FileRecord, to file: inout Bytes) -> Bool {
         let isJSON = format == .jsonl
         guard let key = keyEncoding.encode(key: record.key, admitsControls: isJSON),
             let value = valueEncoding.encode(record.value, admitsControls: isJSON)
         else { return false }
         let deadline = record.deadline.map { Bytes(String($0).utf8) }
+        if count == 0 { appendHeader(columns.all + [RecordColumns.endOfExport], to: &file) }
+        count += 1
         guard isJSON else {
             let cells = [key, value] + (columns.deadline == nil ? [] : [deadline ?? []])
-            appendRow(isForSpreadsheet ? cells.map(SpreadsheetCell.escaped) : cells, to: &file)
+            file.append(0x0A)
+            appendCells(isForSpreadsheet ? cells.map(SpreadsheetCell.escaped) : cells, to: &file)
+            file.append(separator)
             return true
         }
         file.append(UInt8(ascii: "{"))
@@ -53,6 +52,17 @@ public struct RecordFileWriter: Sendable {
         }
         file += [UInt8(ascii: "}"), 0x0A]
         return true
+    }
+
+    /// Appends the end of the file, without which an import refuses it.
+    public func finish(_ file: inout Bytes) {
+        // An empty table has no row to mark.
+        if count == 0 { appendHeader(columns.all, to: &file) }
+        if format == .jsonl {
+            file += ExportFrame.lastLine(lines: count)
+        } else {
+            file += (count == 0 ? "\n" : "yes\n").utf8
+        }
     }
 
     /// Returns the records whose key or value, as written, a spreadsheet would evaluate as a formula. The result is
@@ -76,16 +86,17 @@ public struct RecordFileWriter: Sendable {
         JSONText.append(String(decoding: text, as: UTF8.self), to: &file)
     }
 
-    private func appendRow(_ fields: [Bytes], to file: inout Bytes) {
-        let separator: UInt8 = format == .tsv ? 0x09 : UInt8(ascii: ",")
-        // A row whose lines could pass for rows is quoted throughout, which `QuotingCheck` accepts.
-        let quotesAll =
-            isForSpreadsheet
-            || format == .tsv && fields.contains { $0.contains(separator) }
-                && fields.contains { $0.contains(0x0A) || $0.contains(0x0D) }
+    private var separator: UInt8 { format == .tsv ? 0x09 : UInt8(ascii: ",") }
+
+    private func appendHeader(_ titles: [String], to file: inout Bytes) {
+        guard format == .jsonl else { return appendCells(titles.map { Bytes($0.utf8) }, to: &file) }
+        file += ExportFrame.firstLine
+    }
+
+    private func appendCells(_ fields: [Bytes], to file: inout Bytes) {
         for (index, field) in fields.enumerated() {
             if index > 0 { file.append(separator) }
-            guard quotesAll || Self.needsQuotes(field[...], separator) else {
+            guard isForSpreadsheet || Self.needsQuotes(field[...], separator) else {
                 file += field
                 continue
             }
@@ -96,7 +107,6 @@ public struct RecordFileWriter: Sendable {
             }
             file.append(RowScanner.quote)
         }
-        file.append(0x0A)
     }
 
     /// Returns whether a field must be quoted: it contains the separator, a quote or a line break, or it begins or ends

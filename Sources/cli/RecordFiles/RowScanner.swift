@@ -35,8 +35,7 @@ struct RowScanner {
     var separator = UInt8(ascii: ",")
     /// Whether spaces before and after a quoted field are ignored.
     let trims: Bool
-    /// If false, quotes are ordinary characters.
-    let readsQuotes: Bool
+    let quoting: ReadingOptions.Quoting
 
     // The results of the last `scan`.
     private(set) var fields: [Field] = []
@@ -46,9 +45,9 @@ struct RowScanner {
     /// Whether the row ends with CR LF or CR.
     private(set) var endsWithReturn = false
 
-    init(trims: Bool, readsQuotes: Bool) {
+    init(trims: Bool, quoting: ReadingOptions.Quoting) {
         self.trims = trims
-        self.readsQuotes = readsQuotes
+        self.quoting = quoting
     }
 
     /// Scans the row that begins at `start`, which must be within `text`. Returns false if the row
@@ -68,7 +67,7 @@ struct RowScanner {
             var field = Field(start: position, end: position)
             let first = Self.skipSpaces(text, from: position)
             guard first < text.count || isLast else { return false }
-            if readsQuotes, first < text.count, text[first] == Self.quote {
+            if quoting == .csv, first < text.count, text[first] == Self.quote {
                 guard first == position || trims else {
                     throw problem("space before an opening quote: --trim removes it")
                 }
@@ -85,6 +84,13 @@ struct RowScanner {
                     text[position] != Self.lineFeed,
                     text[position] != Self.carriageReturn
                 {
+                    // MySQL escapes a separator or line break without replacing it.
+                    if text[position] == BackslashEscapes.backslash, quoting == .backslash,
+                        position + 1 < text.count
+                    {
+                        position += 1
+                        if text[position] == Self.lineFeed { lineEnds += 1 }
+                    }
                     position += 1
                 }
                 field.end = position

@@ -12,29 +12,27 @@ enum ReadingStep {
 
 /// Reads CSV and TSV. It finds the header and the separator by the expected column names.
 struct TableReader {
-    private struct Header {
-        var separator: UInt8
-        /// The number of columns.
-        var count: Int
-        var key: Int
-        var value: Int
-        var deadline: Int?
-        /// The titles of the key and value columns, as the file has them.
-        var names: (key: Bytes, value: Bytes)
-    }
-
     private static let quotingAdvice = "; if quotes are data, use --quoting none"
     private static let rowsAboveHeaderMax = 100
     private static let byteOrderMark: Bytes = [0xEF, 0xBB, 0xBF]
+    private static let totalKeys = ["total", "total:", "totals", "grand total", "sum"].map {
+        Bytes($0.utf8)
+    }
     /// Ctrl-Z, which Windows appends when it concatenates files.
     private static let endOfText: UInt8 = 0x1A
 
     private let options: ReadingOptions
     private var separators: [UInt8]
     private var scanner: RowScanner
-    private var header: Header?
-    /// Detects rows whose quotes may be literal data. Nil if `options.quoting` is set or the header is quoted, since
-    /// quoting is then unambiguous.
+    private var header: TableHeader?
+    /// The titles by which the header of an appended file is recognized.
+    private let titles: (key: Bytes, value: Bytes)
+    /// The columns that are not read, and have had no data so far.
+    private var unreportedColumns: [Int] = []
+    /// Whether the rows are those of an export, and the one that marks its end is still to come.
+    private var awaitsEnd = false
+    /// Detects rows whose quotes may be literal data. Nil if `options.quoting` is set, or the header is quoted or that of
+    /// an export, since quoting is then unambiguous.
     private var quotingCheck: QuotingCheck?
     private var rowsAbove = 0
     /// The line and fields of the widest row seen while searching for the header. If no header is found, the error
@@ -45,7 +43,9 @@ struct TableReader {
 
     init(_ options: ReadingOptions) {
         self.options = options
-        scanner = RowScanner(trims: options.trims, readsQuotes: options.quoting != .literal)
+        scanner = RowScanner(trims: options.trims, quoting: options.quoting ?? .csv)
+        let columns = options.hasHeader ? options.columns : RecordColumns()
+        titles = (Bytes(columns.key.utf8), Bytes(columns.value.utf8))
         separators =
             if let separator = options.separator {
                 [separator]
@@ -72,7 +72,7 @@ struct TableReader {
         var record: FileRecord?
         if isBlank(text) {
             notes.emptyRows += 1
-        } else {
+        } else if try !readAppendedHeader(text, after: header, line: line, &notes) {
             try checkCount(header, line: line)
             try quotingCheck?.check(scanner, in: text, from: position, line: line, &notes)
             record = try self.record(text, header, line: line, &notes)
@@ -80,9 +80,15 @@ struct TableReader {
         return .passed(end: scanner.end, lineEnds: scanner.lineEnds, record)
     }
 
-    /// Throws if the file has ended without the header that it must have.
+    /// Throws if the file has ended without the header that it must have, or within an export.
     func end(line: Int) throws(FileProblem) {
         if header == nil, options.hasHeader { throw missingHeader(line: line) }
+        guard awaitsEnd else { return }
+        throw FileProblem(
+            line: line,
+            message:
+                "the file is truncated: no row has a value in the column \(RecordColumns.endOfExport);"
+                + " if its last row was deleted on purpose, delete that column too")
     }
 
     private func problem(_ error: RowProblem, line: Int) -> FileProblem {
@@ -108,7 +114,7 @@ struct TableReader {
         guard options.hasHeader else {
             return try inferHeader(text, position, line: line, isLast: isLast, &notes)
         }
-        var found: [Header] = []
+        var found: [TableHeader] = []
         var row: (end: Int, lineEnds: Int)?
         for separator in separators {
             scanner.separator = separator
@@ -122,11 +128,13 @@ struct TableReader {
                 continue
             }
             row = row ?? (scanner.end, scanner.lineEnds)
-            let names = scanner.fields.map {
-                String(decoding: RowScanner.content(of: $0, in: text), as: UTF8.self)
-            }
+            let names = cells(text)
             if names.count > widest.names.count { widest = (line, names) }
-            if let header = try self.header(names, separator, line: line) { found.append(header) }
+            if let header = try TableHeader.find(
+                options, in: names, separator: separator, line: line)
+            {
+                found.append(header)
+            }
         }
         guard found.count < 2 else {
             throw FileProblem(
@@ -155,7 +163,7 @@ struct TableReader {
         guard let columns = options.columns.indices, let last = columns.max() else {
             throw FileProblem(line: line, message: "without a header, select columns by number")
         }
-        var found: [Header] = []
+        var found: [TableHeader] = []
         var failure: FileProblem?
         for separator in separators {
             scanner.separator = separator
@@ -174,10 +182,10 @@ struct TableReader {
             let count = scanner.fields.count
             guard count > (options.allowsShortRows ? max(1, columns[0]) : last) else { continue }
             found.append(
-                Header(
-                    separator: separator, count: max(count, last + 1), key: columns[0],
-                    value: columns[1], deadline: columns.count > 2 ? columns[2] : nil,
-                    names: (Bytes("key".utf8), Bytes("value".utf8))))
+                TableHeader(
+                    separator: separator, titles: Array(repeating: "", count: max(count, last + 1)),
+                    key: columns[0], value: columns[1],
+                    deadline: columns.count > 2 ? columns[2] : nil))
         }
         guard let header = found.first else {
             let message =
@@ -195,11 +203,50 @@ struct TableReader {
         return .passed(end: position, lineEnds: 0, nil)
     }
 
-    private mutating func use(_ header: Header, isQuoted: Bool) {
+    private mutating func use(_ header: TableHeader, isQuoted: Bool) {
         self.header = header
         scanner.separator = header.separator
-        guard options.quoting == nil, !isQuoted else { return }
-        quotingCheck = QuotingCheck(fieldCount: header.count, keyColumn: header.key)
+        (unreportedColumns, awaitsEnd) = (header.unused, header.end != nil)
+        let isDoubtful = options.quoting == nil && !isQuoted && header.end == nil
+        quotingCheck =
+            isDoubtful ? QuotingCheck(fieldCount: header.count, keyColumn: header.key) : nil
+    }
+
+    /// If the scanned row is the header of an appended file, uses it from here on and returns true. Two titles alone may
+    /// also be a record, so that row is reported, or refused if the two readings give different later records.
+    private mutating func readAppendedHeader(
+        _ text: Bytes, after header: TableHeader, line: Int, _ notes: inout ReadingNotes
+    ) throws(FileProblem) -> Bool {
+        func column(_ title: Bytes) -> Int? {
+            scanner.fields.firstIndex { TableHeader.field(text[$0.start..<$0.end], is: title) }
+        }
+        guard let key = column(titles.key), let value = column(titles.value) else { return false }
+        let cells = cells(text)
+        let hasMark = cells[0].utf8.starts(with: Self.byteOrderMark)
+        if options.hasHeader, hasMark || header.count > 2 && header.hasTitles(cells),
+            let next = try TableHeader.find(
+                options, in: cells, separator: header.separator, line: line)
+        {
+            try end(line: line)
+            use(next, isQuoted: scanner.fields[0].isQuoted)
+            notes.skippedHeaders.add(line)
+            return true
+        }
+        guard header.end == nil else { return false }
+        guard (key, value) == (header.key, header.value) || !options.hasHeader else {
+            throw FileProblem(
+                line: line, column: key + 1,
+                message:
+                    "the row looks like a header with the columns in another order: import each of"
+                    + " the joined files by itself, or write this field as data:;base64,... if it is data"
+            )
+        }
+        notes.repeatedHeaders.add(line)
+        return false
+    }
+
+    private func cells(_ text: Bytes) -> [String] {
+        scanner.fields.map { String(decoding: RowScanner.content(of: $0, in: text), as: UTF8.self) }
     }
 
     /// Returns the separator that a first line such as Excel's `sep=;` declares, or nil for any other line.
@@ -209,46 +256,6 @@ struct TableReader {
             String(decoding: words.prefix(4), as: UTF8.self).lowercased() == "sep="
         else { return nil }
         return words[4]
-    }
-
-    /// Returns the header if the row's `names` include all expected columns, or else nil.
-    private func header(
-        _ names: [String], _ separator: UInt8, line: Int
-    ) throws(FileProblem) -> Header? {
-        var positions: [Int] = []
-        for name in options.columns.all {
-            let found = Self.positions(of: name, in: names)
-            guard let first = found.first else { return nil }
-            guard found.count == 1 else {
-                throw FileProblem(
-                    line: line, column: found[1] + 1,
-                    message: "duplicate column '\(name)': give the columns different names"
-                )
-            }
-            positions.append(first)
-        }
-        return Header(
-            separator: separator, count: names.count, key: positions[0], value: positions[1],
-            deadline: positions.count > 2 ? positions[2] : nil,
-            names: (Bytes(names[positions[0]].utf8), Bytes(names[positions[1]].utf8)))
-    }
-
-    /// Returns the indices at which the column `name` occurs in `names`. If there is no exact match, case and
-    /// surrounding spaces are ignored.
-    private static func positions(of name: String, in names: [String]) -> [Int] {
-        let exact = names.indices.filter { names[$0] == name }
-        guard exact.isEmpty else { return exact }
-        let plain = plain(name)
-        return names.indices.filter { self.plain(names[$0]) == plain }
-    }
-
-    private static func plain(_ name: String) -> String {
-        func isPadding(_ character: Character) -> Bool {
-            character.isWhitespace || character == "\u{FEFF}"
-        }
-        let front = name.drop(while: isPadding)
-        let end = front.lastIndex { !isPadding($0) }
-        return end.map { front[...$0].lowercased() } ?? ""
     }
 
     private func missingHeader(line: Int) -> FileProblem {
@@ -266,12 +273,12 @@ struct TableReader {
     // MARK: Records
 
     /// Returns whether all fields of the scanned row are blank, as in the empty rows that spreadsheets often write. A
-    /// lone Ctrl-Z also counts as blank.
+    /// row that only marks the end of the data also counts as blank.
     private func isBlank(_ text: Bytes) -> Bool {
-        if scanner.fields.count == 1, let field = scanner.fields.first, !field.isQuoted,
-            text[field.start..<field.end].elementsEqual([Self.endOfText])
-        {
-            return true
+        if scanner.fields.count == 1, let field = scanner.fields.first, !field.isQuoted {
+            let content = Bytes(text[field.start..<field.end])
+            if content == [Self.endOfText] { return true }
+            if options.quoting == .backslash, content == BackslashEscapes.endOfData { return true }
         }
         return scanner.fields.allSatisfy { field in
             !field.isQuoted
@@ -281,7 +288,7 @@ struct TableReader {
 
     /// Throws if the row has too many or too few fields. That suggests an unquoted separator or
     /// line break, which would also shift the other fields.
-    private func checkCount(_ header: Header, line: Int) throws(FileProblem) {
+    private func checkCount(_ header: TableHeader, line: Int) throws(FileProblem) {
         let count = scanner.fields.count
         let isGood =
             count >= header.count
@@ -291,6 +298,7 @@ struct TableReader {
         let reference = options.hasHeader ? "the header" : "the first row"
         var message =
             "the row has \(count) field\(count == 1 ? "" : "s") where \(reference) has \(header.count)"
+        if count < header.count, awaitsEnd { message += "; the file may be truncated" }
         if count < header.count, count > header.key {
             message += "; if trailing empty fields were omitted, use --short-rows"
         }
@@ -300,13 +308,26 @@ struct TableReader {
         throw FileProblem(line: line, column: min(count, header.count) + 1, message: message)
     }
 
-    private func record(
-        _ text: Bytes, _ header: Header, line: Int, _ notes: inout ReadingNotes
-    ) throws(FileProblem) -> FileRecord {
+    /// Returns the record of the scanned row, or nil if its value is null.
+    private mutating func record(
+        _ text: Bytes, _ header: TableHeader, line: Int, _ notes: inout ReadingNotes
+    ) throws(FileProblem) -> FileRecord? {
+        if let end = header.end, !field(text, end).isEmpty { awaitsEnd = false }
+        for column in unreportedColumns where !field(text, column).isEmpty {
+            let title = header.titles[column]
+            notes.ignore(column: title.isEmpty ? "column \(column + 1)" : "'\(title.prefix(40))'")
+        }
+        unreportedColumns = unreportedColumns.filter { field(text, $0).isEmpty }
         let key = try cell(text, header.key, line: line, &notes)
+        guard !isNull(text, header.value) else {
+            notes.nulls.add(line)
+            return nil
+        }
         let value = try cell(text, header.value, line: line, &notes)
-        if key.starts(with: Self.byteOrderMark) || (key, value) == header.names {
-            notes.repeatedHeaders.add(line)
+        if header.end == nil {
+            if key.starts(with: Self.byteOrderMark) { notes.repeatedHeaders.add(line) }
+            let isTotal = Self.totalKeys.contains { TableHeader.field(key[...], is: $0) }
+            notes.totalLine = isTotal ? line : nil
         }
         var deadline: FieldReading.Field?
         if let column = header.deadline {
@@ -317,10 +338,36 @@ struct TableReader {
         )
     }
 
+    /// Returns a field of the scanned row as the file has it, without enclosing quotes.
+    private func field(_ text: Bytes, _ column: Int) -> ArraySlice<UInt8> {
+        guard column < scanner.fields.count else { return [] }
+        return text[scanner.fields[column].start..<scanner.fields[column].end]
+    }
+
+    private func isNull(_ text: Bytes, _ column: Int) -> Bool {
+        options.quoting == .backslash && field(text, column).elementsEqual(BackslashEscapes.null)
+    }
+
     private func cell(
         _ text: Bytes, _ column: Int, line: Int, _ notes: inout ReadingNotes
     ) throws(FileProblem) -> Bytes {
+        guard !isNull(text, column) else { return [] }
         let cell = try content(text, column, line: line, &notes)
+        if options.quoting == .backslash {
+            guard let decoded = BackslashEscapes.decode(cell) else {
+                throw FileProblem(
+                    line: line, column: column + 1,
+                    message:
+                        "unknown escape: with --quoting backslash, a backslash is written twice")
+            }
+            return decoded
+        }
+        if quotingCheck != nil,
+            cell == BackslashEscapes.null
+                || scanner.separator == 0x09 && BackslashEscapes.looksEscaped(cell)
+        {
+            notes.backslashes.add(line)
+        }
         if options.isForSpreadsheet { return SpreadsheetCell.unescaped(cell) }
         if SpreadsheetCell.looksEscaped(cell) { notes.escapedFields.add(line) }
         return cell
@@ -332,12 +379,6 @@ struct TableReader {
         guard column < scanner.fields.count else { return [] }
         let field = scanner.fields[column]
         var content = RowScanner.content(of: field, in: text)
-        guard !content.contains(0) else {
-            throw FileProblem(
-                line: line, column: column + 1,
-                message:
-                    "the text contains a zero byte: remove it, or use base64")
-        }
         if field.isQuoted {
             guard hasReturns, content.contains(0x0D) else { return content }
             switch options.quotedBreaks {

@@ -13,11 +13,9 @@ import Testing
         (options.columns.key, options.columns.value) = ("1", "2")
     }
 
-    private func writer(_ format: RecordFormat, isForSpreadsheet: Bool = false) -> RecordFileWriter
-    {
+    private func writer(_ format: RecordFormat) -> RecordFileWriter {
         RecordFileWriter(
-            format, columns: RecordColumns(), keyEncoding: .mixed, valueEncoding: .mixed,
-            isForSpreadsheet: isForSpreadsheet)
+            format, columns: RecordColumns(), keyEncoding: .mixed, valueEncoding: .mixed)
     }
 
     @Test(arguments: [1, 5, 1 << 20]) func quotesThatJoinTSVRowsNeedADialect(pieceBytes: Int) throws
@@ -60,10 +58,11 @@ import Testing
 
     @Test func exportedTSVIsNeverAmbiguous() throws {
         let records = [record("a", "one\nb\ttwo"), record("c\t3\rd", "4"), record("e", "\"x\"")]
-        var file = writer(.tsv).header()
-        for record in records { #expect(writer(.tsv).append(record, to: &file)) }
-        let found = try read(file)
-        #expect(found.records == records && found.notes.sentences.isEmpty)
+        let unmarked = "key\tvalue\n\"a\"\t\"one\nb\ttwo\"\n\"c\t3\rd\"\t\"4\"\ne\t\"\"\"x\"\"\"\n"
+        for file in [export(records, as: .tsv), Bytes(unmarked.utf8)] {
+            let found = try read(file)
+            #expect(found.records == records && found.notes.sentences.isEmpty)
+        }
     }
 
     @Test(
@@ -115,9 +114,7 @@ import Testing
         ("Zoë", false), ("", false),
     ])
     func spreadsheetCellsStayTextAndComeBack(value: String, isEscaped: Bool) throws {
-        let writer = writer(.csv, isForSpreadsheet: true)
-        var file = writer.header()
-        #expect(writer.append(record("k", value), to: &file))
+        let file = export([record("k", value)], as: .csv, isForSpreadsheet: true)
         let verbatim = try read(file)
         #expect(verbatim.records == [record("k", (isEscaped ? "'" : "") + value)])
         #expect(verbatim.notes.escapedFields.count == (isEscaped ? 1 : 0))

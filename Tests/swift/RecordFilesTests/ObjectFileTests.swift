@@ -47,7 +47,7 @@ import Testing
     }
 
     static let problems = [
-        "{\"key\":\"a\",\"value\":null}",
+        "{\"key\":null,\"value\":1}",
         "{\"key\":\"a\",\"value\":\"1\"}\n{\"key\":\"b\",\"worth\":1}\n",
         "{\"key\":\"a\",\n\"value\":\"1\"",
         "{\"key\":\"a\"\"value\":\"1\"}",

@@ -31,6 +31,21 @@ func read(
     return try read(Bytes(file.utf8), options, pieceBytes: pieceBytes)
 }
 
+/// The file that `kvctl table export` writes by default.
+func export(_ records: [FileRecord], as format: RecordFormat, isForSpreadsheet: Bool = false)
+    -> Bytes
+{
+    var columns = RecordColumns()
+    columns.deadline = RecordColumns.defaultDeadline
+    var writer = RecordFileWriter(
+        format, columns: columns, keyEncoding: .mixed, valueEncoding: .mixed,
+        isForSpreadsheet: isForSpreadsheet)
+    var file: Bytes = []
+    for record in records { _ = writer.append(record, to: &file) }
+    writer.finish(&file)
+    return file
+}
+
 func record(_ key: String, _ value: String) -> FileRecord {
     FileRecord(key: Bytes(key.utf8), value: Bytes(value.utf8))
 }

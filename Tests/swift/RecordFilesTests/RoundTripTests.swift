@@ -32,10 +32,10 @@ import Testing
         if random.chance(1, in: 2) { options.columns.deadline = "ends, \"when\"" }
         if random.chance(1, in: 2) { options.format = format }
         options.isForSpreadsheet = seed > 60
-        let writer = RecordFileWriter(
+        var writer = RecordFileWriter(
             format, columns: options.columns, keyEncoding: options.keyEncoding,
             valueEncoding: options.valueEncoding, isForSpreadsheet: options.isForSpreadsheet)
-        var file = writer.header()
+        var file: Bytes = []
         var records: [FileRecord] = []
         for _ in 0..<(1 + random.below(20)) {
             var record = FileRecord(key: Self.bytes(&random), value: Self.bytes(&random))
@@ -44,23 +44,29 @@ import Testing
             if options.columns.deadline != nil, random.chance(1, in: 2) {
                 record.deadline = max(FieldReading.deadlineMin, random.below(1 << 46))
             }
-            #expect(writer.append(record, to: &file))
+            let isWritten = writer.append(record, to: &file)
+            #expect(isWritten)
             records.append(record)
         }
+        writer.finish(&file)
         let found = try read(file, options, pieceBytes: 1 + Int(random.below(40)))
         #expect(found.records == records, "seed \(seed): \(String(decoding: file, as: UTF8.self))")
     }
 
     /// Who wants the text alone hears of what is none.
     @Test func textAloneTakesTextOnly() throws {
-        let writer = RecordFileWriter(
+        var writer = RecordFileWriter(
             .csv, columns: RecordColumns(), keyEncoding: .text, valueEncoding: .text)
-        var file = writer.header()
+        var file: Bytes = []
         let value = "data:;base64,AAE="
-        #expect(writer.append(record("a", value), to: &file))
-        #expect(!writer.append(FileRecord(key: [0x61], value: [0xFF]), to: &file))
-        #expect(!writer.append(FileRecord(key: [], value: []), to: &file))
-        #expect(file == Bytes("key,value\na,\"data:;base64,AAE=\"\n".utf8))
+        let records = [
+            record("a", value), FileRecord(key: [0x61], value: [0xFF]),
+            FileRecord(key: [], value: []),
+        ]
+        let written = records.map { writer.append($0, to: &file) }
+        writer.finish(&file)
+        #expect(written == [true, false, false])
+        #expect(file == Bytes("key,value,end_of_export\na,\"data:;base64,AAE=\",yes\n".utf8))
         var options = ReadingOptions()
         options.valueEncoding = .text
         #expect(try read(file, options).records == [record("a", value)])
@@ -72,15 +78,19 @@ import Testing
     @Test func plainRecordsLookPlain() {
         var lines: [RecordFormat: String] = [:]
         for format in RecordFormat.allCases {
-            let writer = RecordFileWriter(
-                format, columns: RecordColumns(), keyEncoding: .mixed, valueEncoding: .mixed)
-            var file = writer.header()
-            _ = writer.append(record("Zoë", "a b"), to: &file)
+            let file = export([record("Zoë", "a b"), record("c", "")], as: format)
             lines[format] = String(decoding: file, as: UTF8.self)
         }
-        #expect(lines[.csv] == "key,value\nZoë,a b\n")
-        #expect(lines[.tsv] == "key\tvalue\nZoë\ta b\n")
-        #expect(lines[.jsonl] == "{\"key\":\"Zoë\",\"value\":\"a b\"}\n")
+        #expect(lines[.csv] == "key,value,expires,end_of_export\nZoë,a b,,\nc,,,yes\n")
+        #expect(lines[.tsv] == "key\tvalue\texpires\tend_of_export\nZoë\ta b\t\t\nc\t\t\tyes\n")
+        #expect(
+            lines[.jsonl] == """
+                {"kvctl_export":"begin"}
+                {"key":"Zoë","value":"a b"}
+                {"key":"c","value":""}
+                {"kvctl_export":"end","lines":2}
+
+                """)
     }
 
     @Test func marksTellWhetherTheSameWasRead() throws {

@@ -43,7 +43,6 @@ import Testing
         ("byte order mark", [0xEF, 0xBB, 0xBF] + Bytes(table().utf8)),
         ("UTF-16", [0xFF, 0xFE] + utf16(table(), isBig: false)),
         ("UTF-16, the other way round", [0xFE, 0xFF] + utf16(table(), isBig: true)),
-        ("UTF-16 without mark", utf16(table(), isBig: false)),
         ("Excel's ends of lines", Bytes(table(end: "\r\n").utf8)),
         ("old Macintosh", Bytes(table(end: "\r").utf8)),
         ("semicolons", Bytes(table(separator: ";").utf8)),
@@ -103,9 +102,9 @@ import Testing
     }
 
     /// They may be records, so they stay.
-    @Test(arguments: ["", "\u{FEFF}"]) func aSecondFileBehindTheFirstIsTold(mark: String) throws {
-        let (records, notes) = try read("key,value\na,1\n\(mark)key,value\nb,2\n")
-        #expect(records == [record("a", "1"), record("\(mark)key", "value"), record("b", "2")])
+    @Test func aRowWithTheTwoTitlesIsTold() throws {
+        let (records, notes) = try read("key,value\na,1\nkey,value\nb,2\n")
+        #expect(records == [record("a", "1"), record("key", "value"), record("b", "2")])
         #expect(notes.repeatedHeaders.count == 1 && notes.repeatedHeaders.line == 3)
         #expect(notes.sentences.count == 1)
     }
@@ -130,7 +129,7 @@ import Testing
         let file: Bytes = Bytes("key,value\n".utf8) + [0x80, 0x2C, 0xE9, 0x0A]
         var options = ReadingOptions()
         #expect(throws: FileProblem.self) { try read(file, options) }
-        options.encoding = .windows1252
+        options.encoding = "windows-1252"
         #expect(try read(file, options).records == [record("€", "é")])
     }
 
@@ -175,7 +174,7 @@ import Testing
         "key,value\n\"a\nb\",1\n,1\n",
         "key,value\na,b\0\n",
         "key,value\na,\"data:;base64,A\"\n",
-        "PK\u{3}\u{4}\u{14}",
+        "k\0e\0y\0",
     ]
 
     @Test(arguments: problems, [1, 5, 1 << 20])

@@ -1,11 +1,13 @@
 // Reads a key file in pieces, holding at most one piece and one line.
 
 import KVBase
+import TextDecoding
 
 public struct KeyFileReader {
     private static let lineBytesMax = 32 << 20
 
-    private var decoder = TextDecoder(nil)
+    private var decoder = FileDecoder()
+    private var frame = ExportFrame()
     private var text: Bytes = []
     /// Offsets in `text`: the start of the next line, and the position at which the search for its line feed resumes.
     private var (start, searched) = (0, 0)
@@ -38,18 +40,36 @@ public struct KeyFileReader {
             (start, searched) = (end + 1, end + 1)
             defer { line += 1 }
             if content.allSatisfy(JSONScanner.isSpace) { continue }
-            let entry = try KeyLineParser(text: content, line: line).entry()
+            guard let entry = try entry(in: content) else { continue }
+            frame.countLine()
             try follow(entry)
             return entry
         }
         searched = text.count
-        if let problem = decoder.problem { throw FileProblem(line: line, message: problem) }
+        if let problem = decoder.problem {
+            throw FileProblem(line: line, message: problem.causeAndAdvice)
+        }
         guard text.count - start <= Self.lineBytesMax else {
             throw FileProblem(
                 line: line, message: "the line exceeds \(Self.lineBytesMax >> 20) MiB")
         }
-        guard !isFinished || open == nil else { throw cutKey }
+        guard isFinished else { return nil }
+        guard open == nil else { throw cutKey }
+        try frame.end(line: line)
         return nil
+    }
+
+    /// Parses a line. Returns nil for the first or last line of an export.
+    private mutating func entry(in content: Bytes) throws(FileProblem) -> KeyEntry? {
+        do throws(FileProblem) {
+            return try KeyLineParser(text: content, line: line).entry()
+        } catch {
+            guard let end = try frame.read(content, at: 0, line: line),
+                content[end...].allSatisfy(JSONScanner.isSpace)
+            else { throw error }
+            guard open == nil else { throw cutKey }
+            return nil
+        }
     }
 
     /// Checks that `entry` is consistent with the earlier parts of its key.

@@ -28,9 +28,6 @@ struct KeyLineParser {
     let line: Int
 
     func entry() throws(FileProblem) -> KeyEntry {
-        if let fault = TextCheck.firstFault(in: text) {
-            throw problem(fault, "invalid UTF-8; write binary data as data:;base64,AAE=")
-        }
         var end = 0
         var found: [Name: Member] = [:]
         for (name, member) in zip(Name.allCases, try object(Self.keyMembers, at: &end)) {

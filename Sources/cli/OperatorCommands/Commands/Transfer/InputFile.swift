@@ -6,6 +6,11 @@ import KVBase
 
 final class InputFile {
     private static let pieceBytes = 256 << 10
+    /// The first bytes of zip (and so xlsx and ods), xls, xz and bzip2.
+    private static let foreignSignatures: [Bytes] = [
+        [0x50, 0x4B, 0x03, 0x04], [0xD0, 0xCF, 0x11, 0xE0], [0xFD, 0x37, 0x7A, 0x58],
+        Bytes("BZh91AY&SY".utf8),
+    ]
 
     /// The path, or `standard input`, for messages.
     let name: String
@@ -77,6 +82,12 @@ final class InputFile {
     private func begin() throws(Failure) {
         hasBegun = true
         while piece.count < 4, let next = try nextPiece() { piece += next }
+        guard !Self.foreignSignatures.contains(where: { piece.starts(with: $0) }) else {
+            throw Failure(
+                .failure,
+                "\(name) is a spreadsheet or an archive: save it as text, plain or with gzip or zstd"
+            )
+        }
         if piece.starts(with: [0x1F, 0x8B]) {
             unpacker = GzipUnpacker()
         } else if piece.starts(with: [0x28, 0xB5, 0x2F, 0xFD]) {

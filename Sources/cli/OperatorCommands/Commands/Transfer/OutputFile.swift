@@ -1,4 +1,4 @@
-// The output of an export. A regular file gets its final name only once it is complete.
+// The output of an export. A regular file is private to its owner, and gets its final name only once it is complete.
 
 import Compression
 import Glibc
@@ -47,7 +47,7 @@ final class OutputFile {
         of target: String, keeping kept: Int
     ) throws(Failure) -> Int32 {
         let partial = partial(of: target)
-        let descriptor = open(partial, O_WRONLY | O_CREAT | O_CLOEXEC, 0o666)
+        let descriptor = open(partial, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600)
         guard descriptor >= 0 else { throw failure(partial) }
         // Concurrent exports would mix their output. Another export may also have renamed the file since `open`.
         var (opened, named) = (stat(), stat())
@@ -60,9 +60,10 @@ final class OutputFile {
         guard ftruncate(descriptor, off_t(kept)) == 0, lseek(descriptor, 0, SEEK_END) >= 0 else {
             throw failure(partial)
         }
-        // The new file gets the permissions of the one that it replaces.
-        var old = stat()
-        if stat(target, &old) == 0 { fchmod(descriptor, old.st_mode & 0o7777) }
+        // An earlier run may have left the file with another mode.
+        guard opened.st_mode & 0o777 == 0o600 || fchmod(descriptor, 0o600) == 0 else {
+            throw .system("cannot make \(partial) private")
+        }
         return descriptor
     }
 

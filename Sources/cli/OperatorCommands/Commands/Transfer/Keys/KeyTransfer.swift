@@ -37,6 +37,9 @@ struct KeyTransfer {
         }
         let pass: Pass
         do throws(Failure) {
+            // At once, so that the reader of a pipe can tell a failed export from an empty one.
+            writer.begin(&buffer)
+            try flush()
             pass = try read("exports", isShown: isNamed || !Terminal.outputIsTTY) {
                 (entry) throws(Failure) in
                 // An import would refuse the whole file.
@@ -51,6 +54,7 @@ struct KeyTransfer {
                 writer.append(entry, to: &buffer)
                 if buffer.count >= Self.bufferBytes { try flush() }
             }
+            writer.finish(&buffer)
             try flush()
             try file.finish()
         } catch {

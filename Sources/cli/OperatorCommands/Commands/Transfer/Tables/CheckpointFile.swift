@@ -1,4 +1,5 @@
 import FoundationEssentials
+import Glibc
 import RecordFiles
 
 /// The progress of an import.
@@ -39,9 +40,11 @@ struct CheckpointFile<Checkpoint: Codable> {
         }
     }
 
-    /// Replaces the file atomically. Returns false if it cannot be written.
+    /// Replaces the file atomically, with one that is private, since it may name keys. Returns false if it cannot be written.
     func write(_ checkpoint: Checkpoint) -> Bool {
         guard let data = try? JSONEncoder().encode(checkpoint) else { return false }
+        let earlierMask = umask(0o077)
+        defer { umask(earlierMask) }
         return (try? data.write(to: URL(fileURLWithPath: path), options: .atomic)) != nil
     }
 

@@ -3,10 +3,6 @@
 import RecordFiles
 
 struct ExportWarnings: Codable {
-    /// A record has a TTL, and the file has no column for it.
-    var hasDroppedTTL = false
-    /// Some records were exported without checking them for a TTL.
-    var mayHaveDroppedTTL = false
     private var formulas = 0
     private var firstFormulaKey = ""
 
@@ -20,15 +16,6 @@ struct ExportWarnings: Codable {
 
     var sentences: [String] {
         var sentences: [String] = []
-        if hasDroppedTTL {
-            sentences.append(
-                "some records have a TTL, which is not exported: --ttl NAME adds a column for it")
-        } else if mayHaveDroppedTTL {
-            sentences.append(
-                "TTLs, if any, are not exported: --ttl NAME adds a column for them, and"
-                    + " --ignore-ttl hides this warning"
-            )
-        }
         if formulas > 0 {
             sentences.append(
                 "records that a spreadsheet would run as a formula: \(formulas), first at key"

@@ -1,5 +1,6 @@
 import KVBase
 import RecordFiles
+import TextDecoding
 
 /// Declares the import and export of tables, and the import from Redis.
 enum FileCommands {
@@ -15,7 +16,9 @@ enum FileCommands {
         .option("value", "COLUMN", "the column or field with the values; default: value"),
         .option(
             "ttl", "COLUMN",
-            "the column or field with the expiry time (TTL), in Unix milliseconds"),
+            "the column or field with the expiry time (TTL), in Unix milliseconds; default: expires"
+        ),
+        .toggle("ignore-ttl", "leave out the expiry times, so that the records never expire"),
         .option("key-as", "FORM", choices: forms, "encoding of keys; default: mixed"),
         .option("value-as", "FORM", choices: forms, "encoding of values; default: mixed"),
     ]
@@ -28,6 +31,7 @@ enum FileCommands {
             path: ["table", "export"], summary: "export a table as CSV, TSV or JSON Lines",
             details: """
                 Writes to standard output without FILE. FILE appears only once complete; .gz and .zst compress it.
+                The last row or line is marked, so that table import refuses a truncated file.
                 Encodings: text, base64, hex, or mixed (text, with binary data as data:;base64,AAE=).
                 """,
             positionals: [
@@ -43,7 +47,6 @@ enum FileCommands {
                     "spreadsheet",
                     "keep formulas, numbers and dates as text, with a leading apostrophe; implies --bom"
                 ),
-                .toggle("ignore-ttl", "omit TTLs without a warning"),
                 .toggle(
                     "continue", "resume an interrupted export with the same options"),
             ],
@@ -74,14 +77,15 @@ enum FileCommands {
                     "separator", "CHARACTER",
                     "column separator; default: one of , ; | or tab, detected from the header"),
                 .option(
-                    "encoding", "NAME", choices: TextEncoding.allCases.map(\.rawValue),
-                    "character encoding of a file without a byte order mark; default: utf-8"),
+                    "encoding", "NAME",
+                    "encoding of a file without a byte order mark, as iconv --list names it; default: UTF-8"
+                ),
                 .toggle(
                     "no-header",
                     "the first row is a record; columns are numbered, by default --key 1 --value 2"),
                 .option(
                     "quoting", "HOW", choices: ReadingOptions.Quoting.allCases.map(\.rawValue),
-                    "csv: quotes enclose fields; none: quotes are data; default: csv, unless ambiguous"
+                    "csv: quotes enclose fields; none: quotes are data; backslash: escapes of PostgreSQL and MySQL; default: csv, unless ambiguous"
                 ),
                 .toggle(
                     "spreadsheet", "remove the apostrophes that table export --spreadsheet adds"),
@@ -162,16 +166,22 @@ enum FileCommands {
 }
 
 extension Invocation {
-    func columns(hasHeader: Bool = true) throws(Failure) -> RecordColumns {
+    func columns(hasHeader: Bool = true, defaultDeadline: String? = nil) throws(Failure)
+        -> RecordColumns
+    {
         var columns = RecordColumns()
         if !hasHeader { (columns.key, columns.value) = ("1", "2") }
         columns.key = string("key") ?? columns.key
         columns.value = string("value") ?? columns.value
-        columns.deadline = string("ttl")
+        try require(!has("ttl") || !has("ignore-ttl"), "--ttl and --ignore-ttl cannot be combined")
+        columns.deadline = string("ttl") ?? defaultDeadline
         let names = [columns.key, columns.value] + [columns.deadline].compactMap { $0 }
         guard Set(names).count == names.count, !names.contains("") else {
             throw usage("--key, --value and --ttl must name different columns")
         }
+        try require(
+            !names.contains { $0.lowercased() == RecordColumns.endOfExport },
+            "the column \(RecordColumns.endOfExport) is reserved")
         try require(
             hasHeader || columns.indices != nil,
             "with --no-header, --key, --value and --ttl take column numbers, from 1")
@@ -194,7 +204,11 @@ extension Invocation {
         options.keyEncoding = choice("key-as") ?? .mixed
         options.valueEncoding = choice("value-as") ?? .mixed
         options.separator = try separator()
-        options.encoding = choice("encoding")
+        options.ignoresTTLs = has("ignore-ttl")
+        options.encoding = string("encoding") ?? options.encoding
+        do throws(TextDecodingError) { _ = try TextDecoder(encoding: options.encoding) } catch {
+            throw usage(error.cause)
+        }
         options.trims = has("trim")
         options.allowsShortRows = has("short-rows")
         options.quotedBreaks = choice("line-breaks")

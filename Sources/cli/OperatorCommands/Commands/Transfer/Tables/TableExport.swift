@@ -12,7 +12,7 @@ struct TableExport {
 
     private let invocation: Invocation
     private let connection: TableConnection
-    private let writer: RecordFileWriter
+    private var writer: RecordFileWriter
     private let file: OutputFile
     /// The checkpoint file, or nil if the output is not a regular file and cannot be resumed.
     private let checkpointFile: CheckpointFile<ExportCheckpoint>?
@@ -24,30 +24,30 @@ struct TableExport {
     init(_ invocation: Invocation) throws(Failure) {
         self.invocation = invocation
         let destination = ExportDestination(invocation.argument(1))
-        writer = RecordFileWriter(
-            invocation.choice("format") ?? destination.kind.format ?? .csv,
-            columns: try invocation.columns(),
-            keyEncoding: invocation.choice("key-as") ?? .mixed,
-            valueEncoding: invocation.choice("value-as") ?? .mixed,
-            isForSpreadsheet: invocation.has("spreadsheet"))
-        guard writer.format != .jsonl || !writer.isForSpreadsheet else {
-            throw invocation.usage("--spreadsheet applies only to CSV and TSV")
-        }
-        guard writer.columns.deadline == nil || !invocation.has("ignore-ttl") else {
-            throw invocation.usage("--ttl and --ignore-ttl cannot be combined")
-        }
+        let format: RecordFormat = invocation.choice("format") ?? destination.kind.format ?? .csv
+        try invocation.require(
+            format != .jsonl || !invocation.has("spreadsheet"),
+            "--spreadsheet applies only to CSV and TSV")
+        var columns = try invocation.columns(
+            defaultDeadline: invocation.has("ignore-ttl") ? nil : RecordColumns.defaultDeadline)
         try invocation.require(
             destination.target != nil || !invocation.has("continue"),
             "--continue requires an output file")
         try destination.checkOverwrite(isAllowed: invocation.has("replace"))
         connection = try TableConnection(invocation.positionals[0], Cluster(invocation))
+        // Quorum tables have no TTLs.
+        if !connection.hasLeader, !invocation.has("ttl") { columns.deadline = nil }
+        writer = RecordFileWriter(
+            format, columns: columns, keyEncoding: invocation.choice("key-as") ?? .mixed,
+            valueEncoding: invocation.choice("value-as") ?? .mixed,
+            isForSpreadsheet: invocation.has("spreadsheet"))
         checkpointFile = destination.target.map {
             CheckpointFile(path: OutputFile.partial(of: $0) + ".json")
         }
-        var form = [
-            "format", "key", "value", "ttl", "key-as", "value-as", "from", "to",
-        ].map { invocation.string($0) ?? "" }
-        if writer.isForSpreadsheet { form.append("spreadsheet") }
+        let flags = ["format", "key", "value", "key-as", "value-as", "from", "to"]
+        let form =
+            flags.map { invocation.string($0) ?? "" }
+            + [columns.deadline ?? "", "spreadsheet: \(invocation.has("spreadsheet"))"]
         checkpoint = ExportCheckpoint(
             cluster: connection.clusterID(),
             table: connection.number, form: form, records: 0, bytes: 0, cursor: Data())
@@ -59,6 +59,7 @@ struct TableExport {
                     .refused, "no matching export to resume: retry without --continue")
             }
             checkpoint = earlier
+            writer.count = earlier.records
             warnings = earlier.warnings ?? warnings
         }
         file = try destination.open(keeping: checkpoint.bytes)
@@ -107,7 +108,7 @@ struct TableExport {
         if cursor.isEmpty {
             let wantsMark = invocation.has("bom") || writer.isForSpreadsheet
             let mark: Bytes = wantsMark && writer.format != .jsonl ? [0xEF, 0xBB, 0xBF] : []
-            guard try file.write(mark + writer.header()) else { return false }
+            guard try file.write(mark) else { return false }
         }
         while true {
             let page = try nextPage(at: cursor)
@@ -121,6 +122,7 @@ struct TableExport {
                             + "use base64")
                 }
             }
+            if page.cursor.isEmpty { writer.finish(&text) }
             guard try file.write(text) else { return false }
             warnings.checkFormulas(in: page.records, writer)
             checkpoint.records += page.records.count
@@ -153,7 +155,6 @@ struct TableExport {
             table: connection.table, from: invocation.string("from"), to: invocation.string("to"),
             limit: Limits.listPageMax, cursor: cursor.isEmpty ? nil : cursor)
         let cluster = connection.cluster
-        let wantsDeadlines = writer.columns.deadline != nil
         let page = try connection.call {
             (router) throws(ClientError) -> (records: [FileRecord], cursor: Bytes) in
             guard let page = RecordPage(try router.call(command, deadline: cluster.deadline)) else {
@@ -163,20 +164,8 @@ struct TableExport {
                 page.records.map { FileRecord(key: $0.key, value: $0.value) }, page.cursor ?? []
             )
         }
-        guard connection.hasLeader, !page.records.isEmpty, !invocation.has("ignore-ttl") else {
-            return page
-        }
-        // A lookup per record makes an export several times slower: for a warning, sample the first page.
-        guard wantsDeadlines || cursor.isEmpty,
-            let expiries = try deadlines(of: page.records, areRequired: wantsDeadlines)
-        else {
-            warnings.mayHaveDroppedTTL = true
-            return page
-        }
-        guard wantsDeadlines else {
-            warnings.hasDroppedTTL = expiries.contains { $0 >= 0 }
-            return page
-        }
+        guard connection.hasLeader, writer.columns.deadline != nil else { return page }
+        let expiries = try deadlines(of: page.records)
         var records: [FileRecord] = []
         for (var record, expiry) in zip(page.records, expiries) {
             record.deadline = UInt64(exactly: expiry)
@@ -186,27 +175,15 @@ struct TableExport {
         return (records, page.cursor)
     }
 
-    /// Returns each record's expiry time in Unix milliseconds (negative if none), or nil if the router refuses and
-    /// `areRequired` is false. It asks in small batches, because a whole page of keys would far exceed a rate quota.
-    private func deadlines(of records: [FileRecord], areRequired: Bool) throws(Failure)
-        -> [Int64]?
-    {
+    /// Returns each record's expiry time in Unix milliseconds (negative if none). It asks in small batches, because a
+    /// whole page of keys would far exceed a rate quota.
+    private func deadlines(of records: [FileRecord]) throws(Failure) -> [Int64] {
         var all: [Int64] = []
         while all.count < records.count {
             let slice = Array(records[all.count...].prefix(Limits.listPageDefault))
-            let found = try connection.call { (router) throws(ClientError) -> [Int64]? in
-                do throws(ClientError) {
-                    return try deadlines(of: slice, router)
-                } catch {
-                    // Format version 1 has no TTLs, and refuses the command.
-                    guard !areRequired, !error.isOverQuota, case .answered = error.kind else {
-                        throw error
-                    }
-                    return nil
-                }
+            all += try connection.call { (router) throws(ClientError) in
+                try deadlines(of: slice, router)
             }
-            guard let found else { return nil }
-            all += found
         }
         return all
     }

@@ -250,7 +250,7 @@ struct TableImport {
         guard record.deadline == nil || connection.hasLeader else {
             throw Failure(
                 .refused,
-                "\(source.file.name), line \(record.line): quorum tables do not support TTLs; omit --ttl"
+                "\(source.file.name), line \(record.line): quorum tables do not support TTLs; --ignore-ttl leaves them out"
             )
         }
         return record
