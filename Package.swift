@@ -187,7 +187,7 @@ package.targets += [
         [
             "KVBase", "BuildInfo", "Threads", "SecurityCore", "Cryptography", "SecurityFiles",
             "Trust", "Compression", "TelemetryCore", "RPC", "WireProtocol", "EventLoop", "Metrics",
-            "AdminHTTP", "SystemdSupport", "Configuration",
+            "AdminHTTP", "SystemdSupport", "Configuration", "CGlibcExtras",
         ]),
 ]
 

@@ -1,4 +1,5 @@
-// Measures how close the process is to running out of memory, for telemetry and metrics.
+// Measures how close the process is to running out of memory, for telemetry and metrics, and returns
+// free memory to the system.
 
 import EventLoop
 import KVBase
@@ -14,6 +15,11 @@ public final class MemoryWatch: Sendable {
     /// The instance for this process. Only `DaemonContext` starts it, so `state` stays nil in a simulated daemon.
     public static let process = MemoryWatch()
 
+    /// How often the thread checks whether the heap has grown. A program can allocate 100 MiB in this time.
+    private static let growthInterval = Nanoseconds.milliseconds(100)
+
+    /// How many of the next measurements are preceded by a trim of the heap.
+    private let trimsDue = Mutex(0)
     private let latest = Mutex<(state: MemoryState?, startedAt: Instant)>((nil, .origin))
     /// The marker file that detects out-of-memory kills; nil without a state directory, and after
     /// the stop.
@@ -24,6 +30,10 @@ public final class MemoryWatch: Sendable {
 
     /// The time since the daemon became ready.
     public var uptime: Nanoseconds { EventLoop.monotonicNow() - latest.withLock { $0.startedAt } }
+
+    /// Has free memory returned to the system. Call it when much memory is no longer needed. It trims twice, because
+    /// large buffers are freed in steps or on other threads.
+    public func trimSoon() { trimsDue.withLock { $0 = 2 } }
 
     func register(in metrics: MetricsRegistry) {
         metrics.gauge(
@@ -55,7 +65,14 @@ public final class MemoryWatch: Sendable {
         measure(group, followsKill: followsKill)
         do throws(DatabaseError) {
             _ = try NamedThread(name: "memory") { [self] in
-                while stopped.wait(TelemetryReport.interval) == nil {
+                var heap = HeapTrimmer(memoryBytes: ProcessLimits.memoryBytes())
+                var measuredAt = EventLoop.monotonicNow()
+                while stopped.wait(Self.growthInterval) == nil {
+                    heap.trimIfGrown()
+                    let now = EventLoop.monotonicNow()
+                    guard now - measuredAt >= TelemetryReport.interval else { continue }
+                    measuredAt = now
+                    if takeTrim() { heap.trim() }
                     measure(group, followsKill: followsKill)
                     marker.withLock { $0?.update() }
                 }
@@ -68,6 +85,13 @@ public final class MemoryWatch: Sendable {
     func stop() {
         stopped.open(())
         marker.withLock { $0.take()?.remove() }
+    }
+
+    private func takeTrim() -> Bool {
+        trimsDue.withLock { due in
+            defer { due = max(0, due - 1) }
+            return due > 0
+        }
     }
 
     private func measure(_ group: ControlGroup, followsKill: Bool) {

@@ -145,6 +145,11 @@ public final class RPCConnection {
     /// copy the hello.
     private var isGreeted: Bool { if case .some = peer { true } else { false } }
 
+    /// Stops reading from the socket, which slows the peer down. Frames that are already read are still delivered.
+    public func pauseReading() { tcp.pauseReading() }
+
+    public func resumeReading() { tcp.resumeReading() }
+
     /// Appends one frame, which is sent at the end of the loop's turn. It is dropped after `close`.
     public func send(_ kind: FrameKind, _ body: (inout ByteWriter) -> Void) {
         guard !isClosed else { return }

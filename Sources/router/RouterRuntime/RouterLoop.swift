@@ -127,6 +127,7 @@ final class RouterLoop: LoopService {
             [unowned self] in
             router.tick()
             router.clients.enforceDeadlines(wallClock: wallClock)
+            if router.takeMemoryDecline() { MemoryWatch.process.trimSoon() }
         }
         loop.schedule(after: Self.usageInterval, repeating: Self.usageInterval) { [unowned self] in
             router.tick()

@@ -116,6 +116,7 @@ public enum RouterMain {
             daemon.setCredentials(credentials)
             let adminPort = try daemon.startAdmin()
             var options = try RouterOptions(daemon.settings, adminPort: adminPort)
+            options.core.limitMemory(to: ProcessLimits.memoryBytes())
             options.inheritedSockets = inherited.map(\.descriptor)
             options.upstreamDurations = RouterMetrics.upstreamDurations(in: daemon.metrics)
             options.requestDurations = RouterMetrics.requestDurations(in: daemon.metrics)

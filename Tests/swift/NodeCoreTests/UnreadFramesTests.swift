@@ -4,15 +4,15 @@ import Testing
 @testable import NodeCore
 
 @Suite struct UnreadFramesTests {
-    private func append(_ bytes: Bytes, _ received: UInt32, to frames: inout UnreadFrames) throws {
-        try bytes.withUnsafeBytes { try frames.append($0, (isRaftGroup: true, received: received)) }
+    private func append(_ bytes: Bytes, _ received: UInt32, to frames: inout UnreadFrames) {
+        bytes.withUnsafeBytes { frames.append($0, (isRaftGroup: true, received: received)) }
     }
 
     @Test(arguments: 1...7) func turnsGoOnWhereTheLastOneEnded(share: Int) throws {
         var frames = UnreadFrames()
-        try append([1, 2, 3], 10, to: &frames)
-        try append([4], 20, to: &frames)
-        try append([5, 6], 30, to: &frames)
+        append([1, 2, 3], 10, to: &frames)
+        append([4], 20, to: &frames)
+        append([5, 6], 30, to: &frames)
         var seen: [UInt32] = []
         while !frames.isEmpty {
             let end = seen.count + share
@@ -28,7 +28,7 @@ import Testing
 
     @Test(arguments: 0...7) func aLookTakesNothingAndEndsAtWhatCannotBeRead(count: Int) throws {
         var frames = UnreadFrames()
-        for bytes: Bytes in [[1, 2], [3], [4, 0, 5], [6]] { try append(bytes, 0, to: &frames) }
+        for bytes: Bytes in [[1, 2], [3], [4, 0, 5], [6]] { append(bytes, 0, to: &frames) }
         var seen: Bytes = []
         let looked = frames.peek(atMost: count) { (reader, _) throws(DatabaseError) in
             let byte = try reader.readUInt8()
@@ -55,7 +55,7 @@ import Testing
         for number in 0..<200 as Range<UInt32> {
             for _ in 0..<random.below(3) {
                 let bytes = (0..<2 + 2 * random.below(5)).map { _ in UInt8(random.below(256)) }
-                try append(bytes, number, to: &frames)
+                append(bytes, number, to: &frames)
                 model += stride(from: 0, to: bytes.count, by: 2).map {
                     [UInt32(bytes[$0]), UInt32(bytes[$0 + 1]), number]
                 }
@@ -82,7 +82,7 @@ import Testing
 
     @Test func siftingEndsAtWhatCannotBeRead() throws {
         var frames = UnreadFrames()
-        for bytes: Bytes in [[2, 1, 4, 0, 6], [8]] { try append(bytes, 0, to: &frames) }
+        for bytes: Bytes in [[2, 1, 4, 0, 6], [8]] { append(bytes, 0, to: &frames) }
         let left = frames.sift(bytesMax: 100) { (reader, _) throws(DatabaseError) in
             let byte = try reader.readUInt8()
             guard byte > 0 else { throw DatabaseError(.malformed, "no request") }
@@ -95,11 +95,15 @@ import Testing
         #expect(left == 2 && rest == [1, 0, 6, 8])
     }
 
-    @Test func moreThanTheBoundIsRefused() throws {
+    @Test func itIsFullAtTheBoundUntilItIsRead() throws {
         var frames = UnreadFrames()
-        let frame = Bytes(repeating: 0, count: 1 << 20)
-        for _ in 0..<(UnreadFrames.bytesMax / frame.count) { try append(frame, 0, to: &frames) }
-        let error = #expect(throws: DatabaseError.self) { try append([0], 0, to: &frames) }
-        #expect(error?.code == .overloaded)
+        append([0], 0, to: &frames)
+        #expect(frames.memoryBytes > 1 && !frames.isFull)
+        append(Bytes(repeating: 0, count: UnreadFrames.bytesMax - 1), 0, to: &frames)
+        #expect(frames.isFull)
+        try frames.read { (reader, _) throws(DatabaseError) in
+            _ = try reader.readRaw(reader.remaining)
+        }
+        #expect(frames.memoryBytes == 0 && !frames.isFull)
     }
 }

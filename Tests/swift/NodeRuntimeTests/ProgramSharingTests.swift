@@ -72,6 +72,7 @@ private func flow(user: UInt64, shard: UInt32) -> ProgramFlow {
     }
 
     @Test mutating func largeProgramsQueueForMemoryAndSmallOnesPass() {
+        (schedule.largeBytes, schedule.bytesMax) = (200 << 20, 600 << 20)
         add(1, user: 1, shard: 1, isLarge: true)
         add(2, user: 1, shard: 2, isLarge: true)
         add(3, user: 1, shard: 3)
@@ -82,6 +83,18 @@ private func flow(user: UInt64, shard: UInt32) -> ProgramFlow {
         schedule.remove(2, of: flow(user: 1, shard: 2), after: .seconds(1))
         let isEnlarged = schedule.enlarge(3)
         #expect(!isEnlargedEarly && isEnlarged)
+    }
+
+    @Test mutating func smallProgramsAreBoundedByMemoryAndDoNotStarveALargeOne() {
+        (schedule.largeBytes, schedule.bytesMax) = (100 << 20, 270 << 20)
+        for shard: UInt32 in 1...6 { add(UInt64(shard), user: 1, shard: shard) }
+        #expect(grants() == [1, 2, 3, 4])
+        add(7, user: 1, shard: 7, isLarge: true)
+        for shard: UInt32 in 1...3 {
+            #expect(grants() == [])
+            schedule.remove(UInt64(shard), of: flow(user: 1, shard: shard), after: .zero)
+        }
+        #expect(grants() == [7])
     }
 
     @Test mutating func usersThatComeAndGoDoNotStarveAnother() {

@@ -46,7 +46,7 @@ import WireProtocol
             writer.write(UInt32(token))
             writer.writeRaw(operation)
         }
-        try writer.bytes.withUnsafeBytes { try frames.append($0, (isRaftGroup: true, received: 7)) }
+        writer.bytes.withUnsafeBytes { frames.append($0, (isRaftGroup: true, received: 7)) }
         outcome = lane.serve(
             &frames, clock: clock * 1_000_000,
             isPostponed: { Bytes($0.key) == Bytes(waiting.utf8) },

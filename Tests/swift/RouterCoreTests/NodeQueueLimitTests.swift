@@ -5,7 +5,7 @@ import Testing
 @testable import NodeCore
 @testable import RouterCore
 
-/// A node closes a connection whose unread requests exceed its limit, so the router's limits must be reached first.
+/// A node stops reading a connection whose unread requests reach its limit, so the router's limits must come first.
 @Suite struct NodeQueueLimitTests {
     @Test func aNodeQueuesWhatARouterAdmitsForRaftGroupsAndQuorumTablesTogether() {
         let admitted = FairShares<UserKey>.capacity(for: RouterTuning().nodePendingBytesMax)

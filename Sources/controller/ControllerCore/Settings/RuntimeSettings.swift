@@ -281,7 +281,7 @@ public enum RuntimeSetting: Int, CaseIterable, Sendable {
                 + "format version 7"
         case .programMemory:
             "memory above which a collection command, script or transaction is aborted, from "
-                + "format version 7; a node allows at most half of its own"
+                + "format version 7; a node with little memory allows less"
         case .repairAfter: "how long a node is down before repair begins"
         case .repairGrace:
             "how long repair waits for a node that was stopped cleanly, or whose replacement "

@@ -5,11 +5,11 @@ public struct UnreadFrames {
     /// Whether a frame is for Raft groups, not quorum tables, and when it arrived (`Waiter.received`).
     public typealias Label = (isRaftGroup: Bool, received: UInt32)
 
-    /// The limit for unread bytes. A router admits up to 96 MiB of unanswered operations per node for Raft groups, and
-    /// as much for quorum tables, on one connection. The tokens of the Raft operations add up to 16 MiB.
+    /// The memory at which the queue is full. It exceeds what a router leaves unanswered while the node keeps up, so
+    /// that the connection's other frames, such as pings, do not wait behind its requests.
     static let bytesMax = 224 << 20
-    /// The limit for unread frames, each of which needs about 100 bytes beside its content.
-    static let framesMax = 500_000
+    /// About the bytes that a frame needs beside its content.
+    private static let frameOverheadBytes = 100
 
     private var frames: [(rest: ArraySlice<UInt8>, label: Label)] = []
     /// The index of the first unread frame. Earlier frames are removed once they make up half of `frames`.
@@ -20,13 +20,13 @@ public struct UnreadFrames {
 
     public var isEmpty: Bool { byteCount == 0 }
 
+    public var memoryBytes: Int { byteCount + (frames.count - head) * Self.frameOverheadBytes }
+
+    /// Whether the connection must not be read until some of the frames are.
+    public var isFull: Bool { memoryBytes >= Self.bytesMax }
+
     /// Queues the unread rest of a frame, which must not be empty.
-    public mutating func append(_ rest: UnsafeRawBufferPointer, _ label: Label)
-        throws(DatabaseError)
-    {
-        guard byteCount + rest.count <= Self.bytesMax, frames.count - head < Self.framesMax else {
-            throw DatabaseError(.overloaded, "the node's request queue is full")
-        }
+    public mutating func append(_ rest: UnsafeRawBufferPointer, _ label: Label) {
         byteCount += rest.count
         frames.append((Bytes(rest)[...], label))
     }

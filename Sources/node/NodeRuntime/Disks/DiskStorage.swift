@@ -30,10 +30,11 @@ struct DiskStorage {
     /// The pacers of the engines' writes; nil in a simulation, where no thread may sleep.
     var pacers: DiskPacers?
 
-    /// Opens the files of one of the node's `diskCount` data directories; blocking.
+    /// Opens the files of one of the node's `diskCount` data directories; blocking. `memoryBytes` is the memory
+    /// that the process may use.
     static func open(
         _ request: Request, cache: LSMCache, recordCacheBytes: Int, diskCount: Int,
-        progress: Progress
+        memoryBytes: UInt64, progress: Progress
     ) throws(DatabaseError) -> DiskStorage {
         let (path, readers) = (request.path, request.readers)
         let volume = try DirectoryVolume(path: path)
@@ -58,6 +59,10 @@ struct DiskStorage {
         let lsm = try LSMEngine(path: "\(path)/lsm", options: lsmOptions, readers: readers)
         var btreeOptions = BTreeOptions()
         btreeOptions.expectExisting = request.expectExisting
+        // A small node cannot afford more than the LSM engine has.
+        btreeOptions.overlayBytesMax = min(
+            btreeOptions.overlayBytesMax,
+            max(lsmOptions.overlayBytesMax, Int(clamping: memoryBytes / 16) / diskCount))
         btreeOptions.rateLimiter = pacers.tree
         let btree = try BTreeEngine(path: "\(path)/btree", options: btreeOptions, readers: readers)
         var logOptions = LogOptions()

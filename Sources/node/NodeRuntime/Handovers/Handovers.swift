@@ -239,9 +239,7 @@ final class Handovers {
         }
         self.wait = wait
         // A resync waits until the group has a majority without this replica. By now it has stopped appending anyway.
-        if isStranded, replica.backlog.byteCount > context.limits.backlogBytesMax {
-            snapshots.requestSnapshot()
-        }
+        if isStranded, replica.backlog.isFull { snapshots.requestSnapshot() }
         replica.applyLater(after: wait.retryDelay(at: now))
     }
 

@@ -77,7 +77,8 @@ final class RequestIntake {
             if !reader.isAtEnd { readLater() }
         }
         guard !reader.isAtEnd else { return }
-        try session.unread.append(try reader.readRaw(reader.remaining), frame)
+        session.unread.append(try reader.readRaw(reader.remaining), frame)
+        session.limitUnread(within: context.memory)
         if isFirst { unreadSessions.append(session) }
     }
 
@@ -172,6 +173,7 @@ final class RequestIntake {
     private func readRound(until end: Instant) {
         let chosen = unreadSessions.prefix(readAheadMin)
         unreadSessions.removeFirst(chosen.count)
+        defer { for session in chosen { session.limitUnread(within: context.memory) } }
         var open: [RouterSession] = []
         for session in chosen where sessions.isOpen(session) {
             if session.isBacklogged { suspend(session) } else { open.append(session) }

@@ -14,6 +14,8 @@ final class RouterSession {
     /// No further request is executed once the postponed requests use this many bytes. It equals what a router leaves
     /// unanswered, so that one busy key does not hold up the router's other clients.
     private static let postponedBytesMax = 64 << 20
+    /// The bytes of unread frames that do not count against `NodeMemory`, so that requests always arrive.
+    private static let unclaimedBytesMax = 4 << 20
 
     /// The work done for a session's requests before their execution: receiving frames and reading ahead. It is charged
     /// to the next batch of requests.
@@ -27,6 +29,8 @@ final class RouterSession {
     let generation: UInt32
     @exclusivity(unchecked) var postponed = PostponedRequests()
     var unread = UnreadFrames()
+    /// The memory of `unread` beyond `unclaimedBytesMax`; nil while there is none.
+    private var unreadClaim: NodeMemory.Claim?
     let lane = ReadLane()
     /// The number of requests at the front of `unread` that the `ReadLane` could not answer and has left to the event
     /// loop; nil if there are none.
@@ -60,8 +64,25 @@ final class RouterSession {
     var isCongested: Bool { output.count + connection.pendingBytes >= Self.backlogBytesMax }
 
     /// Whether the session's new requests must stay in `unread`, because too many responses are unsent or too many
-    /// requests are postponed. The connection is closed if `unread` overflows.
+    /// requests are postponed.
     var isBacklogged: Bool { isCongested || postponed.memoryBytes >= Self.postponedBytesMax }
+
+    /// Counts `unread` against the node's memory, and reads from the connection only while it fits. Call this whenever
+    /// `unread` has changed.
+    func limitUnread(within memory: NodeMemory) {
+        let excess = unread.memoryBytes - Self.unclaimedBytesMax
+        guard excess > 0 else {
+            if unreadClaim.take() != nil { connection.resumeReading() }
+            return
+        }
+        let claim = unreadClaim ?? NodeMemory.Claim(on: memory)
+        unreadClaim = claim
+        if claim.set(to: excess), !unread.isFull {
+            connection.resumeReading()
+        } else {
+            connection.pauseReading()
+        }
+    }
 
     func respond(as kind: FrameKind = .responses, _ body: (inout ByteWriter) -> Void) {
         if kind != frameKind {

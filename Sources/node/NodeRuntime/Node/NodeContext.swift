@@ -23,8 +23,8 @@ final class NodeContext {
     var random: SeededRandom
     @exclusivity(unchecked) var times: RequestTimes
     @exclusivity(unchecked) var shares = TurnShares()
-    let pieceBudget = PieceBudget()
-    var heldReplies = HeldReplies()
+    let memory: NodeMemory
+    var heldReplies: HeldReplies
     var isStopping = false
     /// The node is about to stop, so its leaders accept no more requests.
     @exclusivity(unchecked) var refusesRequests = false
@@ -33,13 +33,13 @@ final class NodeContext {
     init(
         settings: NodeSettings, limits: NodeLimits, cluster: ClusterView, random: SeededRandom,
         transport: RPCTransport, loop: EventLoop, log: ComponentLog, metrics: NodeMetrics,
-        clockOffset: ClockOffset
+        clockOffset: ClockOffset, memory: NodeMemory
     ) {
         (self.settings, self.limits, self.cluster, self.random) = (
             settings, limits, cluster, random
         )
         (self.transport, self.loop, self.log, self.metrics) = (transport, loop, log, metrics)
-        self.clockOffset = clockOffset
+        (self.clockOffset, self.memory, heldReplies) = (clockOffset, memory, HeldReplies(memory))
         times = RequestTimes(slowAfter: settings.slowRequest)
         var hello: (NodeID) -> Hello = { _ in Hello(role: .node, cluster: 0, name: "") }
         peers = PeerLinks(transport: transport) { hello($0) }

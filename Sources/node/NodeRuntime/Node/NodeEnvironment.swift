@@ -17,14 +17,16 @@ struct NodeEnvironment {
     static func system(_ settings: NodeSettings) -> NodeEnvironment {
         let recordCacheBytes = settings.cacheBytes / 4
         let cache = LSMCache(bytes: settings.cacheBytes - recordCacheBytes)
+        let memoryBytes = ProcessLimits.memoryBytes()
         return NodeEnvironment(
-            processors: ProcessLimits.processors(), memoryBytes: ProcessLimits.memoryBytes(),
+            processors: ProcessLimits.processors(), memoryBytes: memoryBytes,
             vitals: VitalsProbe()
         ) { (request, progress) throws(DatabaseError) in
             try DiskStorage.open(
                 request, cache: cache,
                 recordCacheBytes: recordCacheBytes / settings.dataDirectories.count,
-                diskCount: settings.dataDirectories.count, progress: progress)
+                diskCount: settings.dataDirectories.count, memoryBytes: memoryBytes,
+                progress: progress)
         }
     }
 }

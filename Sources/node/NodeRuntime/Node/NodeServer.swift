@@ -109,7 +109,11 @@ final class NodeServer: LoopService {
             settings: settings, limits: limits,
             cluster: ClusterView(directories.known, diskCount: settings.dataDirectories.count),
             random: random, transport: transport, loop: loop, log: log, metrics: metrics,
-            clockOffset: status.clockOffset)
+            clockOffset: status.clockOffset,
+            memory: NodeMemory(
+                memoryBytes: environment.memoryBytes,
+                engineBytes: settings.cacheBytes
+                    + settings.dataDirectories.count * LSMOptions().overlayBytesMax))
         controllers = ControllerLinks(context)
         maintenance = Maintenance(context, replicas: replicas, disks: disks)
         backup = BackupAgent(
@@ -145,8 +149,7 @@ final class NodeServer: LoopService {
                 context: context, replicas: replicas, sessions: sessions, costs: costs),
             diskSupervisor: diskSupervisor, maintenance: maintenance, backup: backup,
             archiveReads: archiveReads, transfers: transfers, shardReads: shardReads,
-            programWorkers: ProgramWorkers(
-                context, memoryBytes: environment.memoryBytes, vitals: vitals), observer: observer)
+            programWorkers: ProgramWorkers(context, vitals: vitals), observer: observer)
         lifecycle = ReplicaLifecycle(
             context, replicas: replicas, disks: disks, changes: changes,
             garbage: maintenance.garbage,
@@ -301,7 +304,9 @@ final class NodeServer: LoopService {
     private func everySecond() {
         diskSupervisor.maintain(resuming: maintenance.tombstones)
         context.heldReplies.expire(at: now)
+        if context.memory.takeDecline() { MemoryWatch.process.trimSoon() }
         for replica in replicas.elements {
+            replica.raft.claimBacklog()
             replica.writes.expire()
             if replica.disk.isSpent, replica.holdsDroppedTable {
                 replica.disk.releaseReserves()

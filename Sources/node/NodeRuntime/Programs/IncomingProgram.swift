@@ -8,16 +8,23 @@ struct IncomingProgram {
     /// Whether the router has withdrawn the program, or sent a piece that does not fit.
     private(set) var hasFailed = false
     private var fetch: PieceFetch
-    private let claim: PieceBudget.Claim
+    private let claim: NodeMemory.Claim
 
-    init(_ size: TransferSize, transfer: UInt64, claim: PieceBudget.Claim) {
+    /// `claim` must be empty. The fetch begins once `reserve` has succeeded.
+    init(_ size: TransferSize, transfer: UInt64, claim: NodeMemory.Claim) {
         (self.transfer, fetch, self.claim) = (transfer, PieceFetch(size), claim)
     }
+
+    var hasMemory: Bool { claim.byteCount > 0 }
+
+    /// Reserves the memory for all commands, and returns whether they fit.
+    func reserve() -> Bool { claim.resize(to: fetch.size.byteCount) }
 
     var isComplete: Bool { fetch.isComplete }
 
     mutating func takeRequest() -> PieceRequest? {
-        hasFailed ? nil : fetch.takeRequest().map { PieceRequest(transfer: transfer, indexes: $0) }
+        guard hasMemory, !hasFailed else { return nil }
+        return fetch.takeRequest().map { PieceRequest(transfer: transfer, indexes: $0) }
     }
 
     mutating func receive(_ piece: Piece, into program: inout Program) {

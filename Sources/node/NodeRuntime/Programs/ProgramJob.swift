@@ -10,7 +10,7 @@ struct ProgramJob {
         case short
         /// The program needs a worker thread.
         case long
-        /// The program needs a worker thread, and one of the node's few permits to use the full memory limit.
+        /// The program needs a worker thread, and a reservation of the full memory limit.
         case large
     }
 
@@ -59,7 +59,7 @@ struct ProgramJob {
     /// A random number that identifies the program among those of all nodes.
     var id: UInt64 { seed }
 
-    /// The job's memory in bytes, without the commands that arrive in pieces, which `PieceBudget` counts.
+    /// The job's memory in bytes, without the commands that arrive in pieces, which `incoming` claims.
     var byteCount: Int { program.inlineByteCount + (transaction?.byteCount ?? 0) + 256 }
 
     /// The shards that the program itself uses, without those of the tables in its transaction.

@@ -94,13 +94,19 @@ final class ProgramQueue {
             else {
                 throw DatabaseError(.invalidRequest, "protocol error: a program must fit a frame")
             }
+            guard size.byteCount <= context.memory.claimBytesMax else {
+                throw DatabaseError(
+                    .tooLarge,
+                    "commands too large: the node's memory allows \(context.memory.claimBytesMax >> 20)"
+                        + " MiB at once; nothing was applied")
+            }
             job.size = .long
             job.incoming = IncomingProgram(
                 size,
                 transfer: PieceRequest.transfer(
                     ofProgram: UInt32(truncatingIfNeeded: waiter.token), in: raft.store.group),
-                claim: try context.pieceBudget.claim(size.byteCount, for: flow.user))
-            requestPieces(of: &job)
+                claim: NodeMemory.Claim(on: context.memory, for: flow.user))
+            beginFetch(of: &job)
         }
         jobs.append(job)
         jobBytes += job.byteCount
@@ -135,6 +141,14 @@ final class ProgramQueue {
         job.deadline = context.now + ShardCopies.operationWait
         requestPieces(of: &job)
         if job.incoming!.isComplete || job.incoming!.hasFailed { raft.markDirty() }
+    }
+
+    /// Begins to fetch the job's commands if they fit the node's memory. Otherwise the job waits, as it does for a worker.
+    private func beginFetch(of job: inout ProgramJob) {
+        while !job.incoming!.reserve() {
+            guard context.heldReplies.evictCopy() else { return extendDeadline(of: &job) }
+        }
+        requestPieces(of: &job)
     }
 
     private func requestPieces(of job: inout ProgramJob) {
@@ -253,6 +267,11 @@ final class ProgramQueue {
         guard let session = intake.sessions[job.waiter] else { return true }
         if job.code == .wait, waits.endIfCancelled(job) { return true }
         do throws(DatabaseError) {
+            if job.incoming?.hasMemory == false {
+                guard context.now < job.deadline else { throw Self.busy }
+                beginFetch(of: &job)
+                return false
+            }
             if let incoming = job.incoming, !incoming.isComplete || incoming.hasFailed {
                 guard !incoming.hasFailed, context.now < job.deadline else { throw Self.incomplete }
                 return false
@@ -409,7 +428,7 @@ final class ProgramQueue {
         let attempt = try result.get()
         if !exchange(&run.isCounted, with: true) {
             learn(from: attempt, cpuTime: cpuTime, of: &job, in: shards)
-            if let pieces = attempt.summary?.replyPieces { try holdReplies(pieces, of: job) }
+            if let pieces = attempt.summary?.replyPieces { holdReplies(pieces, of: job) }
         }
         if let output = attempt.output, run.holdsShard {
             // It gives up its own hold, or two transactions could wait for each other.
@@ -433,14 +452,11 @@ final class ProgramQueue {
         return false
     }
 
-    /// Stores the job's reply pieces in `HeldReplies` until the router has fetched them. Throws `.overloaded` if they
-    /// do not fit the `PieceBudget`, so call it before anything is logged.
-    private func holdReplies(_ pieces: [Bytes], of job: ProgramJob) throws(DatabaseError) {
+    /// Stores the job's reply pieces in `HeldReplies` until the router has fetched them.
+    private func holdReplies(_ pieces: [Bytes], of job: ProgramJob) {
         let id = job.id
-        context.heldReplies.remove(id)
-        let claim = try context.pieceBudget.claim(
-            pieces.reduce(0) { $0 + $1.count }, for: job.flow.user)
-        context.heldReplies.hold(pieces, as: id, claim: claim, at: context.now) { [weak long] in
+        context.heldReplies.hold(pieces, as: id, for: job.flow.user, at: context.now) {
+            [weak long] in
             long?.isCommitting(id) == true
         }
     }
@@ -535,6 +551,7 @@ final class ProgramQueue {
             importer.passOverSource(asked: asked, now: now)
         }
         long.releaseCommitted()
+        workers.dispatch()
         if now >= nextKeepAlive { sendKeepAlives() }
         if hasWaiting { raft.markDirty() } else if !writes.holds.isEmpty { pollSoon() }
     }

@@ -78,6 +78,8 @@ final class WorkerEvaluation: ProgramThread, @unchecked Sendable {
         let start = threadClock()
         let attempt = Result { () throws(DatabaseError) in
             var attempt = try view.evaluate(program, scripts: engine)
+            // The copy of the replies in the summary needs this memory.
+            engine.freeMemory()
             attempt.summary = attempt.output.flatMap {
                 ProgramSummary($0, sentBytes: program.byteCount, replyID: view.replyID)
             }

@@ -1,3 +1,4 @@
+import Daemon
 import KVBase
 import LeaderCommands
 import Metrics
@@ -41,8 +42,6 @@ final class ProgramWorkers {
         init(_ value: Value) { self.value = Mutex(value) }
     }
 
-    /// The memory allowed to a program on a worker thread unless it is admitted as large, in bytes.
-    private static let smallBytes = 32 << 20
     /// The cap on program limits below `FormatVersion.longPrograms`, where routers give up on a request after their
     /// usual deadline.
     private static let legacyLimits = ProgramLimits(cpuTime: .seconds(1), memoryBytes: 256 << 20)
@@ -54,9 +53,7 @@ final class ProgramWorkers {
 
     private let context: NodeContext
     private let threadClock: @Sendable () -> Nanoseconds
-    /// The most memory of all large programs together.
-    private let memoryBytesMax: Int
-    private let schedule = Shared(WorkerSchedule())
+    private let memory: NodeMemory
     @exclusivity(unchecked) private var configured = ProgramLimits.standard
     private var controllerTerm = Term.none
     private var tickets: [UInt64: Ticket] = [:]
@@ -65,9 +62,9 @@ final class ProgramWorkers {
     private var idleThreads: [WorkerThread] = []
     private var cleaner: WorkerThread?
 
-    init(_ context: NodeContext, memoryBytes: UInt64, vitals: any VitalsSource) {
+    init(_ context: NodeContext, vitals: any VitalsSource) {
         (self.context, threadClock) = (context, vitals.threadClock)
-        memoryBytesMax = max(Self.smallBytes, Int(clamping: memoryBytes / 2))
+        memory = context.memory
         configure(nil, term: .none)
     }
 
@@ -81,9 +78,8 @@ final class ProgramWorkers {
     func configure(_ limits: ProgramLimits?, term: Term) {
         guard term >= controllerTerm else { return }
         (configured, controllerTerm) = (limits ?? .standard, term)
-        configured.memoryBytes = min(configured.memoryBytes, memoryBytesMax)
-        let largeMax = memoryBytesMax / configured.memoryBytes
-        schedule.value.withLock { $0.largeMax = largeMax }
+        configured.memoryBytes = min(configured.memoryBytes, memory.programBytesMax)
+        memory.withWorkers { $0.largeBytes = configured.memoryBytes }
         dispatch()
     }
 
@@ -96,7 +92,7 @@ final class ProgramWorkers {
         let request = WorkerSchedule.Request(id: lastID, flow: flow, isLarge: isLarge)
         let ticket = Ticket(request, notify: notify)
         tickets[request.id] = ticket
-        schedule.value.withLock { $0.add(request) }
+        memory.withWorkers { $0.add(request) }
         dispatch()
         return ticket
     }
@@ -114,10 +110,10 @@ final class ProgramWorkers {
         let (id, limits) = (ticket.request.id, limits)
         let followsSettings = context.formatVersion >= .longPrograms
         var share = limits
-        if !ticket.request.isLarge { share.memoryBytes = Self.smallBytes }
+        if !ticket.request.isLarge { share.memoryBytes = WorkerSchedule.smallBytes }
         let evaluation = try WorkerEvaluation(
             program, threadClock: threadClock,
-            enlarge: { [schedule] in schedule.value.withLock { $0.enlarge(id) } },
+            enlarge: { [memory] in memory.withWorkers { $0.enlarge(id) } },
             makeView: { (thread) throws(DatabaseError) in
                 try makeView(
                     ProgramBudget(
@@ -144,7 +140,8 @@ final class ProgramWorkers {
         discardOutcome(of: ticket)
         let (request, time) = (ticket.request, ticket.time)
         tickets[request.id] = nil
-        schedule.value.withLock { $0.remove(request.id, of: request.flow, after: time) }
+        if memory.withWorkers({ $0.isLarge(request.id) }) { MemoryWatch.process.trimSoon() }
+        memory.withWorkers { $0.remove(request.id, of: request.flow, after: time) }
         if ticket.isGranted { dispatch() }
     }
 
@@ -160,8 +157,9 @@ final class ProgramWorkers {
         cleaner?.submit { shared.value.withLock { $0 = nil } }
     }
 
-    private func dispatch() {
-        while let id = schedule.value.withLock({ $0.grant() }), let ticket = tickets[id] {
+    /// Grants the tickets that can start. Call it regularly while programs wait, since claims on the memory end silently.
+    func dispatch() {
+        while let id = memory.withWorkers({ $0.grant() }), let ticket = tickets[id] {
             ticket.isGranted = true
             ticket.notify()
         }

@@ -17,12 +17,30 @@ struct WorkerSchedule {
     /// The most worker threads that one user may occupy, so that some are left for other users.
     static let userThreadsMax = 6
 
-    var largeMax = 1
+    /// The memory allowed to a program that is not large, in bytes.
+    static let smallBytes = 32 << 20
+
+    /// The memory that all running programs may reserve, in bytes.
+    var bytesMax = Int.max
+    /// The memory allowed to a large program, in bytes.
+    var largeBytes = Self.smallBytes
     private var waiting: [Request] = []
     private var running: [Request] = []
     /// The users that have a request, and for each of them the shards of its requests.
     private var users = ServiceOrder<UInt64>()
     private var shards: [UInt64: ServiceOrder<ShardID>] = [:]
+
+    /// The bytes to reserve for a program that is allowed `byteCount`. Its replies count only once in that, but they are
+    /// copied out of a script's memory, and again when they are cut into pieces.
+    static func reservation(for byteCount: Int) -> Int {
+        byteCount + min(byteCount, NodeMemory.transferBytesMax)
+    }
+
+    /// The bytes that one large and one small program reserve.
+    var keptBytesMin: Int { reservation(isLarge: true) + reservation(isLarge: false) }
+
+    /// The bytes that the rest of the node must leave to programs.
+    var keptBytes: Int { max(keptBytesMin, reservedBytes) }
 
     mutating func add(_ request: Request) {
         users.insert(request.flow.user)
@@ -33,7 +51,8 @@ struct WorkerSchedule {
     /// Starts the next request and returns its ID; nil if none can start.
     mutating func grant() -> UInt64? {
         guard running.count < Self.threadsMax else { return nil }
-        let ready = waiting.filter(canStart)
+        let admits = (small: admitsSmall, large: admitsLarge(replacing: 0))
+        let ready = waiting.filter { ($0.isLarge ? admits.large : admits.small) && canStart($0) }
         guard let user = users.serveFirst(of: ready.map(\.flow.user)) else { return nil }
         let own = ready.filter { $0.flow.user == user }
         let shard = shards[user]!.serveFirst(of: own.map(\.flow.shard))
@@ -43,15 +62,16 @@ struct WorkerSchedule {
         return next.id
     }
 
-    /// Allows the running request `id` the full memory limit. Returns false if `largeMax` requests already have that,
-    /// or the request is not running.
+    /// Allows the running request `id` the full memory limit. Returns false if the memory is lacking, or the request is
+    /// not running.
     mutating func enlarge(_ id: UInt64) -> Bool {
-        guard hasRoomForLarge, let index = running.firstIndex(where: { $0.id == id }) else {
-            return false
-        }
+        guard let index = running.firstIndex(where: { $0.id == id }) else { return false }
+        guard running[index].isLarge || admitsLarge(replacing: 1) else { return false }
         running[index].isLarge = true
         return true
     }
+
+    func isLarge(_ id: UInt64) -> Bool { running.contains { $0.id == id && $0.isLarge } }
 
     /// Ends a waiting or running request, which has used `time`.
     mutating func remove(_ id: UInt64, of flow: ProgramFlow, after time: Nanoseconds) {
@@ -66,12 +86,33 @@ struct WorkerSchedule {
         if !hasUser { shards[flow.user] = nil }
     }
 
-    private var hasRoomForLarge: Bool { running.count(where: \.isLarge) < largeMax }
+    private func reservation(isLarge: Bool) -> Int {
+        Self.reservation(for: isLarge ? largeBytes : min(largeBytes, Self.smallBytes))
+    }
+
+    private var reservedBytes: Int { running.reduce(0) { $0 + reservation(isLarge: $1.isLarge) } }
+
+    /// Whether another small program fits. Beyond the first, they leave the memory that a waiting large one needs, which
+    /// they could otherwise starve.
+    private var admitsSmall: Bool {
+        let yields =
+            !running.isEmpty && !running.contains(where: \.isLarge)
+            && waiting.contains(where: \.isLarge)
+        let kept = yields ? reservation(isLarge: true) : 0
+        return reservedBytes + reservation(isLarge: false) + kept <= bytesMax
+    }
+
+    /// Whether another large program fits in place of `replaced` small ones, and leaves the memory for a small one.
+    private func admitsLarge(replacing replaced: Int) -> Bool {
+        let largeCount = running.count(where: \.isLarge)
+        let smallCount = max(1, running.count - largeCount - replaced)
+        return (largeCount + 1) * reservation(isLarge: true)
+            + smallCount * reservation(isLarge: false) <= bytesMax
+    }
 
     private func canStart(_ request: Request) -> Bool {
         !running.contains { $0.flow.shard == request.flow.shard }
             && running.count { $0.flow.user == request.flow.user } < Self.userThreadsMax
-            && (!request.isLarge || hasRoomForLarge)
     }
 }
 

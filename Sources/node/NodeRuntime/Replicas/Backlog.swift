@@ -5,12 +5,17 @@ import NodeCore
 import ReplicationCore
 
 struct Backlog {
+    /// The bytes that do not count against `NodeMemory`, so that a replica that keeps up never waits for memory.
+    static let unclaimedBytesMax = 16 << 20
+
     /// The progress of replaying the log after a start, if that takes more than one turn.
     private enum Replay { case toCome, underWay, done }
 
     private(set) var entries: [LogEntry] = []
     /// The total size of the payloads of `entries`.
     private(set) var byteCount = 0
+    /// Whether the replica accepts no more entries, as of `RaftDriver.claimBacklog`.
+    var isFull = false
     /// The total size of the payloads of all entries that were applied.
     private(set) var appliedBytes = 0
     /// When the backlog last became non-empty. `lastArrival` is when entries were last added.

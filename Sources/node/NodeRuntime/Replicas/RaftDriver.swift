@@ -19,6 +19,7 @@ final class RaftDriver {
     /// The effects that the Raft core's last step has emitted. `finishEffects` clears them.
     @exclusivity(unchecked) var effects = Effects()
     @exclusivity(unchecked) var backlog: Backlog
+    private lazy var backlogClaim = NodeMemory.Claim(on: context.memory)
     /// Whether the replica is queued to propose and apply entries at the end of this event loop turn.
     @exclusivity(unchecked) var isDirty = false
     /// Why the replica has stopped for good, such as a failed disk or an unknown entry. Nil while it runs.
@@ -153,11 +154,19 @@ final class RaftDriver {
         return !isUnwanted(message)
     }
 
+    /// Counts the backlog against the node's memory, and records whether it is full. Call it every second, since the
+    /// backlog also shrinks while no entries arrive.
+    func claimBacklog() {
+        let fits = backlogClaim.set(to: max(0, backlog.byteCount - Backlog.unclaimedBytesMax))
+        backlog.isFull = !fits || backlog.byteCount > context.limits.backlogBytesMax
+    }
+
     /// Whether an append is dropped, because too much waits for the engine, or because its records would use the disk
     /// space that deletions need. The leader would resend its whole window at once, so later appends are dropped too.
     private func isUnwanted(_ message: Message) -> Bool {
         guard case .append(_, _, let entries, let commit) = message else { return false }
-        let isBehind = backlog.byteCount > context.limits.backlogBytesMax
+        claimBacklog()
+        let isBehind = backlog.isFull
         let lacksSpace =
             disk.isSpent
             && !(holdsDroppedTable && disk.space.canReachDrop(through: entries, commit: commit))

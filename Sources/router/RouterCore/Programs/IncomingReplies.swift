@@ -25,6 +25,11 @@ struct IncomingReplies {
         let transfer: ReplyTransfer
         /// The encoded `ProgramResult`, without its replies.
         let result: Bytes
+        /// Whether the program has changed nothing, so that its client may send it again.
+        let isRead: Bool
+        let receivedAt: Instant
+
+        var byteCount: Int { transfer.size.byteCount }
     }
 
     /// A fetch that has ended. `replies` is nil if it has failed.
@@ -34,18 +39,16 @@ struct IncomingReplies {
         let announcement: Announcement
         var progress: PieceFetch
         var assembler = ReplyAssembler()
-        /// Whether the fetch has started. It waits until its replies fit into its user's share of the memory limit.
+        /// Whether the fetch has started. It waits until its replies fit into `RouterMemory`.
         var hasStarted = false
     }
 
-    private let bytesMax: Int
     private var fetches: [Fetch] = []
-    private var shares = FairShares<UserKey>()
-
-    init(bytesMax: Int = 512 << 20) { self.bytesMax = bytesMax }
 
     var isEmpty: Bool { fetches.isEmpty }
     var announcements: [Announcement] { fetches.map(\.announcement) }
+    var started: [Announcement] { fetches.filter(\.hasStarted).map(\.announcement) }
+    var waiting: [Announcement] { fetches.filter { !$0.hasStarted }.map(\.announcement) }
 
     /// Queues a fetch of the announced replies. Returns false, and changes nothing, if the same transfer from the same
     /// node is already queued or running.
@@ -58,21 +61,21 @@ struct IncomingReplies {
         return true
     }
 
-    /// Starts the queued fetches that fit into their user's share of the memory limit, and returns the requests for
-    /// further pieces that must be sent to the nodes.
+    /// Starts a fetch that is `waiting`.
+    mutating func start(_ announcement: Announcement) {
+        fetches[position(of: announcement.transfer.id, at: announcement.node)!].hasStarted = true
+    }
+
+    /// Removes a fetch that is `waiting`.
+    mutating func cancel(_ announcement: Announcement) {
+        fetches.remove(at: position(of: announcement.transfer.id, at: announcement.node)!)
+    }
+
+    /// Returns the requests for further pieces that must be sent to the nodes.
     mutating func takeRequests() -> [(node: NodeID, request: PieceRequest)] {
         var requests: [(node: NodeID, request: PieceRequest)] = []
-        for index in fetches.indices {
-            let (user, transfer) = (
-                fetches[index].announcement.user, fetches[index].announcement.transfer
-            )
-            if !fetches[index].hasStarted {
-                guard shares.admits(transfer.size.byteCount, for: user, limit: bytesMax) else {
-                    continue
-                }
-                shares.add(transfer.size.byteCount, to: user)
-                fetches[index].hasStarted = true
-            }
+        for index in fetches.indices where fetches[index].hasStarted {
+            let transfer = fetches[index].announcement.transfer
             guard let indexes = fetches[index].progress.takeRequest() else { continue }
             requests.append(
                 (
@@ -83,12 +86,9 @@ struct IncomingReplies {
         return requests
     }
 
-    /// Returns the IDs of the clients for which the arrival of `piece` is progress: the client whose replies it belongs
-    /// to, and all clients whose fetches wait for memory. Returns none if the piece belongs to no fetch.
-    func clients(advancedBy piece: Piece, from node: NodeID) -> [UInt32] {
-        guard let index = position(of: piece.transfer, at: node) else { return [] }
-        return fetches.indices.filter { $0 == index || !fetches[$0].hasStarted }
-            .map { fetches[$0].announcement.client }
+    /// Returns the ID of the client whose replies `piece` belongs to; nil if it belongs to no fetch.
+    func client(of piece: Piece, from node: NodeID) -> UInt32? {
+        position(of: piece.transfer, at: node).map { fetches[$0].announcement.client }
     }
 
     /// Adds a received piece to its fetch. Returns the fetch's result if this ends the fetch: the piece is the last one
@@ -102,28 +102,18 @@ struct IncomingReplies {
             && fetches[index].progress.accept(piece.index, byteCount: piece.content.count)
             && fetches[index].assembler.append(piece.content)
         guard !isValid || fetches[index].progress.isComplete else { return nil }
-        let fetch = remove(at: index)
+        let fetch = fetches.remove(at: index)
         let isWhole = isValid && fetch.assembler.isAtBoundary
         return (fetch.announcement, isWhole ? fetch.assembler.replies : nil)
     }
 
     mutating func nodeDidClose(_ node: NodeID) {
-        while let index = fetches.firstIndex(where: { $0.announcement.node == node }) {
-            _ = remove(at: index)
-        }
+        fetches.removeAll { $0.announcement.node == node }
     }
 
     private func position(of transfer: UInt64, at node: NodeID) -> Int? {
         fetches.firstIndex {
             $0.announcement.transfer.id == transfer && $0.announcement.node == node
         }
-    }
-
-    private mutating func remove(at index: Int) -> Fetch {
-        let fetch = fetches.remove(at: index)
-        if fetch.hasStarted {
-            shares.add(-fetch.announcement.transfer.size.byteCount, to: fetch.announcement.user)
-        }
-        return fetch
     }
 }

@@ -103,7 +103,7 @@ final class ProgramSender {
         let piecesBytes = program.transfer?.byteCount ?? 0
         guard piecesBytes <= TransferSize.bytesMax else { throw .tooManyQueuedCommands }
         let (encoded, unchargedBytes) = try encode(program, for: database)
-        if let pieces { try router.outgoing.add(pieces, of: connection.user, for: destination) }
+        if let pieces { router.outgoing.add(pieces, for: destination) }
         encoded.withUnsafeBytes {
             sender.submit(
                 code, [], nil, route, .noBytes, $0, destination, piecesBytes: piecesBytes,

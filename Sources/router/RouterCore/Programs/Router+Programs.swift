@@ -8,6 +8,11 @@ import ShardCore
 import WireProtocol
 
 extension Router {
+    /// How often the fetches that wait for memory are tried again.
+    private static let fetchInterval = Nanoseconds.milliseconds(20)
+    /// How long a fetch waits for memory. It is longer than `StallWatch.delay`, and half as long as a node keeps replies.
+    private static let fetchDelayMax = Nanoseconds.seconds(10)
+
     // MARK: Programs in pieces
 
     /// Handles a leader's request for pieces of a large program's commands, by sending them. Sends empty pieces if no
@@ -55,10 +60,11 @@ extension Router {
             client: operation.destination.client, user: operation.user,
             reportedBy: resolution.map { ($0.group, $0.term) }, flags: response.flags,
             sequencer: response.sequencer, transfer: transfer,
-            result: Bytes(try reader.readRaw(reader.remaining)))
+            result: Bytes(try reader.readRaw(reader.remaining)),
+            isRead: operation.code == .query && resolution == nil, receivedAt: now)
         // Reports repeat until the write has ended, but a response must end its operation.
         if !incoming.add(announcement), resolution == nil { end((announcement, nil)) }
-        requestPieces()
+        startFetches()
         return true
     }
 
@@ -68,13 +74,10 @@ extension Router {
         tick()
         var reader = ByteReader(body)
         let piece = try Piece(from: &reader)
-        for client in incoming.clients(advancedBy: piece, from: node) {
+        if let client = incoming.client(of: piece, from: node) {
             core.extendDeadlines(of: client, now: now)
         }
-        let ending = incoming.receive(piece, from: node) { announcement in
-            let operation = core.operations[Int(announcement.token)]
-            return operation.isInFlight && operation.serial == announcement.serial
-        }
+        let ending = incoming.receive(piece, from: node, isWanted: isWanted)
         if let ending {
             release(ending.announcement.transfer, at: node)
             end(ending)
@@ -89,8 +92,43 @@ extension Router {
         guard !incoming.isEmpty else { return false }
         let owesReplies = incoming.announcements.contains { $0.node == node }
         incoming.nodeDidClose(node)
-        requestPieces()
         return owesReplies
+    }
+
+    private func isWanted(_ announcement: IncomingReplies.Announcement) -> Bool {
+        let operation = core.operations[Int(announcement.token)]
+        return operation.isInFlight && operation.serial == announcement.serial
+    }
+
+    /// Starts the waiting fetches that fit the memory budget, and polls for the others. A read is refused once it has
+    /// waited too long. A write has been applied, so it starts by then, one at a time, at the cost of other clients.
+    private func startFetches() {
+        for fetch in incoming.waiting {
+            let isOverdue = now - fetch.receivedAt >= Self.fetchDelayMax
+            let isTooLarge = fetch.byteCount > memory.bytesMax
+            if !isWanted(fetch) || isTooLarge || isOverdue && fetch.isRead {
+                incoming.cancel(fetch)
+                release(fetch.transfer, at: fetch.node)
+                var error = isTooLarge ? memory.tooLarge : memory.exhausted
+                if !fetch.isRead { error.code = .unknownOutcome }
+                end((fetch, nil), failure: error)
+            } else if memory.admit(fetch.byteCount, for: fetch.user) {
+                incoming.start(fetch)
+            } else if isOverdue, incoming.started.isEmpty {
+                memory.didGrow(by: fetch.byteCount)
+                incoming.start(fetch)
+            } else {
+                core.extendDeadlines(of: fetch.client, now: now)
+            }
+        }
+        requestPieces()
+        guard !incoming.waiting.isEmpty, !exchange(&isPollingFetches, with: true) else { return }
+        host.schedule(after: Self.fetchInterval) { [weak self] in
+            guard let self else { return }
+            tick()
+            isPollingFetches = false
+            startFetches()
+        }
     }
 
     private func requestPieces() {
@@ -105,10 +143,13 @@ extension Router {
     }
 
     /// Delivers a program's response after the fetch of its replies has ended. If the fetch failed, the response
-    /// becomes an `unknownOutcome` error.
-    private func end(_ ending: IncomingReplies.Ending) {
+    /// becomes the error `failure`.
+    private func end(
+        _ ending: IncomingReplies.Ending,
+        failure: DatabaseError = DatabaseError(.unknownOutcome, "the node has lost the reply")
+    ) {
         let (held, node) = (ending.announcement, ending.announcement.node)
-        let error: ErrorCode? = ending.replies == nil ? .unknownOutcome : nil
+        let error: ErrorCode? = ending.replies == nil ? failure.code : nil
         let verdict: ResponseVerdict
         if let (group, term) = held.reportedBy {
             let resolution = WriteResolution(
@@ -125,8 +166,14 @@ extension Router {
                 into: &effects)
         }
         fetchedReplies = ending.replies.map { ($0, held.transfer.size.byteCount) }
-        defer { fetchedReplies = nil }
-        let payload = error == nil ? held.result : Bytes("the node has lost the reply".utf8)
+        let pipeline = error == nil ? clients[held.client]?.pipeline : nil
+        pipeline?.fetchedBytes += held.byteCount
+        defer {
+            fetchedReplies = nil
+            // EXEC runs alone, and writes its replies over many turns. The flush of the last ones ends the count.
+            if pipeline?.mode != .working { pipeline?.fetchedBytes = 0 }
+        }
+        let payload = error == nil ? held.result : Bytes(failure.message.utf8)
         payload.withUnsafeBytes {
             deliver(
                 OperationResponse(

@@ -25,7 +25,7 @@ final class PushWriter {
     /// The messages that are held back until a partly written reply is complete. They are not encoded yet, because the
     /// running command may change the protocol version.
     @exclusivity(unchecked) private var held: [Message] = []
-    @exclusivity(unchecked) private var heldWeight = 0
+    @exclusivity(unchecked) private(set) var heldWeight = 0
 
     init(_ connection: Connection, _ pipeline: Pipeline) {
         router = pipeline.router

@@ -1,21 +1,15 @@
 import KVBase
 import PubSubCore
-import SecurityCore
 
 /// The pub/sub subscriptions of this router's clients. A subscribe or unsubscribe request takes effect here when the
 /// hub confirms it, so changes apply in the hub's order.
 final class Subscribers {
     /// Unread bytes above which a subscriber is disconnected.
     static let unreadBytesMax = 32 << 20
-    /// The limit on the unread bytes of all subscribers together. Above it, subscribers of the users with the most
-    /// unread bytes are disconnected until a quarter of the limit is free.
-    static let totalUnreadBytesMax = 512 << 20
 
     private unowned let router: Router
     /// The subscriptions by client number. Every subscriber has a session.
     private(set) var index = SubscriptionIndex()
-    /// An estimate of all subscribers' unread bytes: the last measured total, plus the size of all messages since.
-    private var unreadBound = 0
 
     init(router: Router) { self.router = router }
 
@@ -106,42 +100,21 @@ final class Subscribers {
                 else { continue }
                 guard session.executors.pushes.unreadBytes + push.weight <= Self.unreadBytesMax
                 else {
-                    evict(session)
+                    evict(session, Self.tooSlow)
                     continue
                 }
                 session.executors.pushes.send(push)
                 router.statistics.deliveredMessages += 1
-                unreadBound += push.weight
-                if unreadBound > Self.totalUnreadBytesMax { enforceTotal() }
+                router.memory.didGrow(by: push.weight)
+                router.memory.enforce()
             }
         }
     }
 
-    /// Measures the unread bytes of all subscribers, and disconnects subscribers until a quarter of
-    /// `totalUnreadBytesMax` is free. Each time it picks the largest backlog of the user with the most unread bytes.
-    func enforceTotal() {
-        let backlogs = sessions.map { (session: $0, bytes: $0.executors.pushes.unreadBytes) }
-        unreadBound = backlogs.reduce(0) { $0 + $1.bytes }
-        let hasShares = router.formatVersion >= .hubHandovers
-        var shares = FairShares<UserKey>()
-        // Each user's backlogs, with the largest last.
-        var held: [UserKey: [(session: ClientSession, bytes: Int)]] = [:]
-        for backlog in backlogs.sorted(by: { $0.bytes < $1.bytes }) {
-            let user = hasShares ? backlog.session.connection.user : .default
-            shares.add(backlog.bytes, to: user)
-            held[user, default: []].append(backlog)
-        }
-        while unreadBound > Self.totalUnreadBytesMax / 4 * 3, let user = shares.largest {
-            let (session, bytes) = held[user]!.removeLast()
-            shares.add(-bytes, to: user)
-            unreadBound -= bytes
-            evict(session)
-        }
-    }
-
-    private func evict(_ session: ClientSession) {
+    /// Disconnects a subscriber that has too much unread output, and logs `error` as the reason.
+    func evict(_ session: ClientSession, _ error: DatabaseError) {
         router.statistics.slowSubscribers += 1
-        router.host.log(.outputLimitExceeded(Self.tooSlow, session.connection.address))
+        router.host.log(.outputLimitExceeded(error, session.connection.address))
         removeAll(of: session.pipeline.client)
         session.executors.pushes.discard()
         session.pipeline.disconnect()
@@ -149,6 +122,6 @@ final class Subscribers {
 
     private static let tooSlow = DatabaseError(
         .overloaded,
-        "too many pub/sub messages are unread: the limits are \(unreadBytesMax >> 20) MiB per"
-            + " subscriber and \(totalUnreadBytesMax >> 20) MiB for all subscribers")
+        "too many pub/sub messages are unread: the limit is \(unreadBytesMax >> 20) MiB per subscriber"
+    )
 }

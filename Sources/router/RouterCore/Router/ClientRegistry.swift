@@ -16,9 +16,6 @@ public final class ClientRegistry {
     private var pendingLogins = PendingLogins<ClientSession>()
     private(set) var inputBudget = InputBudget()
     private var connections = ConnectionShares()
-    /// The bytes of unread replies by user, as of the last `measureUnreadReplies`; empty if their total was within its
-    /// limit.
-    private var unreadReplies = FairShares<UserKey>()
 
     /// The session with this client number; nil if the client has left, or the number is used by the router itself.
     subscript(client: UInt32) -> ClientSession? {
@@ -217,16 +214,6 @@ public final class ClientRegistry {
 
     var unreadBytes: Int {
         sessions.reduce(0) { $0 + ($1?.connection.transport.pendingWriteBytes ?? 0) }
-    }
-
-    func measureUnreadReplies() {
-        unreadReplies =
-            unreadBytes > FlowControl.totalUnreadBytesMax
-            ? shares { $0.connection.transport.pendingWriteBytes } : FairShares()
-    }
-
-    func exceedsShareOfReplies(_ user: UserKey) -> Bool {
-        unreadReplies.exceedsShare(user, limit: FlowControl.totalUnreadBytesMax)
     }
 
     /// Counts the reads and writes that have been in flight for longer than `time`.

@@ -34,6 +34,7 @@ public final class Router {
     @exclusivity(unchecked) public var shutdown = Shutdown.none
 
     public let clients = ClientRegistry()
+    let memory: RouterMemory
     private(set) var access: AccessPolicy
     @exclusivity(unchecked) public var quotas = QuotaLimiter()
     @exclusivity(unchecked) var fullWindows = FullWindows()
@@ -60,6 +61,8 @@ public final class Router {
     let waits = WaitRegistry()
     @exclusivity(unchecked) var outgoing = OutgoingPrograms()
     var incoming = IncomingReplies()
+    /// Whether a timer is set to start the fetches that wait for memory.
+    var isPollingFetches = false
     /// The replies of the program whose response is being handled, and their size in bytes, if they were fetched in
     /// pieces; otherwise nil.
     @exclusivity(unchecked) var fetchedReplies: (replies: [Bytes], byteCount: Int)?
@@ -100,6 +103,7 @@ public final class Router {
         self.settings = settings
         now = host.now
         startTime = now
+        memory = RouterMemory(bytesMax: settings.budgetBytes)
         access = AccessPolicy(security, ownPasswords: settings.ownPasswords)
         core = RequestRouter(tuning: settings.tuning)
         core.tuning.slowAfter = settings.slowRequest
@@ -109,6 +113,7 @@ public final class Router {
         generator = SeededRandom(seed: seed)
         name = max(1, generator.next())
         cursors = CursorTable(first: 1 + generator.below(1 << 51))
+        memory.router = self
     }
 
     /// Updates `now` from the host's clock. Call this once per event.
@@ -251,6 +256,7 @@ public final class Router {
         from node: NodeID, _ body: UnsafeRawBufferPointer
     ) throws(DatabaseError) {
         tick()
+        memory.didGrow(by: body.count)
         var reader = ByteReader(body)
         while !reader.isAtEnd {
             let response = try Response(from: &reader)
@@ -490,6 +496,7 @@ public final class Router {
     public func endTurn() {
         tick()
         if shutdown != .none { keyCounter.stop() }
+        memory.enforce()
         waits.follow(core.map, routeVersion: core.routeVersion)
         for client in waits.takeWoken() { clients[client]?.pipeline.markResumable() }
         // A reply may resume a session, whose commands may fail at once, and so on. This ends, because every round
@@ -542,11 +549,14 @@ public final class Router {
 
     // MARK: Measurements
 
-    /// Recomputes the total of unread replies and the groups without a reachable leader, which is too costly to do per
+    /// Returns true, once, after the clients have given back much memory.
+    public func takeMemoryDecline() -> Bool { memory.takeDecline() }
+
+    /// Recomputes the clients' memory and the groups without a reachable leader, which is too costly to do per
     /// request, and has the host publish the status.
     private func updateStatus() {
         statusUpdatedAt = now
-        clients.measureUnreadReplies()
+        memory.measure()
         var unreached: [GroupID: Instant] = [:]
         for group in core.map.groups.elements
         where group.isRaftGroup && !reachesLeader(of: group.id) {

@@ -14,6 +14,8 @@ public struct RouterSettings: Sendable {
     public var loginTimeout = Nanoseconds.seconds(10)
     /// The limit on the bytes of all clients' buffered commands, such as incomplete ones and those queued after MULTI.
     public var inputBytesMax = 512 << 20
+    /// The memory budget for the commands and replies of all clients, in bytes. It is not reloaded.
+    var budgetBytes = 512 << 20
     /// Whether slow requests are recorded without their keys.
     public var redactsKeys = false
     public var password: Bytes?
@@ -29,6 +31,14 @@ public struct RouterSettings: Sendable {
     public var slowRequest = Nanoseconds.zero
 
     public init() {}
+
+    /// Divides the memory that the process may use. The budget gets half. The rest is for the requests that wait for
+    /// nodes, for caches, and for the copies that exist within a turn.
+    public mutating func limitMemory(to memoryBytes: UInt64) {
+        budgetBytes = Int(clamping: memoryBytes / 2)
+        tuning.pendingBytesMax = min(
+            tuning.pendingBytesMax, max(budgetBytes / 8, Limits.frameBytesMax))
+    }
 
     var ownPasswords: [Bytes] { [password, formerPassword].compactMap { $0 } }
 }

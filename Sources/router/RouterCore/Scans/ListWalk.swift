@@ -58,7 +58,7 @@ struct ListWalk: Sendable {
     private static let restartsMax = 200
 
     private var restarts = 0
-    private var byteCount = 0
+    private(set) var byteCount = 0
     private var cursor: Bytes
     private var isExclusive: Bool
     private var partitioning = Partitioning.range

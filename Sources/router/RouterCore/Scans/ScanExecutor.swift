@@ -24,6 +24,14 @@ private struct RunningScan {
     /// The records of a long reply that is written over several turns, and the index of the next record to write; nil
     /// if no such reply is in progress.
     var unsent: (records: [ListedRecord], next: Int)?
+
+    /// An estimate of the memory of the records that are not written yet.
+    var memoryBytes: Int {
+        let total = unsent?.records.count ?? walk.records.count
+        // A record is two arrays, each with a header, and its place in a third.
+        let recordBytes = walk.byteCount / max(1, total) + 128
+        return (total - (unsent?.next ?? 0)) * recordBytes
+    }
 }
 
 /// Scans a table or all keys, page by page. A scan runs alone on its connection.
@@ -46,6 +54,7 @@ final class ScanExecutor {
         didSet {
             pipeline.scanSlot = running?.slot
             pipeline.hasPartialReply = running?.unsent != nil
+            pipeline.scannedBytes = running?.memoryBytes ?? 0
         }
     }
 

@@ -8,6 +8,10 @@ import RESP
 /// components alive until it closes, so a completion that runs only while its reply slot is waiting may capture a
 /// component as `unowned`.
 public final class ClientSession {
+    /// How many times a large command or transaction is in memory while it runs: as it was queued, and in the pieces of
+    /// its program.
+    private static let commandCopies = 2
+
     let router: Router
     let connection: Connection
     let keyspace: Keyspace
@@ -40,6 +44,7 @@ public final class ClientSession {
     /// again after being deferred.
     @exclusivity(unchecked) private var isSurveyed = false
     @exclusivity(unchecked) private(set) var inputShare = InputBudget.Share()
+    @exclusivity(unchecked) private var stall = StallWatch()
 
     init(_ connection: Connection) {
         (router, self.connection) = (connection.router, connection)
@@ -107,6 +112,7 @@ public final class ClientSession {
         router.tick()
         router.statistics.receivedBytes += UInt64(bytes.count)
         connection.profile.receivedBytes += UInt64(bytes.count)
+        router.memory.didGrow(by: Self.commandCopies * bytes.count)
         if !connection.authentication.isIdentified {
             authenticator.identify()
             guard pipeline.mode == .open else { return }
@@ -363,6 +369,7 @@ public final class ClientSession {
         if share != inputShare {
             setInputShare(share)
             router.clients.enforceInputBudget(bytesMax: router.settings.inputBytesMax)
+            router.memory.enforce()
         }
         guard connection.authentication.isLoginPending, pipeline.mode != .closing else { return }
         if router.clients.inputBudget.refuses(share)
@@ -393,6 +400,45 @@ public final class ClientSession {
         pipeline.fail(error)
         updateReading()
     }
+
+    // MARK: Memory
+
+    /// Whether commands are in flight.
+    var isBusy: Bool { !pipeline.replies.ring.isEmpty }
+
+    /// Whether the client holds much memory and makes no progress, as of the last `measureMemory`.
+    var isStalled: Bool { stall.isStalled }
+
+    /// Returns the bytes that count against `RouterMemory`, and updates `isStalled`. A queued transaction counts with
+    /// the copy that EXEC will make.
+    func measureMemory() -> Int {
+        guard !pipeline.isDisconnected else { return 0 }
+        let byteCount =
+            inputShare.unfinished + (Self.commandCopies - 1) * transaction.overflow.byteCount
+            + Self.commandCopies * pipeline.lastCommandBytes + pipeline.replyBytes
+            + (executors.existing.pushes?.heldWeight ?? 0)
+        stall.observe(byteCount >= StallWatch.bytesMin ? progress : nil, at: router.now)
+        return byteCount
+    }
+
+    /// The bytes that the client has read or, if it has nothing to read, sent. Nil if it waits for the router.
+    private var progress: Int? {
+        if connection.transport.pendingWriteBytes > 0 { return connection.transport.writtenBytes }
+        return pipeline.isAnswered ? Int(connection.profile.receivedBytes) : nil
+    }
+
+    /// Closes the connection to free the `byteCount` bytes that it holds. Must not be called while a command runs.
+    func evict(_ error: DatabaseError, holding byteCount: Int) {
+        if isSubscribed { return router.subscribers.evict(self, error) }
+        router.host.log(
+            .inputBudgetExceeded(
+                error, user: connection.userName, connection.address, bytes: byteCount))
+        // The error would wait behind the replies, which are the memory to be freed.
+        let hasBacklog = isBusy || pipeline.replyBytes > FlowControl.unreadBytesLow
+        if hasBacklog { pipeline.disconnect() } else { discardInput(error) }
+    }
+
+    // MARK: Closing
 
     /// Closes the connection during a shutdown if it is idle. A busy connection is instead closed by `flush`, after its
     /// next reply to a data command.

@@ -12,9 +12,8 @@ public struct FlowControl {
     /// on top of `replyBytesMax`.
     public static let outputBytesMax = 320 << 20
     /// The bytes of unread replies above which reading pauses, for a client that sends its whole pipeline before it
-    /// reads. It does not apply while the client's user exceeds its share of `totalUnreadBytesMax`.
+    /// reads. It does not apply while the client's user exceeds its share of `RouterMemory`.
     static let unreadBytesMax = 128 << 20
-    static let totalUnreadBytesMax = 512 << 20
     /// How long a paused client must read nothing before the router assumes that it is blocked sending its pipeline,
     /// and gives it the higher limit `unreadBytesMax`.
     static let readerTimeout = Nanoseconds.milliseconds(100)
@@ -31,9 +30,8 @@ public struct FlowControl {
 
     static let tooManyUnread = DatabaseError(
         .overloaded,
-        "too many replies are unread: the limits are \(unreadBytesMax >> 20) MiB"
-            + " per client and \(totalUnreadBytesMax >> 20) MiB for all clients; read"
-            + " the replies, or pipeline fewer commands")
+        "too many replies are unread: the limit is \(unreadBytesMax >> 20) MiB per client, or less"
+            + " while the router is short of memory; read the replies, or pipeline fewer commands")
 
     private enum Reader {
         case prompt
@@ -44,8 +42,8 @@ public struct FlowControl {
     }
 
     private var reader = Reader.prompt
-    /// The size of the running command.
-    private var commandBytes = 0
+    /// The size of the running command, or of the last one.
+    private(set) var commandBytes = 0
     /// The expected size in bytes of one value in a reply: a decaying maximum of recent sizes. It starts high, so that
     /// a new client cannot have a thousand large values in flight.
     private var valueBytes = 64 << 10
@@ -96,7 +94,7 @@ public struct FlowControl {
     mutating func didWrite(unread: Int) { unreadBound = unread }
 
     /// Returns whether the router must stop reading from a client that has `unread` bytes of unread replies.
-    /// `exceedsShare` is whether the client's user exceeds their share of `totalUnreadBytesMax`.
+    /// `exceedsShare` is whether the client's user exceeds their share of `RouterMemory`.
     func mustPause(unread: Int, exceedsShare: @autoclosure () -> Bool) -> Bool {
         switch reader {
         case .prompt: unread > Self.unreadBytesHigh

@@ -51,6 +51,10 @@ final class Pipeline {
     @exclusivity(unchecked) var hasPendingPrograms = false
     /// The size of the values that have arrived for replies that are not yet complete.
     @exclusivity(unchecked) var collectedBytes = 0
+    /// The size of the records that a scan holds for its reply.
+    @exclusivity(unchecked) var scannedBytes = 0
+    /// The size of the replies that were fetched in pieces and are being written. `RouterMemory` has admitted them.
+    @exclusivity(unchecked) var fetchedBytes = 0
 
     init(_ connection: Connection, _ transaction: ClientTransaction) {
         (router, client) = (connection.router, connection.client)
@@ -65,6 +69,8 @@ final class Pipeline {
 
     var mode: Mode { lifecycle.mode }
     var isClosed: Bool { lifecycle.isClosed }
+    /// Whether the connection has closed, or is about to without sending anything more.
+    var isDisconnected: Bool { lifecycle.isClosed || lifecycle.isDisconnected }
     var version: RESPVersion { replies.version }
     var isMapConfirmed: Bool { deferred.isMapConfirmed }
     var isHashFound: Bool { deferred.isHashFound }
@@ -322,6 +328,7 @@ final class Pipeline {
 
     /// Sends the turn's replies. Returns false if the connection closes with them.
     func flush() -> Bool {
+        if mode != .working { fetchedBytes = 0 }
         let bytes = replies.takeReady()
         router.statistics.sentBytes += UInt64(bytes.count)
         connection.profile.sentBytes += UInt64(bytes.count)
@@ -336,8 +343,11 @@ final class Pipeline {
     /// Writes replies to the client. It consumes `bytes`, so that the transport can return their memory for reuse.
     private func send(_ bytes: consuming Bytes) {
         guard !bytes.isEmpty else { return }
+        let byteCount = bytes.count
         replies.reuse(connection.transport.write(bytes))
-        flow.didWrite(unread: connection.transport.pendingWriteBytes)
+        let unread = connection.transport.pendingWriteBytes
+        flow.didWrite(unread: unread)
+        router.memory.didGrow(by: min(byteCount, unread))
     }
 
     // MARK: Waiting
@@ -483,7 +493,7 @@ final class Pipeline {
     private var hasTooManyUnread: Bool {
         flow.mustPause(
             unread: connection.transport.pendingWriteBytes,
-            exceedsShare: router.clients.exceedsShareOfReplies(connection.user))
+            exceedsShare: router.memory.exceedsShare(connection.user))
     }
 
     /// Whether enough replies may be unread for `pauseForReader` to pause. This check avoids asking the transport.
@@ -513,12 +523,22 @@ final class Pipeline {
     }
 
     /// Records the size of a value from a node for flow control. Returns false if buffering the value would exceed the
-    /// connection's limit on buffered and unread reply bytes.
+    /// connection's limit on buffered and unread reply bytes, or the router's memory budget.
     func admitsValue(of byteCount: Int) -> Bool {
         flow.admitValue(
             of: byteCount, buffered: replies.readyBytes + replies.stashedBytes + collectedBytes,
             unread: connection.transport.pendingWriteBytes)
+            && (fetchedBytes > 0 || router.memory.admit(byteCount, for: connection.user))
     }
+
+    /// The memory of the replies that the network has not accepted yet, complete or not.
+    var replyBytes: Int {
+        connection.transport.pendingWriteBytes + replies.readyBytes + replies.stashedBytes
+            + collectedBytes + scannedBytes + fetchedBytes
+    }
+
+    /// The size of the last command while commands are in flight. The others are small, or reading would have paused.
+    var lastCommandBytes: Int { replies.ring.isEmpty ? 0 : flow.commandBytes }
 
     // MARK: Closing
 

@@ -29,7 +29,7 @@ struct SessionLifecycle {
     private(set) var isFlushScheduled = false
     private var isResumeScheduled = false
     /// Whether the router has closed the connection. `isClosed` follows when the transport reports that.
-    private var isDisconnected = false
+    private(set) var isDisconnected = false
     /// Whether the unflushed replies include a reply to a data command.
     private var hasServed = false
     private var flushedAt: Instant

@@ -156,7 +156,7 @@ public final class SimulatedNode {
     }
 
     /// The memory that is reserved for programs and replies in pieces. Zero at rest.
-    public var pieceBytes: Int { server?.context.pieceBudget.claimedBytes ?? 0 }
+    public var pieceBytes: Int { server?.context.memory.claimedBytes ?? 0 }
 
     /// The number of stored parts of large commits, in all replicas. Zero at rest.
     public var commitPartCount: Int {

@@ -74,9 +74,8 @@ import Testing
         for client in greedy {
             (client.isReadingReplies, client.extraUnreadBytes) = (false, 20 << 20)
         }
-        host.router.subscribers.enforceTotal()
-        host.run()
-        #expect(!shop.isClosed && greedy.count(where: \.isClosed) == 10)
+        host.wait(.milliseconds(200))
+        #expect(!shop.isClosed && greedy.count(where: \.isClosed) == 3)
     }
 
     @Test func aSubscriberThatIsDroppedBeforeItsConfirmationIsClosed() {

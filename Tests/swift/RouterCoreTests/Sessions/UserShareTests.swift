@@ -95,7 +95,7 @@ extension TestHost {
 
     @Test func unreadRepliesOfOneUserDoNotStopThePipelineOfAnother() {
         let clients = ["shop", "greedy", "greedy"].map(host.logIn)
-        for (client, mebibytes) in zip(clients, [2, 2, 600]) {
+        for (client, mebibytes) in zip(clients, [2, 2, 500]) {
             (client.isReadingReplies, client.extraUnreadBytes) = (false, mebibytes << 20)
         }
         host.wait(.milliseconds(100))

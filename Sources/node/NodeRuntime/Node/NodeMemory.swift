@@ -1,0 +1,93 @@
+import KVBase
+import LeaderCommands
+import SecurityCore
+import Synchronization
+
+/// A node's one memory budget (docs/internals/memory.md#node). Programs on worker threads reserve their part through
+/// `WorkerSchedule`. Everything else holds a `Claim`, and claims always leave enough for one large and one small
+/// program, because most of them end only when a program has run.
+final class NodeMemory: Sendable {
+    /// Bytes of the budget, which are free again when this object is deallocated.
+    final class Claim {
+        private let memory: NodeMemory
+        private let user: UInt64
+        private(set) var byteCount = 0
+
+        /// Creates a claim of no bytes.
+        init(on memory: NodeMemory, for user: UInt64 = NodeMemory.noUser) {
+            (self.memory, self.user) = (memory, user)
+        }
+
+        deinit { set(to: 0) }
+
+        /// Changes the claim to `wanted` bytes if they fit, and returns whether they do.
+        func resize(to wanted: Int) -> Bool { change(to: wanted, isForced: false) }
+
+        /// Changes the claim to `used` bytes, which exist already. Returns whether they fit.
+        @discardableResult func set(to used: Int) -> Bool { change(to: used, isForced: true) }
+
+        private func change(to wanted: Int, isForced: Bool) -> Bool {
+            guard wanted > 0 || byteCount > 0 else { return true }
+            let (user, held) = (user, byteCount)
+            let fits = memory.state.withLock { state in
+                state.claims.add(-held, to: user)
+                let fits =
+                    wanted == 0
+                    || state.claims.admits(wanted, for: user, leaving: state.workers.keptBytes)
+                state.claims.add(fits || isForced ? wanted : held, to: user)
+                return fits
+            }
+            if fits || isForced { byteCount = wanted }
+            return fits
+        }
+    }
+
+    private struct State {
+        var claims: MemoryBudget<UInt64>
+        var workers = WorkerSchedule()
+    }
+
+    /// The holder of the claims that the node cannot attribute to a user.
+    static let noUser: UInt64 = 0
+    /// The most bytes of a program's commands, or of its replies, as `TransferSize` accepts them.
+    static let transferBytesMax = TransferSize.bytesMax + (1 << 20)
+
+    let bytesMax: Int
+    private let state: Mutex<State>
+
+    init(bytesMax: Int) {
+        self.bytesMax = bytesMax
+        state = Mutex(State(claims: MemoryBudget(bytesMax: bytesMax)))
+    }
+
+    /// Derives the budget from the memory that the process may use, of which the engines' caches and memtables take
+    /// `engineBytes`. A quarter of the rest is left for the logs, background work and the allocator.
+    convenience init(memoryBytes: UInt64, engineBytes: Int) {
+        let total = Int(clamping: memoryBytes)
+        self.init(
+            bytesMax: max((total - engineBytes) / 4 * 3, total / 4, 3 * WorkerSchedule.smallBytes))
+    }
+
+    /// The most memory that one program may have. It fits the budget together with its commands, the copy of its
+    /// replies and a small program.
+    var programBytesMax: Int {
+        let small = WorkerSchedule.reservation(for: WorkerSchedule.smallBytes)
+        return max(bytesMax - small - 2 * Self.transferBytesMax, (bytesMax - small) / 3)
+    }
+
+    /// The largest claim that can ever fit.
+    var claimBytesMax: Int { bytesMax - state.withLock { $0.workers.keptBytesMin } }
+
+    var claimedBytes: Int { state.withLock { $0.claims.usedBytes } }
+
+    /// Returns true, once, after claims for much memory have ended.
+    func takeDecline() -> Bool { state.withLock { $0.claims.takeDecline() } }
+
+    /// Calls `body` with the schedule of the worker threads, which knows what the claims leave to it.
+    func withWorkers<Result: Sendable>(_ body: (inout WorkerSchedule) -> Result) -> Result {
+        state.withLock { state in
+            state.workers.bytesMax = state.claims.freeBytes
+            return body(&state.workers)
+        }
+    }
+}
