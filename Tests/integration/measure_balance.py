@@ -108,6 +108,7 @@ def create_parts(cluster: Cluster) -> list[Part]:
         parts.append(Part(cluster, ("scripts", "sets")[number // 2 % 2], f"_db{number}", number))
     for number in range(16):
         client = cluster.redis(timeout=30)
+        client.execute_command("KV.CREATE", f"t{number}")
         client.hset(f"t{number}", mapping={f"k{key:05}": "v" * 100 for key in range(RECORDS)})
         parts.append(Part(cluster, ("gets", "scans")[number // 2 % 2], f"t{number}"))
     time.sleep(2)

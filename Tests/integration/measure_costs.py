@@ -67,6 +67,7 @@ def create_clients(cluster: Cluster, run: int) -> Clients:
             for key in "ab":
                 loader.sadd(key, *range(RECORDS))
         else:
+            loader.execute_command("KV.CREATE", table)
             loader.hset(table, mapping={f"k{number:05}": "v" * 100 for number in range(RECORDS)})
         clients[name] = (cluster.redis(client_name=table, db=database), table)
     return clients

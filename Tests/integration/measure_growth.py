@@ -32,6 +32,7 @@ def prepare(cluster: Cluster, work: Work) -> None:
         taken.add(shard["group"])
     with cluster.redis(timeout=60) as client:
         for number in range(1, work.tables):
+            client.execute_command("KV.CREATE", f"other{number}")
             client.hset(f"other{number}", "key", "value")
     bench(cluster, work, "load", "--pipeline", 4)
 

@@ -134,6 +134,7 @@ def test_a_restore_gains_no_readers(closed, tmp_path):
     add_user(closed, "ops", "--role", "operator", "--allow", "scratch*=read")
     clerk, ops = Session(closed, "clerk"), Person(closed, tmp_path)
     ops.first_login("ops", "first")
+    assert clerk.say("KV.CREATE", "payroll") == b"OK"
     assert clerk.say("HSET", "payroll", "id", "98000") == b"1"
     do(closed, "data-backup", "now")
     moment = clerk.say("KV.PUT", "payroll", "other", "1").decode()

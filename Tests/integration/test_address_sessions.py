@@ -192,7 +192,10 @@ class Session:
         return True
 
     def check_serving(self, router):
-        written = self.site.redis("HSET", "t", router.name, "v", machine="m2", host=self.outward(router, "resp")[0].strip("[]"))
+        host = self.outward(router, "resp")[0].strip("[]")
+        created = self.site.redis("KV.CREATE", "t", "IFMISSING", machine="m2", host=host)
+        assert created == "OK", created + self.site.kvctl("doctor").stdout
+        written = self.site.redis("HSET", "t", router.name, "v", machine="m2", host=host)
         assert written in ("0", "1"), written + self.site.kvctl("doctor").stdout
         return True
 

@@ -36,6 +36,7 @@ def test_killed_node(tmp_path, impatient_rules):
     try:
         cluster.up()
         prometheus = Prometheus(cluster.info["prometheus"]["url"])
+        cluster.redis().execute_command("KV.CREATE", "stocks")
         cluster.redis().hset("stocks", mapping={f"{number:04}": "x" for number in range(100)})
         wait_for(lambda: len(prometheus.query("up == 1")) == 7, 60, "all targets up")
         # The case of the runbook: nobody replaces the node by himself.

@@ -21,6 +21,7 @@ def test_an_outage_fires_until_it_is_over(released, tmp_path):
     try:
         cluster.up()
         prometheus = Prometheus(cluster.info["prometheus"]["url"])
+        cluster.redis().execute_command("KV.CREATE", "stocks")
         cluster.redis().hset("stocks", "key", "value")
 
         def firing():

@@ -49,6 +49,7 @@ def test_short_copies_are_counted_in_full(fresh_cluster):
     cluster = fresh_cluster
     # Operations that end before the first update of the metrics are not counted.
     wait_for(lambda: metric(cluster, 'kvcontroller_node_cost_cores{node="node-1"}') is not None, what="the first metrics")
+    cluster.redis().execute_command("KV.CREATE", "t")
     cluster.redis().hset("t", mapping={f"{number:04}": "v" * 996 for number in range(100)})
     [shard] = cluster.json("shards", "t")["shards"]
     for _ in range(2):
@@ -65,6 +66,7 @@ def test_why_shows_the_prediction_and_the_result(fresh_cluster):
     cluster.wait_until_risen()
     succeed(cluster, "config", "set", "balance.cpu.percent", "0")
     keys = [("t", f"{number:04}") for number in range(1_000)]
+    cluster.redis().execute_command("KV.CREATE", "t")
     cluster.redis().hset("t", mapping={key: "v" for _, key in keys})
 
     def measured():
@@ -90,6 +92,7 @@ def test_why_shows_the_prediction_and_the_result(fresh_cluster):
 def test_doctor_names_an_overload_and_its_obstacle(fresh_cluster):
     cluster = fresh_cluster
     succeed(cluster, "config", "set", "balance.cpu.percent", "0")
+    cluster.redis().execute_command("KV.CREATE", "t")
     cluster.redis().hset("t", "hot", "v" * 10_000)
 
     def read_until_found(code, words):

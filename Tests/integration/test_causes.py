@@ -22,6 +22,7 @@ pytestmark = [pytest.mark.fault, pytest.mark.extended]
 def test_exhausted_descriptors_explain_a_slow_disk(fresh_cluster):
     cluster = fresh_cluster
     client = cluster.redis(timeout=30)
+    client.execute_command("KV.CREATE", "t")
     client.hset("t", "k", "v")
     name = cluster.group_of("t")["leader"]
     pid = cluster.pid(name)

@@ -185,6 +185,7 @@ def test_a_record_that_others_change_too(client, port, prefix):
     """As docs/develop/clients.md has it."""
     snippets = re.findall(r"```python\n(.*?)```", (REPOSITORY / "docs/develop/clients.md").read_text(), re.DOTALL)
     [snippet] = [text for text in snippets if "KV.PUT" in text]
+    client.execute_command("KV.CREATE", prefix, "IFMISSING")
     program = f"import redis; client = redis.Redis(port={port})\n" + snippet.replace("stocks", prefix) * 10
     workers = [subprocess.Popen([sys.executable, "-c", program]) for _ in range(4)]
     assert [worker.wait(60) for worker in workers] == [0] * 4

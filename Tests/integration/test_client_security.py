@@ -195,10 +195,10 @@ def test_tables_are_made_and_dropped_by_who_may(start):
     router = start(users=[
         User("maker", "x", {"*": READ | WRITE | CREATE}), User("writer", "x", {"*": READ | WRITE})])
     maker, writer = (router.redis(username=name, password="x") for name in ("maker", "writer"))
-    assert said(lambda: writer.hset("made", "k", "v")).startswith(f"{DENIED}: 'made' requires create")
-    # One with a colon is none.
-    assert writer.hset("made:1", "k", "v") == 1 and writer.delete("made:1") == 1
-    assert maker.hset("made", "k", "v") == 1
+    assert said(lambda: writer.execute_command("KV.CREATE", "made")).startswith(f"{DENIED}: 'made' requires create")
+    # A hash is none.
+    assert writer.hset("made", "k", "v") == 1 and writer.delete("made") == 1
+    assert maker.execute_command("KV.CREATE", "made") and maker.hset("made", "k", "v") == 1
     wait_for(lambda: writer.hget("made", "k") == b"v", what="the table")
     assert DENIED in said(lambda: maker.delete("a", "made")) and DENIED in said(lambda: writer.unlink("made"))
     assert writer.hget("made", "k") == b"v" and writer.delete("a") == 0

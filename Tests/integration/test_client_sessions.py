@@ -213,17 +213,18 @@ class Judge:
                 used = {word.upper() for word in words}
                 self.reached |= {(command.name, option) for option in command.options if option is None or option in used}
         self.values = self.look(commands)
-        named = {words[place] for words in commands if (command := self.table.named(words)) and command.is_write
-                 for place in command.names(words)}
         for name, value in values.items():
             found = self.values[name]
-            # A write that is refused may have made the table in which it would have been.
-            is_right = found == value or ANY in (found, value) or name in named and (found, value) == ({}, None)
+            is_right = found == value or ANY in (found, value)
             self.expect(is_right, name, "is", found, "and not", value)
             parts = [*found, *found.values()] if isinstance(found, dict) else [found] if isinstance(found, bytes) else []
             self.expect(all(len(part) <= VALUE_MAX for part in parts), name, "has more than may be")
         dead = [name for name, pid in self.pids.items() if not is_alive(pid)]
         self.expect(not dead, dead, "ended")
+        # Sessions draw KV.CREATE far less often than they delete a name, so they would hardly meet a table.
+        if self.values[NAMES[0]] is None:
+            self.cluster.redis().execute_command("KV.CREATE", NAMES[0])
+            self.values[NAMES[0]] = {}
 
     def expect(self, holds, *what):
         if not holds:

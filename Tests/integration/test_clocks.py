@@ -71,6 +71,7 @@ def test_offsets_are_measured_and_named(tmp_path, shifting_library, metadata):
         # Most agree with the controller, so it is not the one to look at.
         assert all(finding["advice"].startswith("correct the clock") for finding in found), found
         # Nothing depends on it but times that people read: the cluster serves.
+        cluster.redis().execute_command("KV.CREATE", "clocks")
         assert cluster.redis().hset("clocks", "a", "b") == 1
 
         for name in wrong:
@@ -94,6 +95,7 @@ def test_no_record_is_dated_by_a_clock_that_is_ahead(tmp_path, shifting_library)
     try:
         cluster.up()
         client = cluster.redis()
+        client.execute_command("KV.CREATE", "t")
         client.hset("t", "k", "v")
         assert hours_ahead() == pytest.approx(2, abs=0.1)
         cluster.environment = {}
@@ -120,6 +122,7 @@ def test_a_clock_that_jumps_ahead_ends_no_record(tmp_path):
         restart(cluster, "node-1", **clock.environment)
         wait_for(lambda: value(cluster.daemons["node-1"], OFFSET) is not None, what="an offset")
         wait_for(lambda: client.set("lock", "mine", ex=3_600), what="a write")
+        client.execute_command("KV.CREATE", "t")
         client.hset("t", "k", "v")
         for step in (86_400, -86_400):
             clock.step(step)
@@ -150,6 +153,7 @@ def test_wall_clocks_that_stand_still_stop_only_deadlines(tmp_path):
         cluster.up()
         cluster.wait_until_risen()
         client = cluster.redis()
+        client.execute_command("KV.CREATE", "t")
         client.hset("t", "k", "v")
         client.set("lasting", "v", ex=3_600)
         write()
@@ -196,6 +200,7 @@ def test_the_time_of_a_suspended_machine_counts(tmp_path):
 
     try:
         cluster.up()
+        cluster.redis().execute_command("KV.CREATE", "t")
         assert cluster.redis().hset("t", "k", "v") == 1
         wait_for(has_noticed, what="a leader that steps down")
         assert wait_for(lambda: cluster.redis().hget("t", "k"), what="an answer") == b"v"

@@ -252,6 +252,7 @@ def test_theme_follows_the_system_until_it_is_switched(page):
 @contextlib.contextmanager
 def under_load(page, cluster, seconds):
     """Opens the Overview of `cluster` while kvbench writes 100 records per second."""
+    cluster.redis().execute_command("KV.CREATE", "bench")
     cluster.redis().hset("bench", "first", "record")
     page.goto(f"http://{cluster.info['controllers'][0]['admin']}/console/")
     wait_until_known(page)

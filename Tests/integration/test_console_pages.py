@@ -35,6 +35,7 @@ def cluster(tmp_path_factory, backup):
         succeed(cluster, "table", "create", "wide", *(f"--split={key}" for key in SPLITS))
         succeed(cluster, "table", "create", ODD_TABLE, "--split", MARKUP)
         cluster.redis().hset("wide", mapping={f"k55-{number}": "v" * 1_000 for number in range(100)})
+        cluster.redis().execute_command("KV.CREATE", "orders")
         cluster.redis().hset("orders", mapping={"a": "1", "z": "2"})
         yield cluster
     finally:

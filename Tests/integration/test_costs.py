@@ -26,6 +26,7 @@ def test_a_script_is_blamed_for_its_cpu_time_and_not_its_victim(fresh_cluster):
     cluster = fresh_cluster
     cluster.wait_until_risen()
     shop, reports = cluster.redis(client_name="shop"), cluster.redis(client_name="reports")
+    shop.execute_command("KV.CREATE", "orders")
     shop.hset("orders", "a", "b")
     reports.rpush("jobs", "a")
     with pytest.raises(redis.ResponseError):
@@ -80,6 +81,7 @@ def test_pipelined_gets_do_not_pay_for_the_replication_of_single_puts(fresh_clus
     cluster.wait_until_risen()
     reader, writer = cluster.redis(client_name="reader"), cluster.redis(client_name="writer")
     for table in ("catalog", "orders"):
+        writer.execute_command("KV.CREATE", table)
         writer.hset(table, "a", "b")
     for number in range(1000):
         writer.hset("orders", str(number), "b")

@@ -209,6 +209,7 @@ def test_a_lost_site(tmp_path):
 
 def test_damage_is_named_and_passed_by(backed_up):
     cluster, seed = backed_up, random.Random(3)
+    cluster.redis().execute_command("KV.CREATE", "t")
     cluster.load(seed, ["t"], 3)
     cluster.work("data-backup", "now")
     cluster.work("data-backup", "verify")
@@ -228,6 +229,7 @@ def test_damage_is_named_and_passed_by(backed_up):
 @pytest.mark.long
 def test_a_place_that_was_emptied_is_told(backed_up):
     cluster = backed_up
+    cluster.redis().execute_command("KV.CREATE", "t")
     cluster.load(random.Random(5), ["t"], 1)
     cluster.work("data-backup", "now")
     for moment, cause in ("30d", "it begins at"), ("2100-01-01", "in the future"):

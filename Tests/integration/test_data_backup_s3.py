@@ -91,12 +91,14 @@ def test_a_bucket_that_is_busy_slow_and_lets_nothing_go(tmp_path):
         def changes():
             return {name for name in double.objects if "-c-" in name}
 
+        cluster.redis().execute_command("KV.CREATE", "dropped")
         cluster.load(seed, ["dropped"], 2)
         cluster.work("data-backup", "now")
         assert "S3 credentials" in cluster.kvctl("data-backup", "kit").stdout
         old = changes()
         cluster.work("table", "drop", "dropped", "--yes")
         dropped = time.monotonic()
+        cluster.redis().execute_command("KV.CREATE", "t")
         cluster.load(seed, ["t"], 2)
         cluster.moments.clear()
         double.busy = 30
@@ -133,6 +135,7 @@ def test_a_store_of_another_make(tmp_path):
         write_keys(keys, *first)
         place = f"s3://backups/prod?endpoint={endpoint}&region={REGION}"
         with running(tmp_path, place, keys) as cluster:
+            cluster.redis().execute_command("KV.CREATE", "t")
             cluster.load(seed, ["t"], 3)
             write_keys(keys, *second)
             cluster.load(seed, ["t"], 3)

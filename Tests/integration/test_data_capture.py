@@ -25,6 +25,7 @@ def test_changes_wait_while_the_place_is_away(tmp_path):
     seed = random.Random(4)
     try:
         cluster.up()
+        cluster.redis().execute_command("KV.CREATE", "t")
         cluster.load(seed, ["t"], 2)
         wait_for(lambda: sum(told(cluster, "objects_total")) > 0, what="an object")
         wait_for(lambda: max(told(cluster, "lag_seconds")) < 2, what="a backup that is current")
@@ -64,6 +65,7 @@ def test_a_gap_ends_with_new_copies(tmp_path):
         cluster.environment = small_logs | switched_on
         cluster.up()
         cluster.work("table", "create", "carts", "--consistency", "quorum", "--vranges", "2")
+        cluster.redis().execute_command("KV.CREATE", "t")
         tables = ["t", "carts"]
         cluster.load(seed, tables, 2)
         cluster.work("data-backup", "now")

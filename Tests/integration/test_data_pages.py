@@ -15,6 +15,7 @@ def test_a_restored_table_can_be_restored(tmp_path):
     cluster, seed = BackedUp(tmp_path / "cluster", "--nodes", "3", "--spares", "0"), random.Random(5)
     try:
         cluster.up()
+        cluster.redis().execute_command("KV.CREATE", "t")
         cluster.load(seed, ["t"], 3)
         cluster.work("data-backup", "now")
         moment, table, records = cluster.moments[-1]

@@ -50,6 +50,7 @@ def test_kvctl_declares_lists_and_drops_databases(cluster):
 def test_a_flush_is_undone_from_the_backup(cluster, number, tmp_path):
     if number == 2:
         do(cluster, "database", "create", "2", "--sharded", "--shards", "4")
+    cluster.redis().execute_command("KV.CREATE", "stocks", "IFMISSING")
     cluster.redis().hset("stocks", "A", 1)
     client, flags = connect(cluster, number), ("--database", str(number))
     original = fill(client)
@@ -136,6 +137,7 @@ def test_a_flush_needs_the_drop_permission_on_all_keys(secure_cluster):
 def test_a_cluster_restore_includes_databases_and_flushes(tmp_path):
     with site(tmp_path / "lost", *ONE_NODE, "--backup-destination", tmp_path / "backup") as lost:
         do(lost, "database", "create", "2", "--sharded", "--shards", "4")
+        lost.redis().execute_command("KV.CREATE", "stocks")
         lost.redis().hset("stocks", "A", 1)
         for number in range(3):
             fill(connect(lost, number))

@@ -14,11 +14,11 @@ def send(cluster, *commands):
 
 def test_a_half_closed_pipeline_waits_for_its_tables_and_flushes(cluster):
     commands = ["SELECT 11", "SET a 1", "FLUSHDB", "RPUSH q a b", "BLMOVE q r LEFT LEFT 0", "BLPOP none 0", "DBSIZE",
-                "SELECT 0", "HSET piped f v", "KV.DROP piped", "KV.CREATE piped", "HLEN piped"]
+                "SELECT 0", "KV.CREATE piped", "HSET piped f v", "KV.DROP piped", "KV.CREATE piped", "HLEN piped"]
     with send(cluster, *commands) as connection:
         connection.shutdown(socket.SHUT_WR)
         replies = connection.makefile("rb").read().split()
-    assert replies == b"+OK +OK +OK :2 $1 a *-1 :2 +OK :1 +OK +OK :0".split()
+    assert replies == b"+OK +OK +OK :2 $1 a *-1 :2 +OK +OK :1 +OK +OK :0".split()
 
 
 def test_a_worker_that_has_read_a_large_reply_and_left_takes_no_job(cluster):

@@ -59,6 +59,7 @@ def test_a_start_finds_the_end_of_a_reused_segment(upgraded, released, goes_back
         return newest.content.find(b"RKBT", newest.end + (1 << 20)) > 0
     wait_for(is_reused, 60, "stale batches behind the end of the log")
     client = upgraded.redis()
+    client.execute_command("KV.CREATE", "last")
     records = fill(client, "last", 500)
     upgraded.kill("node-1")
     upgraded.binaries = released / "programs" if goes_back else BINARIES

@@ -71,6 +71,7 @@ def test_a_node_that_starts_on_a_full_disk_goes_on_by_itself(patient_cluster, sm
 def test_a_controller_on_a_full_disk_names_it_and_goes_on_by_itself(patient_cluster, small_disk):
     cluster, name = patient_cluster, "controller-1"
     client = cluster.redis(timeout=30)
+    client.execute_command("KV.CREATE", "t")
     client.hset("t", "k", "before")
     directory = cluster.directory / name / "data"
     cluster.kill(name)

@@ -49,6 +49,7 @@ def test_reading_a_table_fails_if_it_is_dropped(cluster, command, is_recreated):
         assert len(process.stdout.read(100)) == 100
         client.execute_command("KV.DROP", name)
         if is_recreated:
+            create(cluster, name)
             client.hset(name, "z", "foreign")
         output, errors = process.communicate()
     assert process.returncode == 7 and "incomplete" in errors, errors

@@ -325,6 +325,7 @@ def test_an_upgrade_is_held_finished_and_stays(cluster, first_release):
         assert kind == GOODBYE and b"install a newer version for old-node" in said, said
 
     with cluster.redis() as client:
+        client.execute_command("KV.CREATE", "t")
         client.hset("t", "k", "v")
         cluster.kill(*cluster.daemons)
         if cluster.is_embedded:

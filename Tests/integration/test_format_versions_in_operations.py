@@ -59,6 +59,7 @@ def test_splits_and_merges_lose_no_write_that_the_leader_acknowledged_alone(clus
 
 def test_the_leader_answers_stale_reads_of_keys_that_are_not_copied_yet(cluster):
     client = cluster.redis()
+    client.execute_command("KV.CREATE", "big")
     client.hset("big", mapping={number: os.urandom(100_000) for number in range(200)} | {"z": "last"})
     begin_move(cluster, "big")
     for _ in range(3):
@@ -68,11 +69,15 @@ def test_the_leader_answers_stale_reads_of_keys_that_are_not_copied_yet(cluster)
 
 def test_stale_reads_find_the_fields_of_a_hash_that_has_just_become_a_table(cluster):
     client, names = cluster.redis(), [f"hash:{number}" for number in range(20)]
+    # Where `_keys` is split, a large hash cannot get pages, and becomes a table with a write a second later.
+    client.set("plain", 1)
+    do(cluster, "split", "_keys", "--at", "m", "--to", "none", "--wait")
     for name in names:
-        client.hset(name, "old", 1)
+        client.hset(name, mapping={"old": 1, "large": bytes(40_000)})
     time.sleep(1.1)
     for name in names:
-        client.execute_command("KV.PUT", name, "new", 2)
+        client.hset(name, "new", 2)
+        wait_for(lambda name=name: name.encode() in client.execute_command("KV.TABLES"), what="the conversion")
         assert [client.execute_command("KV.GET", name, "old", "STALE", "1s")[0] for _ in range(6)] == [b"1"] * 6
 
 

@@ -73,6 +73,7 @@ def test_split_move_and_merge_copy_only_on_request(fresh_cluster):
 def test_a_handover_rewrites_no_table_file(fresh_cluster):
     cluster = fresh_cluster
     cluster.wait_until_risen()
+    cluster.redis().execute_command("KV.CREATE", "table")
     # Each stop writes a table file, and these overlap.
     for parity in (0, 1):
         client = cluster.redis()

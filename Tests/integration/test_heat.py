@@ -138,6 +138,7 @@ def test_the_history_outlives_the_acting_controller(tmp_path):
         for _ in range(7):
             reader.hget("orders", "z1")
         assert all(reader.client_setname("idle").execute())
+        cluster.redis(client_name="other").execute_command("KV.CREATE", "events")
         cluster.redis(client_name="other").hset("events", "a", "b")
         assert client.execute_command("KV.CREATE", "spread", "PARTITION", "HASH")
         client.hset("spread", mapping={f"k{number}": "v" * 100 for number in range(400)})

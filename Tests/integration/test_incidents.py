@@ -27,6 +27,7 @@ def cluster(tmp_path_factory):
     # Now, for a write on a busy machine may take longer than what the first incident is about.
     client = cluster.redis(timeout=30)
     client.hset("orders", "a", "1")
+    client.execute_command("KV.CREATE", "events")
     for start in range(0, 12_000, 500):
         client.hset("events", mapping={f"e{number:06}": "v" * 4_000 for number in range(start, start + 500)})
     cluster.down()

@@ -228,6 +228,7 @@ def test_the_page_makes_a_cluster_whose_addresses_may_change(image, tmp_path, fa
                          what=command)
         assert told["kvctl record get first hello"] == "world\n"
         assert are_in_place()
+        assert redis("m2", "KV.CREATE", "kept") == "OK"
         assert redis("m2", "HSET", "kept", "k", "v") == "1"
 
         for reader in readers:
@@ -352,5 +353,6 @@ def test_the_containers_make_a_cluster(packages, tmp_path):
         succeed(network["router-1"], *inside("router-1", "kvctl", "wait", "--timeout", "60s"))
         for name, service in services.items():
             succeed(network[name], *inside(name, "sh", "-c", service["healthcheck"]["test"]))
+        assert succeed(network["node-1"], "redis-cli", "-h", "router-1", "KV.CREATE", "t") == "OK\n"
         assert succeed(network["node-1"], "redis-cli", "-h", "router-1", "HSET", "t", "k", "v") == "1\n"
         assert succeed(network["node-3"], "redis-cli", "-h", "router-1", "HGET", "t", "k") == "v\n"

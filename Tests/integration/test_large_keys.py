@@ -41,6 +41,7 @@ def test_a_script_executes_and_a_plain_write_only_waits(cluster):
 
 def test_who_lists_large_and_growing_keys(cluster):
     client = cluster.redis()
+    client.execute_command("KV.CREATE", "orders")
     client.set(b'blob:"\xff', JOB * 10)
     client.sadd("seen:ids", *range(20_000))
     client.rpush("queue:small", JOB)

@@ -13,6 +13,7 @@ MEGABYTE = 1 << 20
 
 def test_largest_record_is_kept(cluster):
     client = cluster.redis(timeout=30)
+    client.execute_command("KV.CREATE", "large", "IFMISSING")
     key, value = b"k" * MEGABYTE, b"v" * MEGABYTE
     assert client.hset("large", key, value) == 1
     assert client.hget("large", key) == value
@@ -23,6 +24,7 @@ def test_largest_record_is_kept(cluster):
     (b"k", b"v" * (MEGABYTE + 1)), (b"k" * (MEGABYTE + 1), b"v")], ids=["value", "key"])
 def test_over_the_limit_is_an_error_and_the_connection_goes_on(cluster, key, value):
     client = cluster.redis(timeout=30, single_connection_client=True)
+    client.execute_command("KV.CREATE", "large", "IFMISSING")
     before = client.client_id()
     with pytest.raises(redis.ResponseError, match="TOOLARGE|at most"):
         client.hset("large", key, value)
@@ -35,6 +37,7 @@ def test_long_keys_bound_shards(upgraded_cluster):
     record may have, so those wait for the next level; what is taken can be moved and dropped."""
     cluster = upgraded_cluster
     client = cluster.redis(timeout=30)
+    client.execute_command("KV.CREATE", "beside")
     client.hset("beside", "k", "v")
     low, high = b"a" * 600_000, b"c" * 600_000
     with pytest.raises(redis.ResponseError, match="TOOLARGE.*format version 2"):
@@ -194,7 +197,7 @@ def test_tables_above_a_bound_are_refused_by_name(cluster, words, reason):
 @pytest.mark.parametrize("name", ["_system", "with space", "x" * 129, ""])
 def test_table_names_are_checked(cluster, name):
     with pytest.raises(redis.ResponseError, match="table name"):
-        cluster.redis().execute_command("KV.PUT", name, "k", "v")
+        cluster.redis().execute_command("KV.CREATE", name)
 
 
 def test_malformed_commands_end_the_connection_only(cluster):

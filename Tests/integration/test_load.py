@@ -124,6 +124,7 @@ def test_a_single_hot_key_is_named(fresh_cluster):
 @pytest.mark.extended
 def test_who_names_the_table_and_the_client_that_take_up_most(cluster):
     client = cluster.redis(client_name="analytics")
+    client.execute_command("KV.CREATE", "wide")
     client.hset("wide", mapping={key(number): "x" * 2_000 for number in range(500)})
     for _ in range(30):
         assert len(client.hgetall("wide")) == 500
@@ -155,6 +156,7 @@ def test_who_names_the_table_and_the_client_that_take_up_most(cluster):
     assert cluster.kvctl("table", "drop", "wide", "--yes").returncode == 0
     wait_for(lambda: all(one["name"] != "wide" for one in cluster.json("table", "list")["tables"]), what="the end of the table")
     later = cluster.redis(client_name="later")
+    later.execute_command("KV.CREATE", "narrow")
     wait_for(lambda: later.hset("narrow", "a", "b") >= 0 and any(
         one["name"] == "later" for one in cluster.json("who", "--limit", 50)["clients"]), what="figures of after that")
     assert told(), "it keeps its name"

@@ -19,6 +19,7 @@ def test_each_part_has_a_turn_of_its_own(cluster):
     expected = {b"key%04d" % number: bytes([97 + number % 26]) * 2_000 for number in range(4_000)}
     keys = sorted(expected)
     with cluster.redis(timeout=60) as client:
+        client.execute_command("KV.CREATE", "long")
         for start in range(0, len(keys), 500):
             client.hset("long", mapping={key: expected[key] for key in keys[start:start + 500]})
         # What the page tells is half a second old at most.

@@ -95,6 +95,8 @@ class Site:
 
     def wait_until_served(self, seconds=30):
         def is_served():
+            created = self.redis("KV.CREATE", "t", "IFMISSING")
+            assert created == "OK", created + self.kvctl("doctor").stdout
             written = self.redis("HSET", "t", "k", str(time.monotonic()))
             assert written in ("0", "1"), written + self.kvctl("doctor").stdout
             return True

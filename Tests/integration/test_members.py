@@ -78,6 +78,7 @@ def test_doors_close_and_open_while_clients_work(unlocked):
         wait_for(lambda: cluster.kvctl("upgrade", "finish", "--yes").returncode == 0, what="the next level")
     cluster.wait_until_risen()
     assert cluster.json("security", "status")["mode"] == "open"
+    cluster.redis().execute_command("KV.CREATE", "plain")
     with Counters(cluster, "plain") as clients:
         clients.wait_for_progress()
         cluster.do("security", "accept")
@@ -93,6 +94,7 @@ def test_doors_close_and_open_while_clients_work(unlocked):
 
     cluster.give_credentials()
     controllers = cluster.info["controllers"][0]["rpc"]
+    cluster.redis().execute_command("KV.CREATE", "proven")
     with Counters(cluster, "proven") as clients:
         clients.wait_for_progress()
         cluster.do("security", "require", "--yes")
@@ -126,6 +128,7 @@ def test_another_authority_takes_over_while_clients_work(closed):
     closed.wait_until_risen()
     closed.give_credentials()
     before = closed.json("security", "status")["authorities"]
+    closed.redis().execute_command("KV.CREATE", "table", "IFMISSING")
     with Counters(closed, "table") as clients:
         clients.wait_for_progress()
         closed.do("certs", "rotate", "--new-seal")
@@ -164,6 +167,7 @@ def test_a_playground_can_be_closed_from_the_start(closed):
     closed.credentials = {"ssl": True, "ssl_ca_certs": f"{identity}/certificate.pem",
                           "ssl_certfile": f"{identity}/certificate.pem", "ssl_keyfile": f"{identity}/key.pem"}
     assert closed.redis().execute_command("ACL", "WHOAMI") == b"admin"
+    closed.redis().execute_command("KV.CREATE", "table", "IFMISSING")
     assert closed.redis().hset("table", "k", "v") == 1
     assert closed.do("get", "table", "k") == "v\n"
     closed.wait_until_healthy()
@@ -261,6 +265,7 @@ def test_who_was_sent_away_stays_out_without_controllers(closed):
     closed.wait_until_risen()
     closed.give_credentials()
     ports = [int(router["resp"].rpartition(":")[2]) for router in closed.info["routers"]]
+    closed.redis().execute_command("KV.CREATE", "table", "IFMISSING")
     for port in ports:
         assert closed.redis(port=port).hset("table", f"by-{port}", "v") == 1
 

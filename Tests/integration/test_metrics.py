@@ -105,6 +105,7 @@ def programs(cluster):
 def used(cluster):
     """The cluster after requests of each kind."""
     client = cluster.redis()
+    client.execute_command("KV.CREATE", "metrics", "IFMISSING")
     for number in range(200):
         client.hset("metrics", f"key-{number:03}", "value")
         client.hget("metrics", f"key-{number:03}")
@@ -248,6 +249,7 @@ def test_leaderships_and_log_entries_tell_how_they_ended(fresh_cluster):
                    for node in cluster.info["nodes"])
 
     client = cluster.redis()
+    client.execute_command("KV.CREATE", "t")
     client.hset("t", "k", "v")
     group = cluster.group_of("t")
     leader = group["leader"]
@@ -386,6 +388,7 @@ def test_slow_requests_tell_where_the_time_went(tmp_path):
     try:
         cluster.up()
         client = cluster.redis()
+        client.execute_command("KV.CREATE", "slow")
         for number in range(100):
             client.hset("slow", f"key-{number}", "value")
         client.hget("slow", "key-1")

@@ -96,6 +96,7 @@ def test_a_tree_whose_file_was_deleted_is_damaged(lone_cluster):
 def test_logs_that_are_deleted_on_all_machines_are_put_back(fresh_cluster):
     cluster = fresh_cluster
     names = ["controller-1", *(node["name"] for node in cluster.info["nodes"])]
+    cluster.redis().execute_command("KV.CREATE", "t")
     with Inserts(cluster, "t", threads=2, pause=0.01) as inserts:
         wait_for_progress(inserts)
         for path in [*cluster.directory.glob("*/data/**/log/*.log")]:

@@ -40,6 +40,8 @@ def test_answers_are_in_order_wherever_the_records_are(cluster):
     records = {key: b"7" for key in KEYS if source.random() < 0.7}
     # In front of them, so that the copy does not come to them for a while.
     ballast = {b"a%03d" % place: b"v" * 10_000 for place in range(100)}
+    for table in (TABLE, HEAVY):
+        client.execute_command("KV.CREATE", table)
     client.hset(TABLE, mapping=ballast | records)
     untouched, touched = source.sample(KEYS, len(KEYS)), []
 

@@ -111,6 +111,7 @@ def test_no_step_is_lost_while_leaders_change(cluster):
 
 def test_a_record_is_logged_once_however_often_it_is_fetched(cluster):
     client = cluster.redis(timeout=40)
+    client.execute_command("KV.CREATE", "large")
     for key in KEYS[:16]:
         client.hset("large", key, LARGE)
     begin_move(cluster, "large")

@@ -72,6 +72,7 @@ def single(tmp_path, first_release):
     cluster.binaries = first_release / "programs"
     try:
         cluster.up()
+        cluster.redis().execute_command("KV.CREATE", "table")
         cluster.redis().hset("table", "first", "1")
         yield cluster
     finally:

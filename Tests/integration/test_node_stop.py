@@ -77,6 +77,7 @@ def leader_and_followers(cluster):
 @pytest.fixture
 def calm(fresh_cluster):
     """A cluster with a table; all its processes run in the end."""
+    fresh_cluster.redis().execute_command("KV.CREATE", "t")
     fresh_cluster.redis().hset("t", "k", "v")
     yield fresh_cluster
     for node in fresh_cluster.info["nodes"]:
@@ -107,6 +108,7 @@ def test_the_only_follower_that_answers_lags(stallable_cluster):
     """It hears its leader, but its disk does not take what it is sent: for longer than leaderships are
     handed over. The writes that wait are answered when it catches up, before the node ends."""
     cluster = stallable_cluster
+    cluster.redis().execute_command("KV.CREATE", "t")
     cluster.redis().hset("t", "k", "v")
     leader, (lagging, paused) = leader_and_followers(cluster)
     pid = cluster.pid(leader)
@@ -132,6 +134,7 @@ def test_nobody_to_hand_over_to(tmp_path):
     cluster = Cluster(tmp_path / "cluster", "--nodes", "1", "--spares", "0", "--replicas", "1")
     try:
         cluster.up()
+        cluster.redis().execute_command("KV.CREATE", "t")
         cluster.redis().hset("t", "k", "v")
         with Writers(cluster) as writers:
             for _ in range(5):

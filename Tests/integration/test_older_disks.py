@@ -45,6 +45,7 @@ def older_disk(cluster, node):
 
 @pytest.fixture
 def cluster(fresh_cluster):
+    fresh_cluster.redis().execute_command("KV.CREATE", "t")
     fresh_cluster.redis().hset("t", "old", "1")
     fresh_cluster.wait_until_equal()
     return fresh_cluster

@@ -283,6 +283,7 @@ def test_replacement_that_needs_a_snapshot(small_log_cluster):
     client.hdel("t", "k000007")
     del records[b"k000007"]
     group = cluster.group_of("t")
+    create(cluster, "inserts")
     with Inserts(cluster, "inserts") as inserts:
         wait_for_progress(inserts)
         result = cluster.kvctl("replace", "--group", group["id"], "--replica", group["leader"],
@@ -327,6 +328,7 @@ def test_wiped_node_is_replaced_and_joins_anew(fresh_cluster):
 def test_spare_killed_during_a_replace(spares_cluster):
     cluster = spares_cluster
     create(cluster, "inserts")
+    create(cluster, "t")
     fill(cluster.redis(), "t", 20000, size=400)
     with Inserts(cluster, "inserts", pause=0.01) as inserts:
         wait_for_progress(inserts)

@@ -28,6 +28,7 @@ def overview_when(cluster, condition):
 
 def test_the_overview_of_a_healthy_cluster(cluster):
     client = cluster.redis()
+    client.execute_command("KV.CREATE", "busy")
 
     def has_telemetry(overview):
         client.hset("busy", "k", "v")

@@ -77,6 +77,7 @@ def test_accepts_writes_at_once(tmp_path):
     one = Cluster(tmp_path / "one")
     try:
         one.up()
+        one.redis().execute_command("KV.CREATE", "t")
         assert one.redis().hset("t", "k", "v") == 1
     finally:
         one.down()
@@ -154,6 +155,7 @@ def test_records_by_kvctl(cluster):
 
 def test_list_in_pages(cluster):
     client = cluster.redis()
+    client.execute_command("KV.CREATE", "paged")
     client.hset("paged", mapping={f"{number:05}": "x" for number in range(1200)})
     everything = cluster.json("list", "paged", "--all")
     assert [record["key"] for record in everything["records"]] == [
@@ -166,6 +168,7 @@ def test_list_in_pages(cluster):
 
 def test_down_and_up_keep_the_data(fresh_cluster):
     client = fresh_cluster.redis()
+    client.execute_command("KV.CREATE", "kept")
     client.hset("kept", mapping={f"{number:04}": f"v{number}" for number in range(500)})
     ids = [node["id"] for node in fresh_cluster.info["nodes"]]
     fresh_cluster.down()
@@ -193,6 +196,8 @@ def test_second_cluster_beside_the_first(cluster, tmp_path):
                      "--groups", "1")
     try:
         second.up()
+        for one in (second, cluster):
+            one.redis().execute_command("KV.CREATE", "side")
         second.redis().hset("side", "k", "second")
         cluster.redis().hset("side", "k", "first")
         assert second.redis().hget("side", "k") == b"second"
@@ -300,6 +305,7 @@ def test_zones_and_nodes_that_come_later(tmp_path):
         # A rack fails.
         lost = one.kvctl("playground", "stop", "zone-2", "--kill")
         assert (lost.returncode, lost.stderr) == (0, "node-2 stopped\nnode-5 stopped\n")
+        wait_for(lambda: one.redis().execute_command("KV.CREATE", "stocks", "IFMISSING"), what="a table without the rack")
         wait_for(lambda: one.redis().hset("stocks", "A", "120") is not None, what="a write without the rack")
         back = one.kvctl("playground", "start", "zone-2")
         assert back.returncode == 0 and "node-5 runs" in back.stderr
@@ -382,6 +388,8 @@ def test_redis_benchmark_and_cli_work_unmodified(cluster):
     if not all(Path(f"/usr/bin/{name}").exists() for name in ("redis-cli", "redis-benchmark")):
         pytest.skip("redis-tools is not installed")
     port = str(cluster.resp_port)
+    for table in ("stocks", "rb"):
+        subprocess.run(["redis-cli", "-e", "-p", port, "KV.CREATE", table, "IFMISSING"], check=True)
     subprocess.run(["redis-cli", "-p", port, "HSET", "stocks", "A", "120"], check=True)
     got = subprocess.run(["redis-cli", "-p", port, "HGET", "stocks", "A"], check=True,
                          capture_output=True, text=True)

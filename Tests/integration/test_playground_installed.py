@@ -13,4 +13,5 @@ def test_the_daemons_are_found_in_sbin(tmp_path):
     cluster = Cluster(tmp_path / "cluster")
     cluster.binaries = tmp_path / "bin"
     with running(cluster):
+        cluster.redis().execute_command("KV.CREATE", "t")
         assert cluster.redis().hset("t", "k", "v") == 1

@@ -44,6 +44,7 @@ def test_what_the_last_replica_has_is_served(cluster):
     client.set("plain", "v")
     succeed(cluster, "table", "create", "joined", "--split", "m")
     for table in ("cut", "moved", "joined", "dropped"):
+        client.execute_command("KV.CREATE", table, "IFMISSING")
         client.hset(table, mapping=RECORDS)
     left, right = shards(cluster, "joined")
     assert left["group"] != right["group"]
@@ -152,6 +153,7 @@ def test_a_restore_fails_when_its_shards_may_be_lost(cluster):
 def test_a_replica_in_the_middle_of_a_snapshot_goes_on_with_what_it_had(cluster):
     cluster.wait_until_risen()
     client = cluster.redis(timeout=30)
+    client.execute_command("KV.CREATE", "t")
     client.hset("t", "early", "v")
     group = cluster.group_of("t")["id"]
     cluster.wait_until_equal()

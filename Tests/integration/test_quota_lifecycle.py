@@ -17,6 +17,7 @@ pytestmark = pytest.mark.extended
 def test_no_old_router_serves_beside_a_quota(mixed):  # noqa: F811
     cluster = mixed
     new, old = cluster.redis().by_router
+    old.execute_command("KV.CREATE", "t")
     old.hset("t", "k", LARGE)
     settings = cluster.json("config", "list")["settings"]
 
@@ -64,6 +65,7 @@ def test_a_running_router_follows_restored_metadata(restored, verb):  # noqa: F8
     cluster.wait_until_risen()
     client = cluster.redis()
     for table in ("early", "late"):
+        client.execute_command("KV.CREATE", table)
         client.hset(table, "k", LARGE)
     kvctl(cluster, "quota set --table early --bytes 10")
     kvctl(cluster, "backup now")

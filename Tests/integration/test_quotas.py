@@ -74,9 +74,11 @@ def test_setting_listing_and_removing(cluster):
 
 def test_refused_commands_have_no_effect(cluster):
     client = cluster.redis()
+    for table in ("free", "limited"):
+        client.execute_command("KV.CREATE", table)
     client.hset("free", "k", "old")
     limit(cluster, "table", "limited", "bytes", 10)
-    # It waits for its table to be created, and is far larger than the quota.
+    # It is far larger than the quota.
     assert client.hset("limited", "k", LARGE) == 1
     with pytest.raises(redis.exceptions.TryAgainError, match="table limited is limited to 10 bytes/s; retry in"):
         client.hget("limited", "k")
@@ -95,6 +97,7 @@ def test_a_user_pays_for_each_key_and_for_replies(cluster):
     kvctl(cluster, "user add shop --password-file - --allow shop*=all", input="a long password")
     other, client = cluster.redis(), cluster.redis(username="shop", password="a long password")
     other.mset({"shop:a": 1, "shop:large": LARGE})
+    other.execute_command("KV.CREATE", "shop")
     other.hset("shop", "k", 1)
     limit(cluster, "user", "shop", "requests", 100_000)
     client.mget("shop:a", "shop:b", "shop:c")
@@ -122,6 +125,7 @@ def test_every_kind_of_read_is_charged_and_a_drop_keeps_the_debt(cluster, name, 
     client.hset(name, "k", LARGE)
     if "MULTI" in commands:
         # A transaction needs its tables in one group.
+        client.execute_command("KV.CREATE", "first", "IFMISSING")
         client.hset("first", "k", 1)
         first, second = (cluster.json("shards", table)["shards"][0] for table in ("first", name))
         if first["group"] != second["group"]:
@@ -138,6 +142,7 @@ def test_every_kind_of_read_is_charged_and_a_drop_keeps_the_debt(cluster, name, 
 @pytest.mark.extended
 def test_pipelines_overshoot_by_one_reply_per_connection(cluster):
     client = cluster.redis()
+    client.execute_command("KV.CREATE", "piped")
     client.hset("piped", mapping={"k": LARGE, "n": 0})
     limit(cluster, "table", "piped", "bytes", 100_000)
     # The initial estimate of a reply exceeds the quota. That must neither refuse nor reorder commands.
@@ -160,6 +165,7 @@ def test_pipelines_overshoot_by_one_reply_per_connection(cluster):
 @pytest.mark.extended
 def test_plain_keys_and_a_refused_watch(cluster):
     client = cluster.redis()
+    client.execute_command("KV.CREATE", "beside")
     client.hset("beside", "k", 1)
     limit(cluster, "table", "_keys", "bytes", 10)
     try:
@@ -185,6 +191,7 @@ def test_import_and_export_slow_down(cluster):
 @pytest.mark.extended
 def test_routers_share_a_quota_by_demand_during_a_split(cluster):
     clients = [cluster.redis(port=int(router["resp"].rpartition(":")[2])) for router in cluster.info["routers"]]
+    clients[0].execute_command("KV.CREATE", "shared")
     clients[0].hset("shared", "n", 0)
     limit(cluster, "table", "shared", "requests", 200)
     admitted, start = 0, time.monotonic()
@@ -215,6 +222,7 @@ def test_quotas_outlast_controllers_and_routers(fresh_cluster):
     cluster = fresh_cluster
     cluster.wait_until_risen()
     client = cluster.redis()
+    client.execute_command("KV.CREATE", "t")
     client.hset("t", "k", LARGE)
     kvctl(cluster, "quota set --table t --bytes 10")
     wait_for(lambda: is_refused(client, "HGET t k"))

@@ -17,6 +17,7 @@ def test_the_exporter_reports_keys_and_commands(cluster, tmp_path):
     for database in (0, 1):
         cluster.redis(db=database).mset({f"key:{number}": number for number in range(100 + database)})
     client = cluster.redis()
+    client.execute_command("KV.CREATE", "orders")
     client.hset("orders", "a", "b")
     for _ in range(7):
         client.get("key:1")

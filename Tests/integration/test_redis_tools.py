@@ -40,6 +40,7 @@ def table(cluster):
     """One with three records, of ten bytes each."""
     name = f"tools{next(names)}"
     client = cluster.redis()
+    client.execute_command("KV.CREATE", name)
     client.hset(name, mapping={f"key{number}": "sixsix" for number in range(3)})
     yield name
     client.delete(name)
@@ -206,7 +207,8 @@ def test_greetings_change_nothing_unless_they_are_right(cluster):
 
 def test_only_what_is_asked_for_is_not_answered(cluster):
     port, table = cluster.resp_port, f"tools{next(names)}"
-    # Each: a table to be made, a missing one, a barrier, what the router answers itself.
+    cluster.redis().execute_command("KV.CREATE", table)
+    # Each: a write to a table, a read of a missing one, a barrier, what the router answers itself.
     for command in (f"HSET {table} a 1", "HGET never a", f"HLEN {table}", "PING", "nonsense"):
         answer = ask(port, f"PING\nCLIENT REPLY SKIP\n{command}\nECHO 1\nHGET {table} a")
         assert answer == "+PONG\r\n$1\r\n1\r\n$1\r\n1\r\n+OK\r\n", command
@@ -280,7 +282,7 @@ def test_the_wait_for_a_new_table_is_a_part_of_a_command(tmp_path):
     router = Router(fake, tmp_path / "router.log", "--slow-request=1us")
     try:
         client = router.redis()
-        client.hset("fresh", "k", "v")
+        client.execute_command("KV.CREATE", "fresh")
         assert [entry["duration"] >= 200_000 for entry in client.slowlog_get()] == [True]
     finally:
         router.stop()
@@ -288,7 +290,7 @@ def test_the_wait_for_a_new_table_is_a_part_of_a_command(tmp_path):
 
 
 def test_slow_commands_are_listed(tmp_path):
-    fake = FakeCluster()
+    fake = FakeCluster(tables=["t"])
     router = Router(fake, tmp_path / "router.log", "--slow-request=1us")
     try:
         client = router.redis(client_name="me", decode_responses=True)

@@ -79,6 +79,7 @@ def reloadable(tmp_path):
 def test_a_router(reloadable):
     cluster = reloadable(kvrouter="[slow]\nrequest = 0\n")
     first = cluster.redis()
+    first.execute_command("KV.CREATE", "t")
     first.hset("t", "k", "v")
 
     # Requests are tried for less long, and slow ones are told.
@@ -145,6 +146,7 @@ def test_a_node_tells_slow_requests_and_makes_its_engines_durable(reloadable):
     def slow():
         return sum(cluster.metric(node, "kvnode_slow_requests_total") for node in nodes)
 
+    client.execute_command("KV.CREATE", "t")
     client.hset("t", "k", "v")
     assert slow() == 0
     cluster.read_again("kvnode", "[slow]\nrequest = 1us\n[log]\ncheckpoint = 64KiB\n")
@@ -178,6 +180,7 @@ def test_a_node_stays_in_a_zone_of_the_first_release(reloadable):
 def test_a_copy_that_is_too_slow_is_made_faster(reloadable):
     cluster = reloadable(kvnode="[copy]\nrate = 4KiB\n")
     client = cluster.redis()
+    client.execute_command("KV.CREATE", "t")
     client.hset("t", mapping={f"k{number:04}": "v" * 500 for number in range(2000)})
     shard = cluster.json("shards", "t")["shards"][0]
     other = next(one["id"] for one in cluster.groups() if one["id"] != shard["group"])
@@ -208,6 +211,7 @@ def test_the_times_of_a_backup(reloadable, tmp_path):
     first = int(times()[2])
     cluster.read_again("kvcontrollerd", place + "keep = 1d\nsnapshot.every = 10s\n")
     wait_for(lambda: times()[:2] == (86_400, 10), what="the new times")
+    cluster.redis().execute_command("KV.CREATE", "t")
     cluster.redis().hset("t", "k", "v")
     wait_for(lambda: int(times()[2]) > first, what="the next snapshot")
 
@@ -216,6 +220,7 @@ def test_writers_see_nothing_of_reloads(reloadable):
     """Each program again and again, under load."""
     cluster = reloadable()
     client = cluster.redis()
+    client.execute_command("KV.CREATE", "t")
     client.hset("t", "k", 0)
     done = threading.Event()
     errors = []

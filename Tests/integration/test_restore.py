@@ -303,6 +303,7 @@ def test_old_controllers_that_were_not_taken_away_are_told_of(tmp_path):
     try:
         cluster.up()
         cluster.wait_for_members(*NAMES)
+        create(cluster, "dropped")
         cluster.fill("dropped", 0, 10)
         cluster.work("backup", "now")
         peers = ",".join(f"{name}={cluster.daemons[name]['rpc']}" for name in NAMES)
@@ -333,7 +334,8 @@ def test_old_controllers_that_were_not_taken_away_are_told_of(tmp_path):
         with cluster.redis() as client:
             wait_for(lambda: client.delete("dropped"), what="the end of a table")
             assert not client.exists("dropped")
-            wait_for(lambda: client.hset("made", "k", "v"), what="a new table")
+            wait_for(lambda: client.execute_command("KV.CREATE", "made", "IFMISSING"), what="a new table")
+            wait_for(lambda: client.hset("made", "k", "v"), what="a write")
             assert client.hget("made", "k") == b"v"
         addresses = ",".join(cluster.daemons[name]["rpc"] for name in reversed(NAMES))
         listed = run("kvctl", "table", "list", "-o", "json", "--controllers", addresses)
@@ -428,6 +430,7 @@ def test_a_state_10000_revisions_old_is_restored(tmp_path, record_property):
 def test_what_a_table_without_a_leader_left_behind_is_no_table_the_next_time(restored):
     cluster = restored
     cluster.wait_until_risen()
+    create(cluster, "led")
     cluster.fill("led", 0, 5)
     cluster.work("table", "create", "unled", "--consistency", "quorum", "--vranges", "2")
     cluster.work("put", "unled", "k", "v")

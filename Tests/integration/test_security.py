@@ -205,6 +205,7 @@ def test_who_would_be_cut_off_is_named(fresh_cluster, tmp_path):
     anna = Person(cluster, tmp_path)
     made = cluster.kvctl("security", "admin", "anna", "--password-file", "-", input="one")
     assert made.returncode == 0 and "kvctl user login anna" in made.stdout, made
+    cluster.redis().execute_command("KV.CREATE", "table")
     assert cluster.redis().hset("table", "k", "v") == 1
 
     unknown = cluster.kvctl("security", "require", "--dry-run", "--without", "node-9")

@@ -396,7 +396,7 @@ class Listening:
 
 @pytest.fixture
 def fake():
-    cluster = FakeCluster()
+    cluster = FakeCluster(tables=["t"])
     yield cluster
     cluster.close()
 

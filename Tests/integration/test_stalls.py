@@ -179,6 +179,7 @@ def steady_cluster(tmp_path, small_disk):
 def test_large_answers_hold_up_nobody(steady_cluster):
     """One client asks for 400 MB at once; the others share its router and its node."""
     client = steady_cluster.redis(timeout=60)
+    client.execute_command("KV.CREATE", "t")
     client.hset("t", "large", b"x" * 1_000_000)
     client.hset("t", "small", "0")
     before = steady_cluster.group_of("t")
@@ -215,6 +216,7 @@ def test_a_follower_whose_engine_stalls_does_not_fill_its_memory(stallable_clust
     cluster = stallable_cluster
     assert cluster.kvctl("config", "set", "repair", "off").returncode == 0
     client = cluster.redis(timeout=30)
+    client.execute_command("KV.CREATE", "t")
     client.hset("t", "k", "v")
     follower = follower_of(cluster, "t")
     daemon = cluster.daemons[follower]

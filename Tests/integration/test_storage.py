@@ -167,6 +167,7 @@ def test_dropped_table_gives_its_space_back(fresh_cluster, engine):
                  what="the end of the dropped table's files")
     assert client.hgetall("kept") == kept
     # The name is free again, and nothing of the old table shows.
+    client.execute_command("KV.CREATE", "dropped")
     client.hset("dropped", "new", "1")
     assert client.hgetall("dropped") == {b"new": b"1"}
 
@@ -178,9 +179,11 @@ def test_a_table_of_many_shards_is_compacted_away_at_once(tmp_path, is_stopped):
     for cluster in _running(tmp_path / "cluster", "--nodes", "1", "--spares", "0", "--replicas", "1"):
         directory = Path(cluster.daemons["node-1"]["data"][0])
         client = cluster.redis(timeout=60)
+        client.execute_command("KV.CREATE", "older")
         kept = fill(client, "older", 500)
         client.execute_command("KV.CREATE", "dropped", "PARTITION", "HASH", "VRANGES", 4096)
         client.hset("dropped", mapping={number: random.randbytes(1_000) for number in range(5_000)})
+        client.execute_command("KV.CREATE", "newer")
         fill(client, "newer", 500)
         # Its records are in files from here on.
         cluster.down()

@@ -200,6 +200,7 @@ def test_restores_follow_the_names(tmp_path):
 
     try:
         cluster.up()
+        cluster.redis().execute_command("KV.CREATE", "t")
         good, bad = write("good"), write("bad")
         cluster.work("restore-table", "t", "--at", good, "--as", "copy", "--wait")
         cluster.work("table", "swap", "t", "copy")

@@ -123,6 +123,7 @@ def test_total_outage_is_all_errors(fresh_cluster, client_timeout):
     """With the short timeout, clients disconnect before the router gives up."""
     cluster = fresh_cluster
     client = cluster.redis()
+    client.execute_command("KV.CREATE", "t")
     for number in range(300):
         client.hset("t", number, "v")
     cluster.keep_away(*(node["name"] for node in cluster.info["nodes"][1:]))

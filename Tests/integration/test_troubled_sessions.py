@@ -132,7 +132,7 @@ def can_be_wrong(session, words):
     fields = [word for field in WORDS + NUMBERS for word in (field, b"text")]
     names = [name for name in NAMES if name in words]
     kinds = [[b"DEL"], [b"SET", b"text"], [b"HSET", *fields], [b"RPUSH", b"text"], [b"SADD", b"text"], [b"ZADD", b"1", b"text"],
-             [b"XADD", b"%d" % ((1 << 64) - 1), b"k", b"v"], [b"XGROUP"]]
+             [b"XADD", b"%d" % ((1 << 64) - 1), b"k", b"v"], [b"XGROUP"], [b"KV.CREATE"]]
     for states in itertools.product(kinds, repeat=len(names)):
         for name, (command, *rest) in zip(names, states):
             surely(session, b"DEL", name)
@@ -142,6 +142,8 @@ def can_be_wrong(session, words):
                     surely(session, b"XGROUP", b"CREATE", name, group, b"0", b"MKSTREAM")
             else:
                 surely(session, command, name, *rest)
+            if command == b"KV.CREATE":
+                surely(session, b"HSET", name, *fields)
         if str(surely(session, *words)).startswith("ERR "):
             return True
     return False
@@ -161,6 +163,7 @@ def test_errors_keep_their_meaning_and_their_time(cluster, trouble):
     # A subscriber is disconnected by some of these troubles.
     commands = [command for command in CommandTable(session.ask).commands if command.has_keys and not command.is_subscription]
     surely(session, b"DEL", *NAMES)
+    surely(session, b"KV.CREATE", NAMES[0], b"IFMISSING")
     surely(session, b"HSET", NAMES[0], b"k", b"v")
     wrong = {}
     with trouble(cluster, source), ThreadPoolExecutor(len(commands)) as clients:

@@ -17,6 +17,7 @@ def test_unread_responses_take_bounded_memory_and_all_arrive(tmp_path):
     for cluster in _running(tmp_path / "cluster", "--open", "--nodes", "1", "--spares", "0", "--replicas", "1"):
         cluster.wait_until_risen()
         record, requests = b"v" * 4_000, 80_000
+        cluster.redis().execute_command("KV.CREATE", "plain")
         cluster.redis().hset("plain", mapping={key(one): record for one in range(RECORDS)})
         with Direct(cluster) as direct:
             before = peak_mebibytes(direct.node["pid"])

@@ -172,6 +172,7 @@ class Load:
         assert not self.errors, self.errors
 
     def __enter__(self):
+        Client().ask("KV.CREATE", "load", "IFMISSING")
         for thread in self.threads:
             thread.start()
         self.go_on()
@@ -322,6 +323,7 @@ def the_credential_is_the_password():
     else:
         raise AssertionError("served without a password")
     client = Client()
+    assert client.ask("KV.CREATE", "t") == "OK"
     assert client.ask("HSET", "t", "k", "v") == "1"
     assert client.ask("HGET", "t", "k") == "v"
     environment = Path(f"/proc/{pid('kvrouter')}/environ").read_text()
@@ -600,6 +602,7 @@ def released_programs_come_back_and_are_upgraded_again():
         install(directory)
         systemctl("restart", *UNITS)
         wait_for(healthy, "a healthy cluster")
+    Client().ask("KV.CREATE", "t")
     Client().ask("HSET", "t", "k", "v")
     with Load() as load:
         for directory in ("released", "packages"):

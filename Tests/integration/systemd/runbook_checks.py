@@ -315,6 +315,7 @@ def a_closed_cluster_is_opened_again():
     first_controller = first_controller.replace("mode = require", "mode = open")
     write_controllers(first_controller)
     wait_for(healthy, "a healthy cluster")
+    assert run("redis-cli", "KV.CREATE", "t", "IFMISSING").stdout == "OK\n"
     assert run("redis-cli", "HSET", "t", "k", "v").stdout == "1\n"
 
 
