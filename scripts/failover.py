@@ -211,7 +211,7 @@ def main():
     cluster = Cluster(arguments.binaries.resolve(), directory / "cluster", arguments.port_base)
     try:
         cluster.kvctl("playground", "up", "--detach", "--port-base", str(arguments.port_base))
-        # The first write creates the table.
+        # kvbench creates the table.
         subprocess.run(
             [cluster.binaries / "kvbench", "--port", str(arguments.port_base), "--command", "hset",
              "--workload", "load", "--records", "1000", "--table", TABLE], check=True,

@@ -356,7 +356,7 @@ struct BenchOptions {
           --single-hot-key     one key, in the middle, gets nine requests of ten
           --duration TIME      such as 500ms or 1m; default: 10s
           --requests N         stop after N requests instead
-          --table NAME         default: bench
+          --table NAME         default: bench; a workload that writes creates it if it is missing
           --command KIND       hset (default: HSET and HGET on the table) or set (SET and GET, for
                                a plain Redis)
           --seed N             random seed for keys and values; default: 1

@@ -42,6 +42,7 @@ final class BenchRun {
     /// The failed requests, which are retried before new ones. There are never more than can be in
     /// flight.
     private var failed: [BenchRequest] = []
+    private var tableSetup: TableSetup?
     private var lanes: [BenchLane] = []
     /// The index of the connection that gets the next request of a run with a target rate.
     private var turn = 0
@@ -83,19 +84,32 @@ final class BenchRun {
         startedAt = loop.now
     }
 
-    /// Opens the connections and installs the signal handlers. The caller must then run the event loop, which is
-    /// stopped when the benchmark ends.
+    /// Installs the signal handlers, creates the table if the workload writes to one, and opens the connections. The
+    /// caller must then run the event loop, which is stopped when the benchmark ends.
     func start() {
         loop.onSignal(SIGINT) { [unowned self] in end(cutOff: "interrupted") }
         loop.onSignal(SIGTERM) { [unowned self] in end(cutOff: "interrupted") }
         loop.onSignal(SIGALRM) { [unowned self] in sendDue() }
+        guard options.dialect == .hset, mix.main.isChange || mix.other.isChange else {
+            return connect()
+        }
+        tableSetup = TableSetup(self)
+        tableSetup?.start()
+    }
+
+    func didSetUpTable(problem: String?) {
+        guard let problem else { return connect() }
+        end(cutOff: "cannot find or create the table '\(options.table)': \(problem)")
+    }
+
+    private func connect() {
         for _ in 0..<options.connections { lanes.append(BenchLane(self)) }
         for lane in lanes { lane.connect() }
         loop.schedule(after: Self.serverTimeout) { [unowned self] in open() }
     }
 
     /// How long to wait for a server that does not answer, before and after the run.
-    private static let serverTimeout = Nanoseconds.seconds(10)
+    static let serverTimeout = Nanoseconds.seconds(10)
 
     /// Begins the measurement and sends the first requests. It is called once all connections are ready or have failed,
     /// or after `serverTimeout`, so that the milliseconds of handshakes and authentication do not count against a short
